@@ -10,13 +10,14 @@ use super::error::Error;
 use super::expression::{Comparison, Expression, Literal, Operator, Selector};
 use super::limits::{PATTERN_BYTES_MAX, PATTERNS_MAX};
 use super::predicate::{Check, Predicate, Step};
-use super::schema::{Field, Kind, Leaf, Schema};
+use super::schema::{Kind, Leaf, Schema};
+use crate::api::query::parse_bool;
 
 /// Longer selectors, in bytes, are not compared with known ones for a suggestion; known ones are
 /// shorter.
 const SUGGEST_BYTES_MAX: usize = 128;
 
-/// The maximum depth of structures that [`known`] lists.
+/// The maximum depth of structures that [`list_selectors`] enters.
 const KNOWN_DEPTH_MAX: usize = 6;
 
 /// Compiles an expression for rows of this schema.
@@ -30,6 +31,7 @@ pub(super) fn bind(expression: &Expression, schema: &'static Schema) -> Result<P
 
 struct Binder {
     schema: &'static Schema,
+    /// The number of patterns compiled so far.
     patterns: usize,
 }
 
@@ -58,21 +60,25 @@ impl Binder {
         })
     }
 
+    /// Compiles the operator and the value of a comparison for a field of this kind. [`allowed`]
+    /// lists the same combinations for the error message.
     fn check(&mut self, comparison: &Comparison, kind: Kind) -> Result<Check, Error> {
         use Operator::{Empty, Equal, In, Matches};
+
         Ok(match (&comparison.operator, kind) {
+            // A literal is text until the kind of the field is known.
             (Equal(value), Kind::Leaf(Leaf::Text)) => Check::Text(value.0.clone()),
-            (Equal(value), Kind::Leaf(Leaf::Number)) => {
-                let number = value.0.parse().ok();
-                Check::Number(
-                    number.ok_or_else(|| wrong_value(comparison, value, "a whole number"))?,
-                )
-            }
-            (Equal(value), Kind::Leaf(Leaf::Bool)) => Check::Bool(
-                flag(&value.0).ok_or_else(|| wrong_value(comparison, value, "true or false"))?,
-            ),
+            (Equal(value), Kind::Leaf(Leaf::Number)) => match value.0.parse() {
+                Ok(number) => Check::Number(number),
+                Err(_) => return Err(wrong_value(comparison, value, "a whole number")),
+            },
+            (Equal(value), Kind::Leaf(Leaf::Bool)) => match parse_bool(&value.0) {
+                Some(flag) => Check::Bool(flag),
+                None => return Err(wrong_value(comparison, value, "true or false")),
+            },
+
             (In(value), Kind::Leaf(Leaf::Text | Leaf::List) | Kind::Map | Kind::ObjectMap(_)) => {
-                Check::Holds(value.0.clone())
+                Check::Contains(value.0.clone())
             }
             (Matches(value), Kind::Leaf(Leaf::Text)) => Check::Matches(self.pattern(value)?),
             (
@@ -97,6 +103,7 @@ impl Binder {
         if self.patterns > PATTERNS_MAX {
             return Err(Error::TooManyPatterns);
         }
+
         RegexBuilder::new(&value.0)
             .size_limit(PATTERN_BYTES_MAX)
             .build()
@@ -125,15 +132,7 @@ fn wrong_value(comparison: &Comparison, value: &Literal, kind: &'static str) -> 
     }
 }
 
-/// Parses a boolean in the spellings that Go accepts.
-fn flag(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
-}
-
+/// Names the operators that a kind of field supports.
 fn allowed(kind: Kind) -> &'static str {
     match kind {
         Kind::Leaf(Leaf::Text) => "==, !=, in, contains, matches and is empty",
@@ -147,73 +146,74 @@ fn allowed(kind: Kind) -> &'static str {
 /// Finds the path that a selector describes, and the kind of its value.
 fn resolve(selector: &Selector, schema: &'static Schema) -> Option<(Vec<Step>, Kind)> {
     let mut steps = Vec::with_capacity(selector.0.len());
+    // The kind of the value that the steps lead to; `None` is the row itself.
     let mut kind = None;
-    let mut inside = Some(schema);
     for part in &selector.0 {
-        let found = if let Some(schema) = inside {
-            let place = schema.fields.iter().position(|field| field.name == part)?;
-            let field = &schema.fields[place];
-            steps.push(Step::Field(place, field.name));
-            field.kind
-        } else {
-            steps.push(Step::Key(part.clone()));
-            match kind? {
-                Kind::Map => Kind::Leaf(Leaf::Text),
-                Kind::ObjectMap(of) => Kind::Object(of),
-                Kind::Leaf(_) | Kind::Object(_) | Kind::Objects(_) => return None,
+        let (step, next_kind) = match kind {
+            None => field_step(schema, part)?,
+            Some(Kind::Object(schema_of) | Kind::Objects(schema_of)) => {
+                field_step(schema_of(), part)?
             }
+            Some(Kind::Map) => (Step::Key(part.clone()), Kind::Leaf(Leaf::Text)),
+            Some(Kind::ObjectMap(schema_of)) => (Step::Key(part.clone()), Kind::Object(schema_of)),
+            Some(Kind::Leaf(_)) => return None,
         };
-        inside = match found {
-            Kind::Object(of) | Kind::Objects(of) => Some(of()),
-            Kind::Leaf(_) | Kind::Map | Kind::ObjectMap(_) => None,
-        };
-        kind = Some(found);
+        steps.push(step);
+        kind = Some(next_kind);
     }
     Some((steps, kind?))
 }
 
+/// Returns the step to the field with this name, and the field's kind.
+fn field_step(schema: &'static Schema, name: &str) -> Option<(Step, Kind)> {
+    let index = schema.fields.iter().position(|field| field.name == name)?;
+    let field = &schema.fields[index];
+    Some((Step::Field(index, field.name), field.kind))
+}
+
+/// Returns the error for an unknown selector, which suggests the most similar valid one.
 fn unknown(selector: &Selector, schema: &'static Schema) -> Error {
     let selector = selector.dotted();
-    let nearest = (selector.len() <= SUGGEST_BYTES_MAX)
-        .then(|| known(schema))
+    let mut candidates = Vec::new();
+    if selector.len() <= SUGGEST_BYTES_MAX {
+        list_selectors(schema, "", 0, &mut candidates);
+    }
+
+    let nearest = candidates
         .into_iter()
-        .flatten()
-        .min_by_key(|known| distance(&selector, known));
+        .min_by_key(|candidate| distance(&selector, candidate));
     Error::UnknownSelector { selector, nearest }
 }
 
-/// Lists every selector of a schema, with `<any>` for the key of a map.
-fn known(schema: &'static Schema) -> Vec<String> {
-    fn walk(field: &Field, before: &str, depth: usize, found: &mut Vec<String>) {
-        let name = format!("{before}{}", field.name);
-        let (inside, before) = match field.kind {
-            Kind::Leaf(_) => (None, String::new()),
-            Kind::Map => {
-                found.push(format!("{name}.<any>"));
-                (None, String::new())
-            }
-            Kind::Object(of) | Kind::Objects(of) => (Some(of), format!("{name}.")),
-            Kind::ObjectMap(of) => (Some(of), format!("{name}.<any>.")),
-        };
-        if !matches!(field.kind, Kind::Object(_)) {
-            found.push(name);
-        }
-        if let Some(of) = inside.filter(|_| depth < KNOWN_DEPTH_MAX) {
-            for field in of().fields {
-                walk(field, &before, depth + 1, found);
-            }
-        }
-    }
-    let mut found = Vec::new();
+/// Appends every selector of a schema after `prefix`, with `<any>` for the key of a map.
+fn list_selectors(schema: &Schema, prefix: &str, depth: usize, selectors: &mut Vec<String>) {
     for field in schema.fields {
-        walk(field, "", 0, &mut found);
+        let name = format!("{prefix}{}", field.name);
+        if matches!(field.kind, Kind::Map) {
+            selectors.push(format!("{name}.<any>"));
+        }
+        // No operator applies to a structure itself.
+        if !matches!(field.kind, Kind::Object(_)) {
+            selectors.push(name.clone());
+        }
+
+        let (schema_of, inner_prefix) = match field.kind {
+            Kind::Object(schema_of) | Kind::Objects(schema_of) => (schema_of, format!("{name}.")),
+            Kind::ObjectMap(schema_of) => (schema_of, format!("{name}.<any>.")),
+            Kind::Leaf(_) | Kind::Map => continue,
+        };
+        if depth < KNOWN_DEPTH_MAX {
+            list_selectors(schema_of(), &inner_prefix, depth + 1, selectors);
+        }
     }
-    found
 }
 
 /// Counts the single-character edits between two texts (Levenshtein), letter case aside.
 fn distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();
+
+    // One row of the table is enough: `row[j]` is the distance from the characters of `from` read
+    // so far to the first `j` characters of `to`.
     let mut row: Vec<usize> = (0..=to.len()).collect();
     for (i, a) in from.chars().enumerate() {
         let mut diagonal = i;

@@ -72,23 +72,20 @@ pub enum Error {
 }
 
 impl fmt::Display for Error {
+    /// Writes the prefix that Consul's clients look for, and the reason. A client's own text is
+    /// shortened, because a filter may be several kilobytes long.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}: ")?;
+
         match self {
-            Self::TooLong { bytes } => {
-                write!(
-                    f,
-                    "the expression is {bytes} bytes long, at most {} are accepted",
-                    TEXT_BYTES_MAX
-                )
-            }
-            Self::TooDeep { at } => {
-                write!(f, "{at}: nested deeper than {} levels", DEPTH_MAX)
-            }
-            Self::TooManyPatterns => {
-                write!(f, "more than {} \"matches\" comparisons", PATTERNS_MAX)
-            }
+            Self::TooLong { bytes } => write!(
+                f,
+                "the expression is {bytes} bytes long, at most {TEXT_BYTES_MAX} are accepted"
+            ),
+            Self::TooDeep { at } => write!(f, "{at}: nested deeper than {DEPTH_MAX} levels"),
+            Self::TooManyPatterns => write!(f, "more than {PATTERNS_MAX} \"matches\" comparisons"),
             Self::Syntax { at, expected } => write!(f, "{at}: no match found, expected {expected}"),
+
             Self::UnknownSelector { selector, nearest } => {
                 write!(f, "Selector {:?} is not valid", echo(selector))?;
                 match nearest {
@@ -100,32 +97,26 @@ impl fmt::Display for Error {
                 selector,
                 operator,
                 allowed,
-            } => {
-                write!(
-                    f,
-                    "Invalid match operator {operator:?} for selector {:?}, which takes {allowed}",
-                    echo(selector)
-                )
-            }
+            } => write!(
+                f,
+                "Invalid match operator {operator:?} for selector {:?}, which takes {allowed}",
+                echo(selector)
+            ),
             Self::WrongValue {
                 selector,
                 value,
                 kind,
-            } => {
-                write!(
-                    f,
-                    "Failed to coerce value {:?} for selector {:?}: it is not {kind}",
-                    echo(value),
-                    echo(selector)
-                )
-            }
-            Self::BadPattern { pattern, reason } => {
-                write!(
-                    f,
-                    "Failed to compile regular expression {:?}: {reason}",
-                    echo(pattern)
-                )
-            }
+            } => write!(
+                f,
+                "Failed to coerce value {:?} for selector {:?}: it is not {kind}",
+                echo(value),
+                echo(selector)
+            ),
+            Self::BadPattern { pattern, reason } => write!(
+                f,
+                "Failed to compile regular expression {:?}: {reason}",
+                echo(pattern)
+            ),
         }
     }
 }

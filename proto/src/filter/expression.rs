@@ -57,6 +57,16 @@ impl Selector {
     pub(super) fn dotted(&self) -> String {
         self.0.join(".")
     }
+
+    /// Formats the parts as a JSON pointer (RFC 6901).
+    fn pointer(&self) -> String {
+        let mut pointer = String::new();
+        for part in &self.0 {
+            pointer.push('/');
+            pointer.push_str(&part.replace('~', "~0").replace('/', "~1"));
+        }
+        pointer
+    }
 }
 
 impl Comparison {
@@ -106,8 +116,8 @@ impl fmt::Display for Expression {
 }
 
 fn joined(f: &mut fmt::Formatter<'_>, terms: &[Expression], word: &str) -> fmt::Result {
-    for (place, term) in terms.iter().enumerate() {
-        if place > 0 {
+    for (index, term) in terms.iter().enumerate() {
+        if index > 0 {
             f.write_str(word)?;
         }
         operand(f, term)?;
@@ -140,18 +150,11 @@ impl fmt::Display for Comparison {
 impl fmt::Display for Selector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // `not` opens a negation, so a field of that name can only be written as a pointer.
-        let Some((first, rest)) = self
-            .0
-            .split_first()
-            .filter(|(first, _)| is_word(first) && *first != "not")
-        else {
-            let pointer = self.0.iter().fold(String::new(), |mut pointer, part| {
-                pointer.push('/');
-                pointer.push_str(&part.replace('~', "~0").replace('/', "~1"));
-                pointer
-            });
-            return quoted(f, &pointer);
+        let (first, rest) = match self.0.split_first() {
+            Some((first, rest)) if is_word(first) && first != "not" => (first, rest),
+            _ => return quoted(f, &self.pointer()),
         };
+
         f.write_str(first)?;
         for part in rest {
             if is_word(part) {

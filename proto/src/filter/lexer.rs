@@ -63,6 +63,7 @@ impl<'t> Lexer<'t> {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
             self.offset += 1;
         }
+
         let at = self.offset;
         let kind = match self.peek() {
             None => TokenKind::End,
@@ -106,35 +107,16 @@ impl<'t> Lexer<'t> {
         &rest[..length]
     }
 
+    /// Reads a word, and the names after it that are joined by dots and brackets.
     fn path(&mut self) -> Result<TokenKind<'t>, Error> {
         let begin = self.offset;
         let mut parts = vec![self.word().to_owned()];
         loop {
             match self.peek() {
-                Some(b'.') => {
-                    self.offset += 1;
-                    if !self.peek().is_some_and(begins_word) {
-                        return Err(self.expected(
-                            self.offset,
-                            "[a-zA-Z]; other names are written [\"name\"]",
-                        ));
-                    }
-                    parts.push(self.word().to_owned());
-                }
-                Some(b'[') => {
-                    self.offset += 1;
-                    parts.push(match self.peek() {
-                        Some(b'"') => self.quoted()?,
-                        Some(b'`') => self.raw()?,
-                        _ => return Err(self.expected(self.offset, "a quoted name")),
-                    });
-                    if self.peek() != Some(b']') {
-                        return Err(self.expected(self.offset, "\"]\""));
-                    }
-                    self.offset += 1;
-                }
-                // An unquoted word ends at a space, an operator or a parenthesis; `node-1` is three
-                // tokens.
+                Some(b'.') => parts.push(self.dotted_name()?),
+                Some(b'[') => parts.push(self.bracketed_name()?),
+                // An unquoted word must end at a space, an operator or a parenthesis, so `node-1`
+                // needs quotes.
                 Some(b' ' | b'\t' | b'\r' | b'\n' | b'(' | b')' | b'=' | b'!') | None => break,
                 Some(_) => {
                     return Err(self.expected(
@@ -144,18 +126,45 @@ impl<'t> Lexer<'t> {
                 }
             }
         }
+
         Ok(TokenKind::Path {
             text: &self.text[begin..self.offset],
             parts,
         })
     }
 
-    /// Reads `-`? (`0` | `[1-9][0-9]*`) (`.` `[0-9]+`)?
+    /// Reads `.name`.
+    fn dotted_name(&mut self) -> Result<String, Error> {
+        self.offset += 1;
+        if !self.peek().is_some_and(begins_word) {
+            return Err(self.expected(self.offset, "[a-zA-Z]; other names are written [\"name\"]"));
+        }
+        Ok(self.word().to_owned())
+    }
+
+    /// Reads `["name"]`, with either kind of quotes.
+    fn bracketed_name(&mut self) -> Result<String, Error> {
+        self.offset += 1;
+        let name = match self.peek() {
+            Some(b'"') => self.quoted()?,
+            Some(b'`') => self.raw()?,
+            _ => return Err(self.expected(self.offset, "a quoted name")),
+        };
+
+        if self.peek() != Some(b']') {
+            return Err(self.expected(self.offset, "\"]\""));
+        }
+        self.offset += 1;
+        Ok(name)
+    }
+
+    /// Reads a decimal number with an optional minus and fraction, and returns it as written.
     fn number(&mut self) -> Result<&'t str, Error> {
         let begin = self.offset;
         if self.peek() == Some(b'-') {
             self.offset += 1;
         }
+
         let whole = self.digits();
         if whole.is_empty() {
             return Err(self.expected(self.offset, "a digit"));
@@ -166,16 +175,19 @@ impl<'t> Lexer<'t> {
                 "a number without leading zeroes, or quotes around it",
             ));
         }
+
         if self.peek() == Some(b'.') {
             self.offset += 1;
             if self.digits().is_empty() {
                 return Err(self.expected(self.offset, "a digit"));
             }
         }
-        if self
+
+        // Values such as `10.0.0.1` or `10s` only begin like a number.
+        let continues = self
             .peek()
-            .is_some_and(|byte| continues_word(byte) || matches!(byte, b'.' | b'-' | b':'))
-        {
+            .is_some_and(|byte| continues_word(byte) || matches!(byte, b'.' | b'-' | b':'));
+        if continues {
             return Err(self.expected(
                 self.offset,
                 "the end of the number, or quotes around the value",
@@ -191,6 +203,7 @@ impl<'t> Lexer<'t> {
         &rest[..length]
     }
 
+    /// Reads a string in backquotes, which has no escapes.
     fn raw(&mut self) -> Result<String, Error> {
         let begin = self.offset;
         self.offset += 1;
@@ -207,6 +220,7 @@ impl<'t> Lexer<'t> {
     fn quoted(&mut self) -> Result<String, Error> {
         let begin = self.offset;
         self.offset += 1;
+
         // Bytes, not characters: `\xe2\x82\xac` is one character written as three escapes.
         let mut bytes = Vec::new();
         loop {
@@ -218,12 +232,14 @@ impl<'t> Lexer<'t> {
             match byte {
                 b'"' => break,
                 b'\\' => {
-                    let behind = unescape(self.text, self.offset, &mut bytes);
-                    self.offset = behind.map_err(|expected| self.expected(at, expected))?;
+                    self.offset = unescape(self.text, self.offset, &mut bytes)
+                        .map_err(|expected| self.expected(at, expected))?;
                 }
                 other => bytes.push(other),
             }
         }
+
+        // The cause has an offset in the unescaped bytes, which is not a position in the text.
         String::from_utf8(bytes).map_err(|_| self.expected(begin, "a string of valid UTF-8"))
     }
 }

@@ -4,6 +4,8 @@
 //! value is known only after its operator, so both interpretations are kept until then. Fields are
 //! not checked here.
 
+use std::mem::take;
+
 use super::error::Error;
 use super::expression::{Comparison, Expression, Literal, Operator, Selector};
 use super::lexer::{Lexer, Token, TokenKind};
@@ -54,28 +56,32 @@ impl<'t> Parser<'t> {
         Ok(found)
     }
 
+    /// Reads terms joined by `or`.
     fn any(&mut self, depth: usize) -> Result<Expression, Error> {
         let first = self.all(depth)?;
         let mut terms = vec![first];
         while self.keyword("or")? {
             terms.push(self.all(depth)?);
         }
-        Ok(single(terms, Expression::Any))
+        Ok(join_terms(terms, Expression::Any))
     }
 
+    /// Reads terms joined by `and`.
     fn all(&mut self, depth: usize) -> Result<Expression, Error> {
         let first = self.unary(depth)?;
         let mut terms = vec![first];
         while self.keyword("and")? {
             terms.push(self.unary(depth)?);
         }
-        Ok(single(terms, Expression::All))
+        Ok(join_terms(terms, Expression::All))
     }
 
+    /// Reads a negation, an expression in parentheses, or a comparison.
     fn unary(&mut self, depth: usize) -> Result<Expression, Error> {
         if depth > DEPTH_MAX {
             return Err(self.lexer.too_deep(self.ahead.at));
         }
+
         if self.keyword("not")? {
             return Ok(Expression::Not(Box::new(self.unary(depth + 1)?)));
         }
@@ -91,25 +97,20 @@ impl<'t> Parser<'t> {
         Ok(Expression::Compare(self.comparison()?))
     }
 
+    /// Reads an operand, an operator, and the second operand if the operator has one.
     fn comparison(&mut self) -> Result<Comparison, Error> {
-        let left_at = self.ahead.at;
         let left = self.operand("a selector, a value, \"not\" or \"(\"")?;
-        let (word, negated) = self.operator()?;
-        let (selector, operator) = match word {
-            Word::Equal => (
-                self.selector(left, left_at)?,
-                Operator::Equal(self.value()?),
-            ),
-            Word::Contains => (self.selector(left, left_at)?, Operator::In(self.value()?)),
-            Word::Matches => (
-                self.selector(left, left_at)?,
-                Operator::Matches(self.value()?),
-            ),
-            Word::Empty => (self.selector(left, left_at)?, Operator::Empty),
-            Word::In => {
-                let right_at = self.ahead.at;
+        let (kind, negated) = self.operator()?;
+
+        let (selector, operator) = match kind {
+            OperatorKind::Equal => (self.selector(left)?, Operator::Equal(self.value()?)),
+            OperatorKind::Contains => (self.selector(left)?, Operator::In(self.value()?)),
+            OperatorKind::Matches => (self.selector(left)?, Operator::Matches(self.value()?)),
+            OperatorKind::Empty => (self.selector(left)?, Operator::Empty),
+            // Only `in` has the selector on its right.
+            OperatorKind::In => {
                 let right = self.operand("a selector")?;
-                (self.selector(right, right_at)?, Operator::In(left.value))
+                (self.selector(right)?, Operator::In(left.value))
             }
         };
         Ok(Comparison {
@@ -119,82 +120,66 @@ impl<'t> Parser<'t> {
         })
     }
 
-    fn operator(&mut self) -> Result<(Word, bool), Error> {
+    /// Reads an operator. Also returns whether it is negated, as `!=` and `not in` are.
+    fn operator(&mut self) -> Result<(OperatorKind, bool), Error> {
         const EXPECTED: &str =
             "\"!=\", \"==\", \"contains\", \"in\", \"is\", \"matches\" or \"not\"";
-        match self.ahead.kind {
-            TokenKind::Equal => self.advance().map(|_| (Word::Equal, false)),
-            TokenKind::NotEqual => self.advance().map(|_| (Word::Equal, true)),
-            TokenKind::Path { text: "is", .. } => {
-                self.advance()?;
-                let negated = self.keyword("not")?;
-                if !self.keyword("empty")? {
-                    return Err(self.expected(if negated {
-                        "\"empty\""
-                    } else {
-                        "\"empty\" or \"not empty\""
-                    }));
-                }
-                Ok((Word::Empty, negated))
-            }
-            TokenKind::Path { text, .. } => {
-                let negated = self.keyword("not")?;
-                let word = match &self.ahead.kind {
-                    TokenKind::Path { text: "in", .. } => Word::In,
-                    TokenKind::Path {
-                        text: "contains", ..
-                    } => Word::Contains,
-                    TokenKind::Path {
-                        text: "matches", ..
-                    } => Word::Matches,
-                    _ if text == "not" => {
-                        return Err(self.expected("\"contains\", \"in\" or \"matches\""));
-                    }
-                    _ => return Err(self.expected(EXPECTED)),
-                };
-                self.advance()?;
-                Ok((word, negated))
-            }
-            _ => Err(self.expected(EXPECTED)),
+
+        if matches!(self.ahead.kind, TokenKind::Equal | TokenKind::NotEqual) {
+            let negated = self.advance()? == TokenKind::NotEqual;
+            return Ok((OperatorKind::Equal, negated));
+        }
+
+        // In `is not empty` the negation is the second word; in all other operators the first.
+        if self.keyword("is")? {
+            let negated = self.keyword("not")?;
+            return if self.keyword("empty")? {
+                Ok((OperatorKind::Empty, negated))
+            } else if negated {
+                Err(self.expected("\"empty\""))
+            } else {
+                Err(self.expected("\"empty\" or \"not empty\""))
+            };
+        }
+
+        let negated = self.keyword("not")?;
+        if self.keyword("in")? {
+            Ok((OperatorKind::In, negated))
+        } else if self.keyword("contains")? {
+            Ok((OperatorKind::Contains, negated))
+        } else if self.keyword("matches")? {
+            Ok((OperatorKind::Matches, negated))
+        } else if negated {
+            Err(self.expected("\"contains\", \"in\" or \"matches\""))
+        } else {
+            Err(self.expected(EXPECTED))
         }
     }
 
-    /// Reads something that may be a selector, a value, or either.
+    /// Reads a token that may be a selector, a value, or either. `expected` is for the error if it
+    /// is neither.
     fn operand(&mut self, expected: &'static str) -> Result<Operand, Error> {
-        if matches!(
-            self.ahead.kind,
-            TokenKind::Equal
-                | TokenKind::NotEqual
-                | TokenKind::Open
-                | TokenKind::Close
-                | TokenKind::End
-        ) {
-            return Err(self.expected(expected));
-        }
-        Ok(match self.advance()? {
-            TokenKind::Path { text, parts } => Operand {
-                value: Literal(text.to_owned()),
-                selector: Some(Selector(parts)),
-            },
+        let at = self.ahead.at;
+        // The token is consumed below, so its contents can be moved out.
+        let (text, selector) = match &mut self.ahead.kind {
+            TokenKind::Path { text, parts } => ((*text).to_owned(), Some(Selector(take(parts)))),
             TokenKind::Text(text) => {
-                let selector = pointer(&text);
-                Operand {
-                    value: Literal(text),
-                    selector,
-                }
+                let selector = pointer(text);
+                (take(text), selector)
             }
-            TokenKind::Number(text) => Operand {
-                value: Literal(text.to_owned()),
-                selector: None,
-            },
-            // Refused above, before anything was consumed.
+            TokenKind::Number(text) => ((*text).to_owned(), None),
             TokenKind::Equal
             | TokenKind::NotEqual
             | TokenKind::Open
             | TokenKind::Close
-            | TokenKind::End => {
-                return Err(self.expected(expected));
-            }
+            | TokenKind::End => return Err(self.expected(expected)),
+        };
+
+        self.advance()?;
+        Ok(Operand {
+            at,
+            value: Literal(text),
+            selector,
         })
     }
 
@@ -204,14 +189,15 @@ impl<'t> Parser<'t> {
             .value)
     }
 
-    fn selector(&self, operand: Operand, at: usize) -> Result<Selector, Error> {
+    fn selector(&self, operand: Operand) -> Result<Selector, Error> {
         operand
             .selector
-            .ok_or_else(|| self.lexer.expected(at, "a selector"))
+            .ok_or_else(|| self.lexer.expected(operand.at, "a selector"))
     }
 }
 
-enum Word {
+/// An operator without its negation and its operands.
+enum OperatorKind {
     Equal,
     In,
     Contains,
@@ -219,19 +205,21 @@ enum Word {
     Empty,
 }
 
+/// One side of a comparison, in both of its readings.
 struct Operand {
+    /// The byte offset at which it begins.
+    at: usize,
     value: Literal,
+    /// `None` if it cannot be read as a selector.
     selector: Option<Selector>,
 }
 
-fn single(mut terms: Vec<Expression>, list: fn(Vec<Expression>) -> Expression) -> Expression {
-    match terms.pop() {
-        Some(only) if terms.is_empty() => only,
-        Some(last) => {
-            terms.push(last);
-            list(terms)
-        }
-        None => list(terms),
+/// Combines terms with `join`; a single term stands for itself.
+fn join_terms(mut terms: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
+    if terms.len() == 1 {
+        terms.remove(0)
+    } else {
+        join(terms)
     }
 }
 

@@ -37,7 +37,8 @@ pub(super) enum Check {
     Text(String),
     Number(i64),
     Bool(bool),
-    Holds(String),
+    /// The value has this part, element or key.
+    Contains(String),
     Matches(Regex),
     Empty,
 }
@@ -57,10 +58,14 @@ impl Predicate {
     }
 }
 
+/// Follows a path from a value, and returns whether the value at its end passes the check. In a
+/// list on the way, one element that passes is enough.
 fn follow(value: Value<'_>, path: &[Step], check: &Check) -> bool {
     let Some((step, rest)) = path.split_first() else {
         return check.holds(value);
     };
+
+    // A list uses up no step, so its elements get the whole `path`.
     match (value, step) {
         (Value::Object(object), Step::Field(field, _)) => follow(object.get(*field), rest, check),
         (Value::Keyed(map), Step::Key(key)) => follow(map.at(key), rest, check),
@@ -82,14 +87,15 @@ fn follow(value: Value<'_>, path: &[Step], check: &Check) -> bool {
 }
 
 impl Check {
+    /// Returns whether a value passes the test. A missing value passes only `is empty`.
     fn holds(&self, value: Value<'_>) -> bool {
         match (self, value) {
             (Self::Text(wanted), Value::Text(text)) => wanted == text,
             (Self::Number(wanted), Value::Number(number)) => *wanted == number,
             (Self::Bool(wanted), Value::Bool(flag)) => *wanted == flag,
-            (Self::Holds(part), Value::Text(text)) => text.contains(part.as_str()),
-            (Self::Holds(key), Value::Keyed(map)) => !matches!(map.at(key), Value::Missing),
-            (Self::Holds(wanted), Value::Many(list)) => {
+            (Self::Contains(part), Value::Text(text)) => text.contains(part.as_str()),
+            (Self::Contains(key), Value::Keyed(map)) => !matches!(map.at(key), Value::Missing),
+            (Self::Contains(wanted), Value::Many(list)) => {
                 list.any(&mut |item| matches!(item, Value::Text(text) if text == wanted))
             }
             (Self::Matches(pattern), Value::Text(text)) => pattern.is_match(text),
@@ -115,7 +121,7 @@ fn json_holds(check: &Check, json: &Json) -> bool {
         Check::Text(wanted) => wanted == text,
         Check::Number(wanted) => json.as_i64().unwrap_or(0) == *wanted,
         Check::Bool(wanted) => json.as_bool().unwrap_or(false) == *wanted,
-        Check::Holds(part) => match json {
+        Check::Contains(part) => match json {
             Json::Array(list) => list.iter().any(|item| item.as_str() == Some(part.as_str())),
             Json::Object(map) => map.contains_key(part),
             _ => text.contains(part.as_str()),

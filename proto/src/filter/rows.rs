@@ -15,19 +15,23 @@ const TEXT: Kind = Kind::Leaf(Leaf::Text);
 const NUMBER: Kind = Kind::Leaf(Leaf::Number);
 const BOOL: Kind = Kind::Leaf(Leaf::Bool);
 const LIST: Kind = Kind::Leaf(Leaf::List);
+const ADDRESSES: Kind = Kind::ObjectMap(ServiceAddress::schema);
 
 macro_rules! fields {
     ($row:ident: $type:ty { $($name:literal $kind:expr => $value:expr,)* }) => {
         impl Fields for $type {
             fn schema() -> &'static Schema {
-                static SCHEMA: Schema = Schema { fields: &[$(Field { name: $name, kind: $kind }),*] };
+                static SCHEMA: Schema = Schema {
+                    fields: &[$(Field { name: $name, kind: $kind }),*],
+                };
                 &SCHEMA
             }
 
             fn get(&self, field: usize) -> Value<'_> {
                 let $row = self;
-                let mut place = 0..;
-                $(if place.next() == Some(field) {
+                // A macro cannot number its repetitions, so they are counted here.
+                let mut indexes = 0..;
+                $(if indexes.next() == Some(field) {
                     return $value;
                 })*
                 Value::Missing
@@ -80,7 +84,7 @@ fields!(row: NodeService {
     "Service" TEXT => Value::Text(row.service.as_str()),
     "Tags" LIST => Value::Many(&row.tags),
     "Address" TEXT => Value::Text(&row.address),
-    "TaggedAddresses" Kind::ObjectMap(ServiceAddress::schema) => Value::Keyed(&row.tagged_addresses),
+    "TaggedAddresses" ADDRESSES => Value::Keyed(&row.tagged_addresses),
     "Meta" Kind::Map => Value::Keyed(&row.meta),
     "Port" NUMBER => Value::Number(row.port.into()),
     "SocketPath" TEXT => Value::Text(&row.socket_path),
@@ -100,7 +104,7 @@ fields!(row: AgentService {
     "Port" NUMBER => Value::Number(row.port.into()),
     "Address" TEXT => Value::Text(&row.address),
     "SocketPath" TEXT => Value::Text(&row.socket_path),
-    "TaggedAddresses" Kind::ObjectMap(ServiceAddress::schema) => Value::Keyed(&row.tagged_addresses),
+    "TaggedAddresses" ADDRESSES => Value::Keyed(&row.tagged_addresses),
     "Weights" Kind::Object(Weights::schema) => row.weights.value(),
     "EnableTagOverride" BOOL => Value::Bool(row.enable_tag_override),
     "Datacenter" TEXT => Value::Text(&row.datacenter),
@@ -121,7 +125,7 @@ fields!(row: CatalogService {
     "ServiceName" TEXT => Value::Text(row.service_name.as_str()),
     "ServiceTags" LIST => Value::Many(&row.service_tags),
     "ServiceAddress" TEXT => Value::Text(&row.service_address),
-    "ServiceTaggedAddresses" Kind::ObjectMap(ServiceAddress::schema) => Value::Keyed(&row.service_tagged_addresses),
+    "ServiceTaggedAddresses" ADDRESSES => Value::Keyed(&row.service_tagged_addresses),
     "ServiceWeights" Kind::Object(Weights::schema) => row.service_weights.value(),
     "ServiceMeta" Kind::Map => Value::Keyed(&row.service_meta),
     "ServicePort" NUMBER => Value::Number(row.service_port.into()),
@@ -162,7 +166,9 @@ fn json(json: Option<&serde_json::Value>) -> Value<'_> {
 macro_rules! json_schema {
     ($name:ident { $($field:literal $kind:expr,)* }) => {
         fn $name() -> &'static Schema {
-            static SCHEMA: Schema = Schema { fields: &[$(Field { name: $field, kind: $kind }),*] };
+            static SCHEMA: Schema = Schema {
+                fields: &[$(Field { name: $field, kind: $kind }),*],
+            };
             &SCHEMA
         }
     };

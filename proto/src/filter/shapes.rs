@@ -42,12 +42,10 @@ impl<S: Shape> Fields for Document<S> {
     }
 
     fn get(&self, field: usize) -> Value<'_> {
-        S::schema()
-            .fields
-            .get(field)
-            .map_or(Value::Missing, |field| {
-                Value::Json(member(&self.json, field.name))
-            })
+        match S::schema().fields.get(field) {
+            Some(field) => Value::Json(member(&self.json, field.name)),
+            None => Value::Missing,
+        }
     }
 }
 
@@ -64,7 +62,9 @@ macro_rules! shapes {
 
         impl Shape for $name {
             fn schema() -> &'static Schema {
-                static SCHEMA: Schema = Schema { fields: &[$(Field { name: $field, kind: $kind }),*] };
+                static SCHEMA: Schema = Schema {
+                    fields: &[$(Field { name: $field, kind: $kind }),*],
+                };
                 &SCHEMA
             }
         }

@@ -8,7 +8,7 @@ pub const VALUES_MAX: usize = 1_000_000;
 /// The maximum number of lists and objects in a text.
 pub const CONTAINERS_MAX: usize = 200_000;
 
-/// The values that a text has had so far.
+/// The number of values that have been read from a text.
 #[derive(Default)]
 pub(super) struct Count {
     values: usize,
@@ -16,9 +16,15 @@ pub(super) struct Count {
 }
 
 impl Count {
-    pub(super) fn add(&mut self, is_container: bool) -> Result<(), Error> {
+    /// Counts a list or an object.
+    pub(super) fn add_container(&mut self) -> Result<(), Error> {
+        self.containers += 1;
+        self.add_value()
+    }
+
+    /// Counts any other value.
+    pub(super) fn add_value(&mut self) -> Result<(), Error> {
         self.values += 1;
-        self.containers += usize::from(is_container);
         if self.values > VALUES_MAX || self.containers > CONTAINERS_MAX {
             let limits = format!(
                 "at most {VALUES_MAX} are accepted, of which {CONTAINERS_MAX} lists and objects"
@@ -40,9 +46,11 @@ pub fn check_json_size(text: &str) -> Result<(), Error> {
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,
+            // The escaped byte is skipped, because it may be a quote.
             b'\\' => _ = bytes.next(),
             // One of these precedes every value but the outermost.
-            b',' | b'[' | b'{' if !is_quoted => count.add(byte != b',')?,
+            b',' if !is_quoted => count.add_value()?,
+            b'[' | b'{' if !is_quoted => count.add_container()?,
             _ => {}
         }
     }

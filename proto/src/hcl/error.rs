@@ -39,23 +39,16 @@ pub enum Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut place = |at: &Position| write!(f, "line {}, column {}: ", at.line, at.column);
+        if let Self::Syntax { at, .. } | Self::TooDeep { at } | Self::Twice { at, .. } = self {
+            write!(f, "line {}, column {}: ", at.line, at.column)?;
+        }
+
         match self {
-            Self::Syntax { at, expected } => {
-                place(at)?;
-                write!(f, "expected {expected}")
-            }
-            Self::TooDeep { at } => {
-                place(at)?;
-                write!(f, "nested deeper than {} levels", DEPTH_MAX)
-            }
-            Self::Twice { at, name } => {
-                place(at)?;
-                write!(
-                    f,
-                    "{:?} is given a second time",
-                    name.chars().take(ECHO_CHARS_MAX).collect::<String>()
-                )
+            Self::Syntax { expected, .. } => write!(f, "expected {expected}"),
+            Self::TooDeep { .. } => write!(f, "nested deeper than {DEPTH_MAX} levels"),
+            Self::Twice { name, .. } => {
+                let name: String = name.chars().take(ECHO_CHARS_MAX).collect();
+                write!(f, "{name:?} is given a second time")
             }
             Self::Json(reason) => f.write_str(reason),
         }

@@ -37,14 +37,12 @@ pub(super) struct Lexer<'t> {
 impl<'t> Lexer<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         // Some editors start a file with a byte order mark.
-        Self {
-            text,
-            offset: if text.starts_with('\u{feff}') {
-                '\u{feff}'.len_utf8()
-            } else {
-                0
-            },
-        }
+        let offset = if text.starts_with('\u{feff}') {
+            '\u{feff}'.len_utf8()
+        } else {
+            0
+        };
+        Self { text, offset }
     }
 
     /// The line and column of an offset.
@@ -127,24 +125,27 @@ impl<'t> Lexer<'t> {
     fn quoted(&mut self) -> Result<String, Error> {
         let begin = self.offset;
         let bytes = self.text.as_bytes();
+        self.offset += 1;
+
+        // Bytes, not characters: one character may be written as several escapes.
         let mut out = Vec::new();
         // The number of open braces since `${`.
         let mut braces = 0_usize;
-        self.offset += 1;
         loop {
             let at = self.offset;
             let byte = *bytes
                 .get(at)
                 .ok_or_else(|| self.expected(begin, "a closing '\"'"))?;
             self.offset += 1;
+
             match byte {
                 b'"' if braces == 0 => break,
                 b'\n' if braces == 0 => {
                     return Err(self.expected(at, "a closing '\"' in this line"));
                 }
                 b'\\' if braces == 0 => {
-                    let behind = unescape(self.text, self.offset, &mut out);
-                    self.offset = behind.map_err(|expected| self.expected(at, expected))?;
+                    self.offset = unescape(self.text, self.offset, &mut out)
+                        .map_err(|expected| self.expected(at, expected))?;
                     continue;
                 }
                 b'{' if braces > 0 || (at > begin + 1 && bytes[at - 1] == b'$') => braces += 1,
@@ -153,6 +154,8 @@ impl<'t> Lexer<'t> {
             }
             out.push(byte);
         }
+
+        // The cause has an offset in the unescaped bytes, which is not a position in the text.
         String::from_utf8(out).map_err(|_| self.expected(begin, "a string of valid UTF-8"))
     }
 
@@ -160,42 +163,40 @@ impl<'t> Lexer<'t> {
     /// the last line is removed from every line, if all of them have it.
     fn heredoc(&mut self) -> Result<String, Error> {
         let begin = self.offset;
-        let rest = self.rest();
-        let rest = rest
-            .strip_prefix("<<")
-            .ok_or_else(|| self.expected(begin, "\"<<\" and a name"))?;
-        let (rest, indented) = rest
-            .strip_prefix('-')
-            .map_or((rest, false), |rest| (rest, true));
-        let (name, body) = rest
-            .split_once('\n')
-            .ok_or_else(|| self.expected(begin, "lines behind \"<<\""))?;
+        let Some(rest) = self.rest().strip_prefix("<<") else {
+            return Err(self.expected(begin, "\"<<\" and a name"));
+        };
+        let is_indented = rest.starts_with('-');
+        let rest = rest.strip_prefix('-').unwrap_or(rest);
+        let Some((name, body)) = rest.split_once('\n') else {
+            return Err(self.expected(begin, "lines behind \"<<\""));
+        };
+
         let name = name.trim_end();
-        if name.is_empty()
-            || !name
-                .chars()
-                .all(|letter| letter.is_alphanumeric() || letter == '_')
-        {
+        let is_word = name
+            .chars()
+            .all(|letter| letter.is_alphanumeric() || letter == '_');
+        if name.is_empty() || !is_word {
             return Err(self.expected(
                 begin,
                 "\"<<\" and a name of letters, digits and _, alone in its line",
             ));
         }
+
         let mut lines = Vec::new();
-        let mut length = 0;
+        let mut line_offset = self.text.len() - body.len();
         for line in body.split_inclusive('\n') {
-            let last = line.trim_end();
-            if last.trim_start_matches([' ', '\t']) == name {
+            let trimmed = line.trim_end();
+            if trimmed.trim_start_matches([' ', '\t']) == name {
                 // The rest of the last line is parsed again, because it may end a list item.
-                self.offset = self.text.len() - body.len() + length + last.len();
-                let indent = &last[..last.len() - name.len()];
-                let strip = indented && lines.iter().all(|line: &&str| line.starts_with(indent));
-                return Ok(lines
-                    .iter()
-                    .map(|line| if strip { &line[indent.len()..] } else { line })
-                    .collect());
+                self.offset = line_offset + trimmed.len();
+                let indent = &trimmed[..trimmed.len() - name.len()];
+                return Ok(join_without_indent(
+                    &lines,
+                    if is_indented { indent } else { "" },
+                ));
             }
-            length += line.len();
+            line_offset += line.len();
             lines.push(line);
         }
         Err(self.expected(begin, "the name of this heredoc on a line of its own"))
@@ -216,41 +217,46 @@ fn continues_word(letter: char) -> bool {
     letter.is_alphanumeric() || matches!(letter, '_' | '-' | '.')
 }
 
-fn read_number(text: &str) -> Option<Number> {
-    let (negative, digits) = text
-        .strip_prefix('-')
-        .map_or((false, text), |digits| (true, digits));
-    let radix = |digits: &str, radix| {
-        let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        plain
-            .then(|| i128::from_str_radix(digits, radix).ok())
-            .flatten()
-    };
-    let whole = if let Some(digits) = digits
-        .strip_prefix("0x")
-        .or_else(|| digits.strip_prefix("0X"))
-    {
-        Some(radix(digits, 16)?)
-    } else if digits.len() > 1
-        && digits.starts_with('0')
-        && digits.bytes().all(|byte| byte.is_ascii_digit())
-    {
-        Some(radix(digits, 8)?)
-    } else if digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        Some(radix(digits, 10)?)
-    } else {
-        None
-    };
-    if let Some(whole) = whole {
-        return Number::from_i128(if negative { -whole } else { whole });
+/// Joins lines, and removes the indentation if all of them have it.
+fn join_without_indent(lines: &[&str], indent: &str) -> String {
+    if !lines.iter().all(|line| line.starts_with(indent)) {
+        return lines.concat();
     }
+    lines.iter().map(|line| &line[indent.len()..]).collect()
+}
+
+/// Parses a number in any of the notations of [`Lexer::number`].
+fn read_number(text: &str) -> Option<Number> {
+    let is_negative = text.starts_with('-');
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+
+    let hex_digits = unsigned
+        .strip_prefix("0x")
+        .or_else(|| unsigned.strip_prefix("0X"));
+    let (digits, radix) = match hex_digits {
+        Some(digits) => (digits, 16),
+        None if !unsigned.bytes().all(|byte| byte.is_ascii_digit()) => return read_float(text),
+        None if unsigned.len() > 1 && unsigned.starts_with('0') => (unsigned, 8),
+        None => (unsigned, 10),
+    };
+
+    // `from_str_radix` alone would accept a sign.
+    if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    let magnitude = i128::from_str_radix(digits, radix).ok()?;
+    Number::from_i128(if is_negative { -magnitude } else { magnitude })
+}
+
+fn read_float(text: &str) -> Option<Number> {
     // `parse` alone would accept words like "inf".
-    let plain = digits.starts_with(|first: char| first.is_ascii_digit() || first == '.')
-        && digits
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let is_numeric = unsigned.starts_with(|first: char| first.is_ascii_digit() || first == '.')
+        && unsigned
             .bytes()
             .all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'e' | b'E' | b'-' | b'+'));
-    plain
-        .then(|| text.parse().ok())
-        .flatten()
-        .and_then(Number::from_f64)
+    if !is_numeric {
+        return None;
+    }
+    Number::from_f64(text.parse().ok()?)
 }

@@ -30,12 +30,13 @@ pub fn parse(text: &str) -> Result<Value, Error> {
 /// The reason, with line and column.
 pub fn parse_file(text: &str) -> Result<(Value, Option<String>), Error> {
     let (value, repeated) = read(text)?;
-    let warning = |(at, name)| {
+    let warning = repeated.map(|(at, name)| {
         format!("{at}: {name:?} is repeated; the last value applies, and lists are joined")
-    };
-    Ok((value, repeated.map(warning)))
+    });
+    Ok((value, warning))
 }
 
+/// Parses either syntax. Also returns the first setting that an HCL text gives twice.
 fn read(text: &str) -> Result<(Value, Option<(Position, String)>), Error> {
     // Some editors begin a file with a byte-order mark.
     let plain = text.strip_prefix('\u{feff}').unwrap_or(text);

@@ -26,6 +26,7 @@ struct Reader<'t> {
     /// The current token.
     token: Token<'t>,
     count: Count,
+    /// The position and name of the first setting that is given twice.
     repeated: Option<(Position, String)>,
 }
 
@@ -45,54 +46,51 @@ impl<'t> Reader<'t> {
     /// Reads settings and blocks up to and including a token. Commas between them are optional.
     fn settings(&mut self, end: &TokenKind<'_>, depth: usize) -> Result<Map<String, Value>, Error> {
         let mut settings = Map::new();
-        loop {
-            if self.token.kind == *end {
-                self.take()?;
-                return Ok(settings);
-            }
+        while self.token.kind != *end {
             let keys = self.keys()?;
             // Each label may become an object.
-            (1..keys.len()).try_for_each(|_| self.count.add(true))?;
-            let alone = keys.len() == 1;
-            let value = match self.token.kind {
-                TokenKind::Assign if alone => {
-                    self.take()?;
-                    self.value(depth)?
-                }
-                TokenKind::OpenBrace => self.value(depth)?,
-                _ if alone => {
-                    return Err(self
-                        .lexer
-                        .expected(self.token.at, "\"=\", \"{\" or a label"));
-                }
-                _ => return Err(self.lexer.expected(self.token.at, "\"{\" or another label")),
-            };
-            self.place(&mut settings, keys, value)?;
+            for _label in &keys[1..] {
+                self.count.add_container()?;
+            }
+
+            // Only a block can have labels.
+            let has_labels = keys.len() > 1;
+            match self.token.kind {
+                TokenKind::OpenBrace => {}
+                _ if has_labels => return Err(self.expected("\"{\" or another label")),
+                TokenKind::Assign => drop(self.take()?),
+                _ => return Err(self.expected("\"=\", \"{\" or a label")),
+            }
+            let value = self.value(depth)?;
+            self.insert(&mut settings, keys, value)?;
+
             if self.token.kind == TokenKind::Comma {
                 self.take()?;
             }
         }
+
+        self.take()?;
+        Ok(settings)
     }
 
-    /// Reads a name and the labels after it.
+    /// Returns the error that something else was expected instead of the current token.
+    fn expected(&self, expected: &'static str) -> Error {
+        self.lexer.expected(self.token.at, expected)
+    }
+
+    /// Reads a name and the labels after it. The result is never empty.
     fn keys(&mut self) -> Result<Vec<Key>, Error> {
         let mut keys = Vec::new();
         loop {
-            match &mut self.token.kind {
-                TokenKind::Word(word) => {
-                    let name = (*word).to_owned();
-                    keys.push(Key {
-                        at: self.token.at,
-                        name,
-                    });
-                }
-                TokenKind::Text(text) => keys.push(Key {
-                    at: self.token.at,
-                    name: std::mem::take(text),
-                }),
-                _ if keys.is_empty() => return Err(self.lexer.expected(self.token.at, "a name")),
+            let name = match &mut self.token.kind {
+                TokenKind::Word(word) => (*word).to_owned(),
+                TokenKind::Text(text) => std::mem::take(text),
+                _ if keys.is_empty() => return Err(self.expected("a name")),
                 _ => return Ok(keys),
-            }
+            };
+            let at = self.token.at;
+            keys.push(Key { at, name });
+
             // Each label adds a level of nesting.
             if keys.len() > DEPTH_MAX {
                 return Err(Error::TooDeep {
@@ -103,6 +101,7 @@ impl<'t> Reader<'t> {
         }
     }
 
+    /// Reads one value, inside `depth` lists and objects.
     fn value(&mut self, depth: usize) -> Result<Value, Error> {
         let token = self.take()?;
         if depth >= DEPTH_MAX {
@@ -110,10 +109,11 @@ impl<'t> Reader<'t> {
                 at: self.lexer.position(token.at),
             });
         }
-        self.count.add(matches!(
-            token.kind,
-            TokenKind::OpenBrace | TokenKind::OpenBracket
-        ))?;
+        match token.kind {
+            TokenKind::OpenBrace | TokenKind::OpenBracket => self.count.add_container()?,
+            _ => self.count.add_value()?,
+        }
+
         match token.kind {
             TokenKind::Word("true") => Ok(Value::Bool(true)),
             TokenKind::Word("false") => Ok(Value::Bool(false)),
@@ -138,15 +138,15 @@ impl<'t> Reader<'t> {
             match self.token.kind {
                 TokenKind::Comma => drop(self.take()?),
                 TokenKind::CloseBracket => {}
-                _ => return Err(self.lexer.expected(self.token.at, "\",\" or \"]\"")),
+                _ => return Err(self.expected("\",\" or \"]\"")),
             }
         }
         self.take()?;
         Ok(Value::Array(list))
     }
 
-    /// Stores a value under its names. Several objects with the same names become a list.
-    fn place(
+    /// Stores a value under its name and labels. Several objects with the same ones become a list.
+    fn insert(
         &mut self,
         settings: &mut Map<String, Value>,
         keys: Vec<Key>,
@@ -157,15 +157,16 @@ impl<'t> Reader<'t> {
             return Ok(());
         };
         let labels: Vec<Key> = keys.collect();
-        let Some(present) = settings.get_mut(&key.name) else {
+        let Some(existing) = settings.get_mut(&key.name) else {
             settings.insert(key.name, nested(labels, value));
             return Ok(());
         };
-        match present {
+
+        match existing {
             // Blocks with different labels share one object.
-            Value::Object(inner) if !labels.is_empty() => self.place(inner, labels, value),
+            Value::Object(inner) if !labels.is_empty() => self.insert(inner, labels, value),
             Value::Object(_) if value.is_object() => {
-                *present = Value::Array(vec![present.take(), value]);
+                *existing = Value::Array(vec![existing.take(), value]);
                 Ok(())
             }
             // Checking the last element suffices, because only blocks follow blocks. Checking all
@@ -174,23 +175,33 @@ impl<'t> Reader<'t> {
                 list.push(nested(labels, value));
                 Ok(())
             }
-            _ if !present.is_object()
-                && !value.is_object()
-                && present.is_array() == value.is_array() =>
-            {
-                match (present, value) {
-                    (Value::Array(list), Value::Array(more)) => list.extend(more),
-                    (present, value) => *present = value,
-                }
-                self.repeated
-                    .get_or_insert_with(|| (self.lexer.position(key.at), key.name));
-                Ok(())
-            }
-            _ => Err(Error::Twice {
-                at: self.lexer.position(key.at),
-                name: key.name,
-            }),
+            _ => self.repeat_setting(existing, key, value),
         }
+    }
+
+    /// Handles a setting that is given again: two lists are joined, and a plain value replaces
+    /// another. Values of different forms are an error.
+    fn repeat_setting(
+        &mut self,
+        existing: &mut Value,
+        key: Key,
+        value: Value,
+    ) -> Result<(), Error> {
+        match (existing, value) {
+            (Value::Array(list), Value::Array(more)) => list.extend(more),
+            (Value::Array(_) | Value::Object(_), _) | (_, Value::Array(_) | Value::Object(_)) => {
+                return Err(Error::Twice {
+                    at: self.lexer.position(key.at),
+                    name: key.name,
+                });
+            }
+            (existing, value) => *existing = value,
+        }
+
+        if self.repeated.is_none() {
+            self.repeated = Some((self.lexer.position(key.at), key.name));
+        }
+        Ok(())
     }
 }
 
