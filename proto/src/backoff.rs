@@ -6,7 +6,7 @@ use std::time::Duration;
 /// further one, up to `max`.
 #[must_use]
 pub fn doubling(first: Duration, max: Duration, failures: u32) -> Duration {
-    first
-        .saturating_mul(1 << failures.saturating_sub(1).min(31))
-        .min(max)
+    // A larger shift would overflow the factor, which is a `u32`.
+    let doublings = failures.saturating_sub(1).min(31);
+    first.saturating_mul(1 << doublings).min(max)
 }

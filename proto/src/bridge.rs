@@ -13,7 +13,7 @@ pub const BRIDGE: &str = "callboard-bridge";
 pub const MASK: &str = "callboard-bridge:moving";
 /// The prefix of the bridge's keys, which are neither copied nor forwarded.
 pub const KEYS: &str = "callboard-bridge/";
-/// The prefix of those that need `acl:write`, because they hold secrets or say where tokens are
+/// The prefix of the keys that need `acl:write`, because they hold secrets or say where tokens are
 /// sent.
 pub const PRIVATE: &str = "callboard-bridge/state/";
 /// The key with the [`Move`].
@@ -49,7 +49,10 @@ impl Side {
     /// The opposite side.
     #[must_use]
     pub fn other(self) -> Side {
-        [Side::Callboard, Side::Consul][self]
+        match self {
+            Side::Consul => Side::Callboard,
+            Side::Callboard => Side::Consul,
+        }
     }
 }
 
@@ -111,8 +114,8 @@ pub struct Move {
     pub agents: Vec<String>,
     /// Whether the servers reach Consul. Otherwise they refuse the writes that belong there.
     pub forwards: bool,
-    /// The accessor id of the bridge's token in Callboard, for which its token in Consul stands
-    /// in.
+    /// The accessor id of the bridge's token in Callboard. In Consul, the bridge's token there is
+    /// used in its place.
     pub operator: Option<String>,
     /// The ids of the objects that only Callboard has, and that are changed there.
     pub own: BTreeSet<String>,

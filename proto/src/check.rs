@@ -120,8 +120,8 @@ pub struct Check {
     pub modified: Index,
 }
 
-// No limit of a valid definition is NaN. With this, two `Arc`s of one row are equal without a look
-// at its fields.
+// `Eq` is sound because no limit of a valid definition is NaN. It lets two `Arc`s of the same row
+// compare equal by their pointers, without a comparison of the fields.
 impl Eq for Check {}
 
 impl Check {

@@ -42,6 +42,7 @@ pub enum InvalidCoordinate {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Coordinate"))]
 #[serde(rename_all = "PascalCase")]
+// The name of this struct is part of serde's error texts, which clients see.
 pub(crate) struct Written {
     /// The point, in eight dimensions.
     vec: Vec<f64>,
@@ -77,11 +78,10 @@ impl TryFrom<Written> for Coordinate {
     type Error = InvalidCoordinate;
 
     fn try_from(from: Written) -> Result<Coordinate, InvalidCoordinate> {
-        let length = from.vec.len();
         let point = from
             .vec
             .try_into()
-            .map_err(|_| InvalidCoordinate::Dimensions(length))?;
+            .map_err(|vec: Vec<f64>| InvalidCoordinate::Dimensions(vec.len()))?;
         Coordinate::new(point, from.error, from.adjustment, from.height)
     }
 }
@@ -110,15 +110,16 @@ impl Coordinate {
         height: f64,
     ) -> Result<Coordinate, InvalidCoordinate> {
         let mut numbers = point.iter().chain([&error, &adjustment, &height]);
-        match numbers.all(|number| number.is_finite() && number.abs() <= NUMBER_MAX) {
-            true => Ok(Coordinate {
-                point,
-                error,
-                adjustment,
-                height,
-            }),
-            false => Err(InvalidCoordinate::Number),
+        if !numbers.all(|number| number.is_finite() && number.abs() <= NUMBER_MAX) {
+            return Err(InvalidCoordinate::Number);
         }
+
+        Ok(Coordinate {
+            point,
+            error,
+            adjustment,
+            height,
+        })
     }
 
     /// The point without the height.

@@ -173,11 +173,12 @@ impl Limits {
     /// Returns whether no limit is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        *self
-            == Limits {
-                pid: self.pid,
-                ..Limits::default()
-            }
+        // The process id is not a limit.
+        let without_limits = Limits {
+            pid: self.pid,
+            ..Limits::default()
+        };
+        *self == without_limits
     }
 }
 

@@ -23,15 +23,23 @@ pub struct DurationError {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GoDuration(pub i64);
 
-const UNITS: [(&str, i64); 8] = [
+// Units, in nanoseconds.
+const MICROSECOND: u64 = 1_000;
+const MILLISECOND: u64 = 1_000 * MICROSECOND;
+const SECOND: u64 = 1_000 * MILLISECOND;
+const MINUTE: u64 = 60 * SECOND;
+const HOUR: u64 = 60 * MINUTE;
+
+const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("μs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
+    ("us", MICROSECOND),
+    // The micro sign and the Greek letter mu.
+    ("µs", MICROSECOND),
+    ("μs", MICROSECOND),
+    ("ms", MILLISECOND),
+    ("s", SECOND),
+    ("m", MINUTE),
+    ("h", HOUR),
 ];
 
 impl GoDuration {
@@ -41,9 +49,11 @@ impl GoDuration {
     /// When a unit is missing or unknown, a number is malformed, or the sum does not fit (292
     /// years).
     pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
-        parse(text).map(GoDuration).ok_or_else(|| DurationError {
-            text: text.chars().take(64).collect(),
-        })
+        parse_nanos(text)
+            .map(GoDuration)
+            .ok_or_else(|| DurationError {
+                text: text.chars().take(64).collect(),
+            })
     }
 
     /// The duration; zero if it is negative.
@@ -65,92 +75,109 @@ impl From<Duration> for GoDuration {
     }
 }
 
-fn parse(text: &str) -> Option<i64> {
-    let (negative, mut rest) = match text.as_bytes().first()? {
+/// Parses an optional sign and a sum of terms, such as `-1h30m`.
+fn parse_nanos(text: &str) -> Option<i64> {
+    let (is_negative, mut rest) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),
         b'+' => (false, &text[1..]),
         _ => (false, text),
     };
+    // Only zero needs no unit.
     if rest == "0" {
         return Some(0);
     }
     if rest.is_empty() {
         return None;
     }
-    let mut total: i128 = 0;
+
+    let mut total: i64 = 0;
     while !rest.is_empty() {
-        let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
-        let whole_len = digits(rest);
-        let (whole, after) = rest.split_at(whole_len);
-        let (fraction, after) = match after.strip_prefix('.') {
-            Some(after) => after.split_at(digits(after)),
-            None => ("", after),
-        };
-        if (whole.is_empty() && fraction.is_empty()) || whole.len() > 19 {
-            return None;
-        }
-        let unit_len = after
-            .find(|c: char| c == '.' || c.is_ascii_digit())
-            .unwrap_or(after.len());
-        let (unit, after) = after.split_at(unit_len);
-        let scale = i128::from(UNITS.iter().find(|(name, _)| *name == unit)?.1);
-        let whole: i128 = if whole.is_empty() {
-            0
-        } else {
-            whole.parse().ok()?
-        };
-        total += whole * scale;
-        // Digits after the 18th of a fraction are below a nanosecond for every unit.
-        let fraction = &fraction[..fraction.len().min(18)];
-        if !fraction.is_empty() {
-            let value: i128 = fraction.parse().ok()?;
-            total += value * scale / 10i128.pow(fraction.len() as u32);
-        }
-        if total > i128::from(i64::MAX) {
-            return None;
-        }
-        rest = after;
+        let (nanos, after_term) = parse_term(rest)?;
+        total = total.checked_add(nanos)?;
+        rest = after_term;
     }
-    let total = i64::try_from(total).ok()?;
-    Some(if negative { -total } else { total })
+    Some(if is_negative { -total } else { total })
+}
+
+/// Parses a number with its unit at the start of a text, such as `1.5s`. Returns its nanoseconds
+/// and the rest of the text.
+fn parse_term(text: &str) -> Option<(i64, &str)> {
+    let (whole, rest) = split_digits(text);
+    let (fraction, rest) = match rest.strip_prefix('.') {
+        Some(after_point) => split_digits(after_point),
+        None => ("", rest),
+    };
+    // No `i64` has more than 19 digits. This also keeps the product below within an `i128`.
+    if (whole.is_empty() && fraction.is_empty()) || whole.len() > 19 {
+        return None;
+    }
+
+    let unit_len = rest
+        .find(|c: char| c == '.' || c.is_ascii_digit())
+        .unwrap_or(rest.len());
+    let (unit, rest) = rest.split_at(unit_len);
+    let (_, unit_nanos) = UNITS.iter().find(|(name, _)| *name == unit)?;
+    let unit_nanos = i128::from(*unit_nanos);
+
+    let mut nanos = 0;
+    if !whole.is_empty() {
+        nanos += whole.parse::<i128>().ok()? * unit_nanos;
+    }
+    // Digits after the 18th of a fraction are below a nanosecond for every unit.
+    let fraction = &fraction[..fraction.len().min(18)];
+    if !fraction.is_empty() {
+        nanos += fraction.parse::<i128>().ok()? * unit_nanos / 10i128.pow(fraction.len() as u32);
+    }
+    Some((i64::try_from(nanos).ok()?, rest))
+}
+
+/// Splits a text after its leading digits.
+fn split_digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
 impl fmt::Display for GoDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let nanos = self.0.unsigned_abs();
-        if nanos == 0 {
-            return f.write_str("0s");
-        }
         if self.0 < 0 {
             f.write_str("-")?;
         }
-        let decimal = |f: &mut fmt::Formatter<'_>, value: u64, unit: u64, name: &str| {
-            let whole = value / unit;
-            let rest = value % unit;
-            if rest == 0 {
-                return write!(f, "{whole}{name}");
-            }
-            let width = unit.ilog10() as usize;
-            let fraction = format!("{rest:0width$}");
-            write!(f, "{whole}.{}{name}", fraction.trim_end_matches('0'))
-        };
+
+        let nanos = self.0.unsigned_abs();
         match nanos {
-            0..1_000 => write!(f, "{nanos}ns"),
-            1_000..1_000_000 => decimal(f, nanos, 1_000, "µs"),
-            1_000_000..1_000_000_000 => decimal(f, nanos, 1_000_000, "ms"),
+            0 => f.write_str("0s"),
+            1..MICROSECOND => write!(f, "{nanos}ns"),
+            MICROSECOND..MILLISECOND => write_decimal(f, nanos, MICROSECOND, "µs"),
+            MILLISECOND..SECOND => write_decimal(f, nanos, MILLISECOND, "ms"),
+            // Go omits only leading units that are zero: an hour is `1h0m0s`.
             _ => {
-                let minutes = nanos / 60_000_000_000;
-                let seconds = nanos % 60_000_000_000;
-                if minutes >= 60 {
-                    write!(f, "{}h", minutes / 60)?;
+                if nanos >= HOUR {
+                    write!(f, "{}h", nanos / HOUR)?;
                 }
-                if minutes > 0 {
-                    write!(f, "{}m", minutes % 60)?;
+                if nanos >= MINUTE {
+                    write!(f, "{}m", nanos % HOUR / MINUTE)?;
                 }
-                decimal(f, seconds, 1_000_000_000, "s")
+                write_decimal(f, nanos % MINUTE, SECOND, "s")
             }
         }
     }
+}
+
+/// Writes nanoseconds in a unit that is a power of ten, without trailing zeros: `1.5s`.
+fn write_decimal(
+    f: &mut fmt::Formatter<'_>,
+    nanos: u64,
+    unit_nanos: u64,
+    unit: &str,
+) -> fmt::Result {
+    let whole = nanos / unit_nanos;
+    let remainder = nanos % unit_nanos;
+    if remainder == 0 {
+        return write!(f, "{whole}{unit}");
+    }
+
+    let width = unit_nanos.ilog10() as usize;
+    let fraction = format!("{remainder:0width$}");
+    write!(f, "{whole}.{}{unit}", fraction.trim_end_matches('0'))
 }
 
 impl Serialize for GoDuration {
@@ -203,9 +230,10 @@ impl serde::de::Visitor<'_> for Visitor {
     }
 
     fn visit_u64<E: serde::de::Error>(self, nanos: u64) -> Result<GoDuration, E> {
-        i64::try_from(nanos)
-            .map(GoDuration)
-            .map_err(|_| E::custom("duration is longer than 292 years"))
+        let Ok(nanos) = i64::try_from(nanos) else {
+            return Err(E::custom("duration is longer than 292 years"));
+        };
+        Ok(GoDuration(nanos))
     }
 
     fn visit_f64<E: serde::de::Error>(self, nanos: f64) -> Result<GoDuration, E> {

@@ -44,6 +44,7 @@ fn escaped_byte(
     bytes: &mut Vec<u8>,
 ) -> Result<usize, &'static str> {
     let code = code(text, offset, length, radix)?;
+    // Three octal digits can exceed a byte; that is the only possible failure.
     bytes.push(u8::try_from(code).map_err(|_| UNKNOWN)?);
     Ok(offset + length)
 }
@@ -60,6 +61,7 @@ fn escaped_char(
     Ok(offset + length)
 }
 
+/// Parses exactly `length` digits at `offset`.
 fn code(text: &str, offset: usize, length: usize, radix: u32) -> Result<u32, &'static str> {
     // `from_str_radix` alone would accept a sign.
     text.get(offset..offset + length)

@@ -46,7 +46,8 @@ impl FromStr for Index {
 
     fn from_str(text: &str) -> Result<Index, Self::Err> {
         // Go's ParseUint takes no sign; Rust's parser would accept a leading plus.
-        let digits = text.strip_prefix('+').map_or(text, |_| "+");
+        // A `ParseIntError` cannot be constructed, so a lone plus provokes one.
+        let digits = if text.starts_with('+') { "+" } else { text };
         digits.parse().map(Index)
     }
 }
@@ -59,26 +60,27 @@ pub const WAIT_MAX: Duration = Duration::from_secs(600);
 /// How long a blocking query waits: the requested time within the limits, plus a random share of up
 /// to a sixteenth, so that many clients do not return at the same time.
 ///
-/// `dice` is a random number. The result never exceeds `wait + wait/16`, which clients expect.
+/// `random` is any random number. The result never exceeds `wait + wait/16`, which clients expect.
 #[must_use]
-pub fn wait_for(wish: Option<Duration>, dice: u64) -> Duration {
-    wait_within(wish, WAIT_DEFAULT, WAIT_MAX, dice)
+pub fn wait_for(requested: Option<Duration>, random: u64) -> Duration {
+    wait_within(requested, WAIT_DEFAULT, WAIT_MAX, random)
 }
 
 /// Like [`wait_for`], with limits set by the operator.
 #[must_use]
 pub fn wait_within(
-    wish: Option<Duration>,
+    requested: Option<Duration>,
     default: Duration,
     max: Duration,
-    dice: u64,
+    random: u64,
 ) -> Duration {
-    let wait = match wish {
+    let wait = match requested {
         None | Some(Duration::ZERO) => default.min(max),
-        Some(wish) => wish.min(max),
+        Some(requested) => requested.min(max),
     };
-    let spread = (wait / 16).as_nanos() as u64;
-    wait + Duration::from_nanos(if spread == 0 { 0 } else { dice % (spread + 1) })
+
+    let jitter_max_ns = (wait / 16).as_nanos() as u64;
+    wait + Duration::from_nanos(random % (jitter_max_ns + 1))
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use crate::text::{Map, Meta, Tags, Text};
 /// since 1970. Set by the SDK; callers use it for a slow start.
 pub const STARTED_META: &str = "callboard-started";
 
-/// The suffix of [`Instance::proxy`] and `Check::shown_definition` of rows that an application
-/// registered on a node that it named. Nodes of every release read these texts with white space at
-/// the end, and no client sees it.
+/// Marks a row that an application registered on a node named with `?node=`. The mark is a suffix
+/// of [`Instance::proxy`] or `Check::shown_definition`. Nodes of every release accept white space
+/// at the end of these texts, and no client sees it.
 pub(crate) const OF_APPLICATION: &str = " ";
 
 /// How often an instance is selected, relative to the other instances.
@@ -103,9 +103,10 @@ impl Instance {
     /// The port with a name, if the instance has it; without a name, the default port.
     #[must_use]
     pub fn port_of(&self, name: Option<&str>) -> Option<u16> {
-        name.map_or(Some(self.port), |name| {
-            crate::ports::find(self.meta.get(crate::ports::PORTS_META)?, name)
-        })
+        match name {
+            Some(name) => crate::ports::find(self.meta.get(crate::ports::PORTS_META)?, name),
+            None => Some(self.port),
+        }
     }
 
     /// The service for which it accepts mutual TLS: its own, natively, or the one that it proxies.

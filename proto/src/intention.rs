@@ -5,8 +5,6 @@
 //! destination outranks an exact source. Without a match the default applies. Used by the HTTP API,
 //! and by services that authorize calls.
 
-use std::fmt::Write as _;
-
 use percent_encoding::percent_decode_str;
 
 pub use crate::config_entry::intentions::{ANY, precedence};
@@ -68,6 +66,16 @@ impl<'a> Intention<'a> {
         }
     }
 
+    /// Consul's wording of the reason for a decision by this intention. `layer` is `L4` or `L7`.
+    fn reason(&self, layer: &str, effect: std::fmt::Arguments<'_>) -> String {
+        format!(
+            "Matched {layer} intention: default/{} => default/{} (Precedence: {}, {effect})",
+            self.source.name,
+            self.destination,
+            self.precedence()
+        )
+    }
+
     /// The sort key: precedence, then the order in lists.
     fn rank(&self) -> (std::cmp::Reverse<u8>, &'a str, &'a str) {
         (
@@ -88,7 +96,7 @@ pub fn sorted<'a>(all: impl IntoIterator<Item = Intention<'a>>) -> Vec<Intention
 
 /// The decision about a call.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Verdict<'a> {
+pub enum IntentionDecision<'a> {
     /// An intention allows or denies it.
     Matched(Intention<'a>, Action),
     /// An intention with permissions: each request must be checked.
@@ -97,44 +105,34 @@ pub enum Verdict<'a> {
     Default(Action),
 }
 
-impl Verdict<'_> {
+// The former name. An alias could not be used to import the variants.
+#[doc(hidden)]
+pub use IntentionDecision as Verdict;
+
+impl IntentionDecision<'_> {
     /// Returns whether every request is allowed.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
         matches!(
             self,
-            Verdict::Matched(_, Action::Allow) | Verdict::Default(Action::Allow)
+            IntentionDecision::Matched(_, Action::Allow)
+                | IntentionDecision::Default(Action::Allow)
         )
     }
 
     /// The reason, as readable text.
     #[must_use]
     pub fn reason(&self) -> String {
-        let mut text = String::new();
-        let name = |text: &mut String, intention: &Intention<'_>| {
-            // Writing to a String cannot fail.
-            let _ = write!(
-                text,
-                "intention: default/{} => default/{} (Precedence: {}, ",
-                intention.source.name,
-                intention.destination,
-                intention.precedence()
-            );
-        };
         match self {
-            Verdict::Matched(intention, action) => {
-                text.push_str("Matched L4 ");
-                name(&mut text, intention);
-                let _ = write!(text, "Action: {})", action.as_str().to_uppercase());
+            Self::Matched(intention, action) => {
+                let action = action.as_str().to_uppercase();
+                intention.reason("L4", format_args!("Action: {action}"))
             }
-            Verdict::ByRequest(intention, permissions) => {
-                text.push_str("Matched L7 ");
-                name(&mut text, intention);
-                let _ = write!(text, "Permissions: {})", permissions.len());
+            Self::ByRequest(intention, permissions) => {
+                intention.reason("L7", format_args!("Permissions: {}", permissions.len()))
             }
-            Verdict::Default(_) => text.push_str("Default behavior configured by ACLs"),
+            Self::Default(_) => "Default behavior configured by ACLs".to_owned(),
         }
-        text
     }
 }
 
@@ -145,16 +143,17 @@ pub fn decide<'a>(
     source: &str,
     destination: &str,
     default: Action,
-) -> Verdict<'a> {
-    let fitting = all
+) -> IntentionDecision<'a> {
+    let matching = all
         .into_iter()
         .filter(|intention| intention.fits(source, destination));
-    match fitting.min_by(|one, other| one.rank().cmp(&other.rank())) {
-        None => Verdict::Default(default),
-        Some(intention) => match intention.source.action {
-            Some(action) => Verdict::Matched(intention, action),
-            None => Verdict::ByRequest(intention, &intention.source.permissions),
-        },
+    let Some(intention) = matching.min_by_key(Intention::rank) else {
+        return IntentionDecision::Default(default);
+    };
+
+    match intention.source.action {
+        Some(action) => IntentionDecision::Matched(intention, action),
+        None => IntentionDecision::ByRequest(intention, &intention.source.permissions),
     }
 }
 
@@ -173,26 +172,19 @@ impl ServiceId {
     #[must_use]
     pub fn parse(uri: &str) -> Option<ServiceId> {
         let (trust_domain, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
-        let parts: Vec<&str> = path.split('/').collect();
-        let (namespace, service) = match parts[..] {
-            ["ns", namespace, "dc", datacenter, "svc", service] if !datacenter.is_empty() => {
-                (namespace, service)
-            }
-            [
-                "ap",
-                "default",
-                "ns",
-                namespace,
-                "dc",
-                datacenter,
-                "svc",
-                service,
-            ] if !datacenter.is_empty() => (namespace, service),
-            _ => return None,
+
+        // Only the partition and the namespace `default` exist.
+        let path = path.strip_prefix("ap/default/").unwrap_or(path);
+        let segments: Vec<&str> = path.split('/').collect();
+        let ["ns", "default", "dc", datacenter, "svc", service] = segments[..] else {
+            return None;
         };
+
         let service = percent_decode_str(service).decode_utf8().ok()?.into_owned();
-        let known = namespace == "default" && !trust_domain.is_empty() && !service.is_empty();
-        known.then(|| ServiceId {
+        if trust_domain.is_empty() || datacenter.is_empty() || service.is_empty() {
+            return None;
+        }
+        Some(ServiceId {
             trust_domain: trust_domain.to_owned(),
             service,
         })
@@ -256,8 +248,8 @@ mod tests {
         fn the_one_that_names_more_counts(entries in entries(), source in "[abcd]", destination in "[abcd]", open in any::<bool>()) {
             let default = if open { Action::Allow } else { Action::Deny };
             let expected = naive(&entries, &source, &destination).unwrap_or(default);
-            let verdict = decide(Intention::all(&entries), &source, &destination, default);
-            prop_assert_eq!(verdict.is_allowed(), expected == Action::Allow);
+            let decision = decide(Intention::all(&entries), &source, &destination, default);
+            prop_assert_eq!(decision.is_allowed(), expected == Action::Allow);
         }
 
         #[test]
@@ -312,10 +304,10 @@ mod tests {
             }],
             ..ServiceIntentions::default()
         };
-        let verdict = decide(Intention::all([&entry]), "a", "web", Action::Allow);
+        let decision = decide(Intention::all([&entry]), "a", "web", Action::Allow);
         let expected =
             "Matched L4 intention: default/a => default/web (Precedence: 9, Action: DENY)";
-        assert_eq!(verdict.reason(), expected);
+        assert_eq!(decision.reason(), expected);
         assert!(decide(Intention::all([&entry]), "b", "web", Action::Allow).is_allowed());
     }
 }

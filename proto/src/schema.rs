@@ -71,16 +71,23 @@ pub(crate) fn with_service_ports(schema: &mut Schema) {
 
 fn ports() -> serde_json::Value {
     let port = serde_json::json!({"type": "integer", "minimum": 0, "maximum": 65535});
+    let properties = serde_json::json!({
+        "Name": {"type": "string"},
+        "Port": port,
+        "Default": {"type": "boolean"},
+    });
     serde_json::json!({
         "type": ["array", "null"],
-        "description": "Named ports, of which one is the default; stored as the metadata callboard-ports",
-        "items": {"type": "object", "properties": {"Name": {"type": "string"}, "Port": port, "Default": {"type": "boolean"}}},
+        "description": "Named ports, of which one is the default; stored as the metadata \
+                        callboard-ports",
+        "items": {"type": "object", "properties": properties},
     })
 }
 
 inline!(GoDuration, "Duration", {
     "type": "string",
-    "description": "A duration in Go's notation, such as 10s or 1m30s; in requests also a number of nanoseconds"
+    "description": "A duration in Go's notation, such as 10s or 1m30s; in requests also a number \
+                    of nanoseconds"
 });
 inline!(LockDelay, "LockDelay", {
     "type": ["string", "integer"],

@@ -6,11 +6,15 @@ use std::time::Duration;
 
 use crate::config_entry::{FailoverTarget, InvalidEntry, POLICIES, ServiceResolver};
 
+/// The prefix of the keys for [`Spill`].
 const SPILL: &str = "callboard-spill-";
+/// Followed by the caller's datacenter: the datacenters that it fails over to, in order.
 const ORDER: &str = "callboard-failover-";
+/// Followed by a datacenter: the load balancing policy among its instances.
 const POLICY: &str = "callboard-policy-";
+/// The key for [`has_strict_subsets`].
 const STRICT: &str = "callboard-strict-subsets";
-/// The default time in which all calls return.
+/// The default time in which all calls return to a recovered target.
 const RETURN_SECONDS: u32 = 30;
 
 /// Returns the name of a service in another datacenter, as in DNS: `web.service.dc2.consul`.
@@ -75,16 +79,19 @@ impl Spill {
     /// another datacenter.
     #[must_use]
     pub fn of(resolver: &ServiceResolver, leaves_datacenter: bool) -> Self {
-        let number = |name| setting(resolver, SPILL, name)?.parse::<u32>().ok();
         let mut spill = Self {
-            below_percent: number("below"),
-            instances: number("instances"),
+            below_percent: spill_setting(resolver, "below"),
+            instances: spill_setting(resolver, "instances"),
             return_seconds: None,
         };
-        let default = (leaves_datacenter || spill.has_threshold()).then_some(RETURN_SECONDS);
-        spill.return_seconds = number("return-seconds")
-            .or(default)
-            .filter(|seconds| *seconds > 0);
+
+        spill.return_seconds = match spill_setting(resolver, "return-seconds") {
+            // Calls return at once.
+            Some(0) => None,
+            Some(seconds) => Some(seconds),
+            None if leaves_datacenter || spill.has_threshold() => Some(RETURN_SECONDS),
+            None => None,
+        };
         spill
     }
 
@@ -100,69 +107,87 @@ impl Spill {
         if target.usable == 0 {
             return 0.0;
         }
-        let percent = 100.0 * target.usable_weight as f64 / target.full_weight as f64;
-        let part = |has: f64, needs: Option<u32>| {
-            needs.map_or(1.0, |needs| (has / f64::from(needs)).min(1.0))
-        };
-        part(percent, self.below_percent).min(part(target.usable.into(), self.instances))
+
+        let usable_percent = 100.0 * target.usable_weight as f64 / target.full_weight as f64;
+        let by_weight = fraction_of_threshold(usable_percent, self.below_percent);
+        let by_count = fraction_of_threshold(target.usable.into(), self.instances);
+        by_weight.min(by_count)
     }
 
-    /// Returns the share to which that of a recovered target may grow within a time.
+    /// Returns the largest share that a recovered target may have, `elapsed` after it had `share`.
     #[must_use]
     pub fn ceiling(&self, share: f64, elapsed: Duration) -> f64 {
-        self.return_seconds.map_or(1.0, |seconds| {
-            (share + elapsed.as_secs_f64() / f64::from(seconds)).min(1.0)
-        })
+        match self.return_seconds {
+            Some(seconds) => (share + elapsed.as_secs_f64() / f64::from(seconds)).min(1.0),
+            None => 1.0,
+        }
     }
 
     /// Divides the calls among a target, which comes first, and its failover targets. The shares
     /// add up to 1.
     ///
-    /// Each takes what it has room for, the first at most `ceiling` while the others can take the
-    /// rest. Calls for which none has room are divided in proportion. Targets that are cut off
-    /// count only if no other is usable.
+    /// In order, each target takes the calls that it has [room](Self::room) for. The first takes at
+    /// most `ceiling` while the others can take the rest. Calls for which no target has room are
+    /// divided in proportion. Targets that are cut off count only if no other is usable.
     #[must_use]
     pub fn shares(&self, targets: &[Capacity], ceiling: f64) -> Vec<f64> {
-        let Some(first) = targets.first() else {
+        let Some((primary, failovers)) = targets.split_first() else {
             return Vec::new();
         };
-        let any_live = targets
+        let any_reachable = targets
             .iter()
             .any(|target| target.usable > 0 && !target.is_cut_off);
-        let room = |target: &Capacity| {
-            if any_live && target.is_cut_off {
-                0.0
-            } else {
-                self.room(target)
-            }
-        };
-        let mut shares = vec![room(first).min(ceiling)];
-        let mut left = 1.0 - shares[0];
-        for target in &targets[1..] {
-            let share = room(target).min(left);
+
+        let primary_room = self.reachable_room(primary, any_reachable);
+        let mut shares = vec![primary_room.min(ceiling)];
+        let mut unassigned = 1.0 - shares[0];
+        for target in failovers {
+            let share = self.reachable_room(target, any_reachable).min(unassigned);
             shares.push(share);
-            left -= share;
+            unassigned -= share;
         }
-        shares[0] = room(first).min(shares[0] + left);
+
+        // The ceiling does not apply to calls that no failover target can take.
+        shares[0] = primary_room.min(shares[0] + unassigned);
+
         let total: f64 = shares.iter().sum();
         if total > 0.0 {
             return shares.into_iter().map(|share| share / total).collect();
         }
+        // No target is usable, but the shares must still add up to 1.
         shares[0] = 1.0;
         shares
     }
+
+    /// As [`Self::room`], but a target that is cut off has none while any target is reachable.
+    fn reachable_room(&self, target: &Capacity, any_reachable: bool) -> f64 {
+        if any_reachable && target.is_cut_off {
+            0.0
+        } else {
+            self.room(target)
+        }
+    }
 }
 
+/// Returns how much of a threshold is reached, from 0 to 1; 1 without a threshold.
+fn fraction_of_threshold(actual: f64, threshold: Option<u32>) -> f64 {
+    threshold.map_or(1.0, |threshold| (actual / f64::from(threshold)).min(1.0))
+}
+
+/// Returns the value of the `Meta` key that consists of a prefix and a name in any case.
 fn setting<'a>(resolver: &'a ServiceResolver, prefix: &str, name: &str) -> Option<&'a str> {
-    let is_meant = |key: &str| {
-        key.strip_prefix(prefix)
-            .is_some_and(|rest| rest.eq_ignore_ascii_case(name))
-    };
-    resolver
-        .meta
-        .iter()
-        .find(|(key, _)| is_meant(key))
-        .map(|(_, value)| value.as_str())
+    for (key, value) in &resolver.meta {
+        if let Some(suffix) = key.strip_prefix(prefix)
+            && suffix.eq_ignore_ascii_case(name)
+        {
+            return Some(value);
+        }
+    }
+    None
+}
+
+fn spill_setting(resolver: &ServiceResolver, name: &str) -> Option<u32> {
+    setting(resolver, SPILL, name)?.parse().ok()
 }
 
 /// Returns whether a subset keeps its share of a split while it has no usable instance.
@@ -174,33 +199,36 @@ pub fn has_strict_subsets(resolver: &ServiceResolver) -> bool {
         .is_some_and(|value| value == "true")
 }
 
-/// Gives the share of each part of a split that is not served to the served parts that may stand in
-/// for it, in proportion. `may_stand_in` gets the served part first.
+/// Moves the shares of a split away from the parts that are not served.
+///
+/// Such a share goes to the served parts that may stand in for the part, in proportion to their own
+/// shares. Without any, the part keeps it. The arguments of `may_stand_in` are the served part and
+/// the unserved one.
 pub fn without_unserved<T: Copy>(
     parts: &[(T, f64)],
     is_served: impl Fn(T) -> bool,
     may_stand_in: impl Fn(T, T) -> bool,
 ) -> Vec<(T, f64)> {
     let mut shares = parts.to_vec();
-    for (at, &(part, share)) in parts
-        .iter()
-        .enumerate()
-        .filter(|(_, (part, _))| !is_served(*part))
-    {
-        let weights = parts.iter().map(|&(other, share)| {
+    for (index, &(part, share)) in parts.iter().enumerate() {
+        if is_served(part) {
+            continue;
+        }
+
+        // The weights are the original shares, so the order of the parts does not matter.
+        let weights = parts.iter().map(|&(other, other_share)| {
             if is_served(other) && may_stand_in(other, part) {
-                share
+                other_share
             } else {
                 0.0
             }
         });
         let total: f64 = weights.clone().sum();
         if total > 0.0 {
-            shares[at].1 = 0.0;
-            shares
-                .iter_mut()
-                .zip(weights)
-                .for_each(|((_, other), weight)| *other += share * weight / total);
+            shares[index].1 = 0.0;
+            for ((_, other_share), weight) in shares.iter_mut().zip(weights) {
+                *other_share += share * weight / total;
+            }
         }
     }
     shares
@@ -224,108 +252,151 @@ pub fn failover(resolver: &ServiceResolver, subset: &str, caller: &str) -> Vec<F
         .failover
         .get(subset)
         .or_else(|| resolver.failover.get("*"));
-    let mut common = FailoverTarget::default();
-    let mut written = entry.map(|entry| entry.targets.clone()).unwrap_or_default();
-    if let Some(entry) = entry.filter(|entry| entry.targets.is_empty()) {
-        common.service = entry.service.clone();
-        common.service_subset = entry.service_subset.clone();
-        if entry.datacenters.is_empty() {
-            written.push(std::mem::take(&mut common));
+
+    let mut targets = Vec::new();
+    // The service and subset to call in a datacenter that is given by name alone. Empty fields mean
+    // those of the resolver.
+    let mut template = FailoverTarget::default();
+    if let Some(entry) = entry {
+        let inline_target = FailoverTarget {
+            service: entry.service.clone(),
+            service_subset: entry.service_subset.clone(),
+            ..FailoverTarget::default()
+        };
+        if !entry.targets.is_empty() {
+            targets.clone_from(&entry.targets);
+        } else if entry.datacenters.is_empty() {
+            targets.push(inline_target);
+        } else {
+            template = inline_target;
         }
-    }
-    let at = |datacenter: &str| FailoverTarget {
-        datacenter: datacenter.to_owned(),
-        ..common.clone()
-    };
-    written.extend(
-        entry
-            .iter()
-            .flat_map(|entry| &entry.datacenters)
-            .map(|name| at(name)),
-    );
-    let Some(order) = setting(resolver, ORDER, caller) else {
-        return written;
-    };
-    let (mut ordered, remote): (Vec<_>, Vec<_>) = written
-        .into_iter()
-        .partition(|to| to.datacenter.is_empty() || to.datacenter.eq_ignore_ascii_case(caller));
-    for name in order.split_terminator(',').map(str::trim) {
-        let before = ordered.len();
-        ordered.extend(
-            remote
+        targets.extend(
+            entry
+                .datacenters
                 .iter()
-                .filter(|to| to.datacenter.eq_ignore_ascii_case(name))
-                .cloned(),
+                .map(|name| target_in(name, &template)),
         );
-        if ordered.len() == before {
-            ordered.push(at(name));
+    }
+
+    match setting(resolver, ORDER, caller) {
+        Some(order) => reorder(targets, order, caller, &template),
+        None => targets,
+    }
+}
+
+fn target_in(datacenter: &str, template: &FailoverTarget) -> FailoverTarget {
+    FailoverTarget {
+        datacenter: datacenter.to_owned(),
+        ..template.clone()
+    }
+}
+
+/// Applies a value of [`ORDER`]. The targets in the caller's datacenter come first, then those in
+/// the listed datacenters. A listed datacenter without a target gets one from `template`; targets
+/// in other datacenters are dropped.
+fn reorder(
+    targets: Vec<FailoverTarget>,
+    order: &str,
+    caller: &str,
+    template: &FailoverTarget,
+) -> Vec<FailoverTarget> {
+    let (mut ordered, remote): (Vec<_>, Vec<_>) = targets.into_iter().partition(|target| {
+        target.datacenter.is_empty() || target.datacenter.eq_ignore_ascii_case(caller)
+    });
+
+    for datacenter in listed_datacenters(order) {
+        let len_before = ordered.len();
+        let in_datacenter = remote
+            .iter()
+            .filter(|target| target.datacenter.eq_ignore_ascii_case(datacenter));
+        ordered.extend(in_datacenter.cloned());
+        if ordered.len() == len_before {
+            ordered.push(target_in(datacenter, template));
         }
     }
     ordered
 }
 
+/// Splits a value of [`ORDER`].
+fn listed_datacenters(order: &str) -> impl Iterator<Item = &str> {
+    order.split_terminator(',').map(str::trim)
+}
+
 /// Returns whether the effect of a resolver depends on the caller's datacenter.
 #[must_use]
 pub fn names_datacenter(resolver: &ServiceResolver) -> bool {
-    let mut targets = resolver
+    let fails_over_to_datacenter = resolver
         .failover
         .keys()
-        .flat_map(|subset| failover(resolver, subset, ""));
-    targets.any(|to| !to.datacenter.is_empty())
-        || resolver
-            .redirect
-            .as_ref()
-            .is_some_and(|to| !to.datacenter.is_empty())
-        || resolver
-            .meta
-            .keys()
-            .any(|key| key.starts_with(ORDER) || key.starts_with(POLICY))
+        .flat_map(|subset| failover(resolver, subset, ""))
+        .any(|target| !target.datacenter.is_empty());
+    let redirects_to_datacenter = resolver
+        .redirect
+        .as_ref()
+        .is_some_and(|redirect| !redirect.datacenter.is_empty());
+    let has_datacenter_setting = resolver
+        .meta
+        .keys()
+        .any(|key| key.starts_with(ORDER) || key.starts_with(POLICY));
+
+    fails_over_to_datacenter || redirects_to_datacenter || has_datacenter_setting
 }
 
-/// Checks the keys of a resolver's `Meta`.
+/// Checks the keys of a resolver's `Meta` that this module reads.
 pub(crate) fn validate(resolver: &ServiceResolver) -> Result<(), InvalidEntry> {
     for (key, value) in &resolver.meta {
-        let number = |min: u32, max: u32| {
-            let is_valid = value
-                .parse()
-                .is_ok_and(|number: u32| (min..=max).contains(&number));
-            (!is_valid)
-                .then(|| format!("must be a whole number from {min} to {max}, but is {value:?}"))
-        };
-        let problem = match key.strip_prefix(SPILL) {
-            Some("below") => number(1, 100),
-            Some("instances") => number(1, 1_000_000),
-            Some("return-seconds") => number(0, 86_400),
-            Some(_) => Some(format!(
-                "is unknown; {SPILL} is followed by below, instances or return-seconds"
-            )),
-            None if key == STRICT && value.parse::<bool>().is_err() => {
-                Some(format!("must be true or false, but is {value:?}"))
-            }
-            None if key == ORDER || key == POLICY => {
-                Some("must end with the name of a datacenter".to_owned())
-            }
-            None if key.starts_with(ORDER) && resolver.redirect.is_some() => {
-                Some("excludes Redirect".to_owned())
-            }
-            None if key.starts_with(ORDER)
-                && !value
-                    .split_terminator(',')
-                    .map(str::trim)
-                    .all(is_datacenter) =>
-            {
-                Some(format!(
-                    "must list datacenters, separated by commas, but is {value:?}"
-                ))
-            }
-            None if key.starts_with(POLICY) && !POLICIES.contains(&value.as_str()) => Some(
-                format!("must be one of {}, but is {value:?}", POLICIES.join(", ")),
-            ),
-            None => None,
-        };
-        if let Some(problem) = problem {
+        if let Some(problem) = setting_problem(resolver, key, value) {
             return Err(InvalidEntry(format!("Meta: {key} {problem}")));
         }
     }
     Ok(())
+}
+
+/// Says what is wrong with a pair of `Meta`, as the rest of a sentence that begins with its key.
+/// Returns `None` for a valid setting, and for a key that is not a setting.
+fn setting_problem(resolver: &ServiceResolver, key: &str, value: &str) -> Option<String> {
+    if let Some(name) = key.strip_prefix(SPILL) {
+        return spill_problem(name, value);
+    }
+    if key == STRICT && value.parse::<bool>().is_err() {
+        return Some(format!("must be true or false, but is {value:?}"));
+    }
+
+    if key == ORDER || key == POLICY {
+        return Some("must end with the name of a datacenter".to_owned());
+    }
+    if key.starts_with(ORDER) && resolver.redirect.is_some() {
+        return Some("excludes Redirect".to_owned());
+    }
+    if key.starts_with(ORDER) && !listed_datacenters(value).all(is_datacenter) {
+        return Some(format!(
+            "must list datacenters, separated by commas, but is {value:?}"
+        ));
+    }
+    if key.starts_with(POLICY) && !POLICIES.contains(&value) {
+        let policies = POLICIES.join(", ");
+        return Some(format!("must be one of {policies}, but is {value:?}"));
+    }
+    None
+}
+
+/// As [`setting_problem`], for the key that consists of [`SPILL`] and `name`.
+fn spill_problem(name: &str, value: &str) -> Option<String> {
+    let (min, max) = match name {
+        "below" => (1, 100),
+        "instances" => (1, 1_000_000),
+        "return-seconds" => (0, 86_400),
+        _ => {
+            return Some(format!(
+                "is unknown; {SPILL} is followed by below, instances or return-seconds"
+            ));
+        }
+    };
+
+    match value.parse::<u32>() {
+        Ok(number) if (min..=max).contains(&number) => None,
+        _ => Some(format!(
+            "must be a whole number from {min} to {max}, but is {value:?}"
+        )),
+    }
 }
