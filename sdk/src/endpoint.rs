@@ -43,7 +43,7 @@ pub(crate) use weight::Weight;
 pub use self::{ejection::EjectionState, probe_pool::ProbePool};
 
 #[doc(hidden)]
-#[allow(deprecated)]
+#[allow(deprecated, reason = "re-exports the names of earlier releases")]
 pub use crate::deprecated::endpoint::*;
 
 /// The state of an instance's worst check.
@@ -82,6 +82,7 @@ pub struct Endpoint {
     weight_warning: u32,
     health: Health,
     slot: Option<u32>,
+    /// In seconds since 1970.
     started: Option<u64>,
     probe_port: Option<u16>,
     zone: Option<Box<str>>,
@@ -118,6 +119,7 @@ impl Endpoint {
             Some(IpAddr::V6(_)) => format!("[{bare}]"),
             _ => bare.to_owned(),
         };
+
         Self {
             id: id.into(),
             node: "".into(),
@@ -158,13 +160,22 @@ impl Endpoint {
 
     /// Returns the same instance at a named port, if it has one.
     pub(crate) fn at_port(&self, name: &str) -> Option<Self> {
-        let port = self
-            .named_port(name)
-            .filter(|_| self.host_len < self.authority.len())?;
+        let port = self.named_port(name)?;
+        let is_unix_socket = self.host_len >= self.authority.len();
+        if is_unix_socket {
+            return None;
+        }
+
+        // The registration promises mutual TLS for the instance's main port only.
+        let mesh_service = if port == self.port {
+            self.mesh_service.clone()
+        } else {
+            None
+        };
+
         let Self {
             authority, socket, ..
-        } = Self::new("", &self.authority[..self.host_len], port);
-        let mesh_service = self.mesh_service.clone().filter(|_| port == self.port);
+        } = Self::new("", self.host(), port);
         Some(Self {
             authority,
             port,

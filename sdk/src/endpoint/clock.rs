@@ -13,14 +13,17 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The microseconds in one millisecond. Clocks start at this value, so that 0 can mean "never".
-const MICROS: u64 = 1000;
+const MICROS_PER_MS: u64 = 1000;
+/// Clocks start at one millisecond, so that 0 can mean "never".
+const START_US: u64 = MICROS_PER_MS;
 /// The interval at which the thread updates the clock.
 const TICK: Duration = Duration::from_millis(5);
 
 static STARTED: OnceLock<Instant> = OnceLock::new();
-static TICKED: AtomicU64 = AtomicU64::new(1);
-static NEEDED_UNTIL: AtomicU64 = AtomicU64::new(0);
+/// The coarse time of the process.
+static LAST_TICK_MS: AtomicU64 = AtomicU64::new(1);
+/// Until when the thread keeps ticking.
+static NEEDED_UNTIL_MS: AtomicU64 = AtomicU64::new(0);
 static TICKER: OnceLock<Option<Thread>> = OnceLock::new();
 
 /// A coarse clock in milliseconds that is cheap to read: that of the process, or one that tests
@@ -47,7 +50,7 @@ impl Simulated {
             Self::Manual(micros) => micros.load(Relaxed),
             #[cfg(feature = "testing")]
             Self::Following { now, started } => {
-                micros(now().saturating_duration_since(*started)) + MICROS
+                micros(now().saturating_duration_since(*started)) + START_US
             }
         }
     }
@@ -67,7 +70,7 @@ impl Clock {
     #[must_use]
     pub fn manual() -> Self {
         Self {
-            simulated: Some(Simulated::Manual(Arc::new(AtomicU64::new(MICROS)))),
+            simulated: Some(Simulated::Manual(Arc::new(AtomicU64::new(START_US)))),
         }
     }
 
@@ -95,8 +98,8 @@ impl Clock {
     #[must_use]
     pub fn coarse(&self) -> u64 {
         match &self.simulated {
-            None => TICKED.load(Relaxed),
-            Some(simulated) => simulated.micros() / MICROS,
+            None => LAST_TICK_MS.load(Relaxed),
+            Some(simulated) => simulated.micros() / MICROS_PER_MS,
         }
     }
 
@@ -104,8 +107,8 @@ impl Clock {
     #[must_use]
     pub fn exact(&self) -> u64 {
         match &self.simulated {
-            None => refresh(),
-            Some(simulated) => simulated.micros() / MICROS,
+            None => tick(),
+            Some(simulated) => simulated.micros() / MICROS_PER_MS,
         }
     }
 
@@ -116,11 +119,12 @@ impl Clock {
     pub fn micros(&self) -> u64 {
         match &self.simulated {
             None => {
-                let now = micros(STARTED.get_or_init(Instant::now).elapsed()) + MICROS;
-                if now / MICROS > TICKED.load(Relaxed) {
-                    TICKED.fetch_max(now / MICROS, Relaxed);
+                let now_us = micros(STARTED.get_or_init(Instant::now).elapsed()) + START_US;
+                let now_ms = now_us / MICROS_PER_MS;
+                if now_ms > LAST_TICK_MS.load(Relaxed) {
+                    LAST_TICK_MS.fetch_max(now_ms, Relaxed);
                 }
-                now
+                now_us
             }
             Some(simulated) => simulated.micros(),
         }
@@ -132,7 +136,8 @@ impl Clock {
     pub fn wall(&self) -> u64 {
         match &self.simulated {
             Some(Simulated::Manual(manual)) => {
-                Self::MANUAL_EPOCH * 1000 + (manual.load(Relaxed) - MICROS) / MICROS
+                let elapsed_ms = (manual.load(Relaxed) - START_US) / MICROS_PER_MS;
+                Self::MANUAL_EPOCH * 1000 + elapsed_ms
             }
             _ => SystemTime::now()
                 .duration_since(UNIX_EPOCH)
@@ -140,12 +145,13 @@ impl Clock {
         }
     }
 
-    /// Keeps the clock ticking until `until`, in its own milliseconds.
-    pub(crate) fn keep_until(&self, until: u64) {
+    /// Keeps the coarse clock ticking until it reads `until_ms`.
+    pub(crate) fn keep_until(&self, until_ms: u64) {
         if self.simulated.is_some() {
             return;
         }
-        NEEDED_UNTIL.fetch_max(until, SeqCst);
+
+        NEEDED_UNTIL_MS.fetch_max(until_ms, SeqCst);
         if let Some(ticker) = TICKER.get_or_init(spawn_ticker) {
             ticker.unpark();
         }
@@ -162,9 +168,10 @@ pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-fn refresh() -> u64 {
-    let now = millis(STARTED.get_or_init(Instant::now).elapsed()) + 1;
-    TICKED.fetch_max(now, Relaxed).max(now)
+/// Sets the coarse clock of the process to the exact time, and returns it in milliseconds.
+fn tick() -> u64 {
+    let now_ms = millis(STARTED.get_or_init(Instant::now).elapsed()) + 1;
+    LAST_TICK_MS.fetch_max(now_ms, Relaxed).max(now_ms)
 }
 
 /// Starts the ticking thread. If it cannot be started, the clock still ticks on every failure and
@@ -173,18 +180,20 @@ fn spawn_ticker() -> Option<Thread> {
     let spawned = thread::Builder::new()
         .name("callboard-clock".into())
         .stack_size(64 * 1024)
-        .spawn(|| {
-            loop {
-                // Refresh once more after the last deadline, so that its waiter sees it pass.
-                let now = refresh();
-                if now > NEEDED_UNTIL.load(SeqCst) {
-                    thread::park();
-                } else {
-                    thread::sleep(TICK);
-                }
-            }
-        });
+        .spawn(run_ticker);
     spawned.ok().map(|handle| handle.thread().clone())
+}
+
+fn run_ticker() {
+    loop {
+        // Tick once more after the last deadline, so that picks see the deadline pass.
+        let now_ms = tick();
+        if now_ms > NEEDED_UNTIL_MS.load(SeqCst) {
+            thread::park();
+        } else {
+            thread::sleep(TICK);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -11,14 +11,14 @@ use std::time::Duration;
 use callboard_proto::api::traffic::FailureLog;
 
 use super::clock::{Clock, millis};
-use super::failure::{Class, Failure};
+use super::failure::Failure;
 use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
-use super::recent_calls::{RecentCalls, Verdict};
+use super::recent_calls::{OutlierCandidate, PeerComparison, RecentCalls};
 use super::weight::Weight;
 
-/// How long a service counts as overloaded after calls timed out everywhere, in milliseconds.
-const OVERLOAD_LASTS: u64 = 15_000;
+/// How long a service counts as overloaded after calls timed out everywhere.
+const OVERLOAD_LASTS_MS: u64 = 15_000;
 
 /// Holds the settings of passive ejection.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,18 +61,17 @@ impl Ejection {
     #[doc(hidden)]
     #[must_use]
     pub fn pause(&self, level: u32, random: u32) -> u64 {
-        pause(self.pause_base, self.pause_max, level, random)
+        backoff_ms(self.pause_base, self.pause_max, level, random)
     }
 
-    /// As [`Self::pause`]; for an outlier by the durations of [`Outliers`], where those are longer.
-    pub(super) fn pause_for(&self, is_outlier: bool, level: u32, random: u32) -> u64 {
-        match &self.outliers {
-            Some(outliers) if is_outlier => {
-                pause(outliers.pause_base, outliers.pause_max, level, random)
-                    .max(self.pause(level, random))
-            }
-            _ => self.pause(level, random),
-        }
+    /// As [`Self::pause`], but for an outlier: the durations of [`Outliers`] apply if they are
+    /// longer.
+    pub(super) fn outlier_pause_ms(&self, level: u32, random: u32) -> u64 {
+        let usual_ms = self.pause(level, random);
+        let Some(outliers) = &self.outliers else {
+            return usual_ms;
+        };
+        backoff_ms(outliers.pause_base, outliers.pause_max, level, random).max(usual_ms)
     }
 
     /// Reports whether endpoints and targets may lose calls for being worse than others.
@@ -85,19 +84,17 @@ impl Ejection {
     /// # Errors
     /// The first field that cannot be used, and what is accepted.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
-        let wrong = |field, reason: &str| Err((field, reason.to_owned()));
         if self.failures_max == 0 {
-            return wrong("ejection.failures_max", "must be at least 1");
+            return Err(("ejection.failures_max", "must be at least 1".into()));
         }
         if self.pause_base.is_zero() || self.pause_max < self.pause_base {
-            return wrong(
-                "ejection.pause_base",
-                "must be more than 0 and at most pause_max",
-            );
+            let reason = "must be more than 0 and at most pause_max";
+            return Err(("ejection.pause_base", reason.into()));
         }
         if self.share_max > 100 {
-            return wrong("ejection.share_max", "is a percentage: at most 100");
+            return Err(("ejection.share_max", "is a percentage: at most 100".into()));
         }
+
         self.outliers.as_ref().map_or(Ok(()), Outliers::check)
     }
 
@@ -110,11 +107,12 @@ impl Ejection {
     }
 }
 
-fn pause(base: Duration, max: Duration, level: u32, random: u32) -> u64 {
+/// Exponential backoff with jitter; see [`Ejection::pause`].
+fn backoff_ms(base: Duration, max: Duration, level: u32, random: u32) -> u64 {
     let factor = 1u64 << level.saturating_sub(1).min(32);
-    let full = millis(base).saturating_mul(factor).min(millis(max)).max(1);
-    let spread = u128::from(full / 4) * u128::from(random) / u128::from(u32::MAX);
-    full - u64::try_from(spread).unwrap_or(0)
+    let full_ms = millis(base).saturating_mul(factor).min(millis(max)).max(1);
+    let jitter_ms = u128::from(full_ms / 4) * u128::from(random) / u128::from(u32::MAX);
+    full_ms - u64::try_from(jitter_ms).unwrap_or(0)
 }
 
 /// Counts the ejected endpoints of one service; passed on from snapshot to snapshot.
@@ -122,20 +120,22 @@ fn pause(base: Duration, max: Duration, level: u32, random: u32) -> u64 {
 pub struct EjectionState {
     rule: Ejection,
     clock: Clock,
+    /// The number of endpoints with an [`EjectionMark`].
     marked: AtomicU32,
     /// The number of marked endpoints whose ejection is soft.
     soft: AtomicU32,
     /// The number of eligible endpoints, of which `share_max` is a share.
     eligible: AtomicU32,
-    keys: AtomicU32,
+    /// The key of the next new endpoint.
+    next_key: AtomicU32,
     /// The lowest weight of any endpoint.
     pub(super) lowest: Weight,
     /// The number of endpoints on which the registry has a verdict.
     pub(super) suspects: AtomicU32,
     /// The number of calls that were not good.
     pub(super) bad_calls: AtomicU64,
-    /// Until when the service counts as overloaded, in milliseconds of the clock.
-    overloaded_until: AtomicU64,
+    /// Until when the service counts as overloaded.
+    overloaded_until_ms: AtomicU64,
     pub(crate) failures: FailureLog<Failure>,
     pub(super) ejections: AtomicU64,
     /// Boxed, because every call writes it and every pick reads the fields above.
@@ -177,13 +177,15 @@ impl EjectionState {
     /// Reports whether calls timed out everywhere lately. Then every endpoint is needed: if those
     /// that recover first got all calls, they would be overloaded again, and so on in turns.
     pub(crate) fn is_overloaded(&self) -> bool {
-        self.clock.coarse() < self.overloaded_until.load(Relaxed)
+        self.clock.coarse() < self.overloaded_until_ms.load(Relaxed)
     }
 
-    /// Notes a call that an endpoint in use left unanswered.
-    pub(super) fn note_unanswered(&self, now: u64) {
+    /// Notes a call that an endpoint in use left unanswered. If the calls to all other endpoints
+    /// fail too, the service counts as overloaded.
+    pub(super) fn note_unanswered(&self, now_ms: u64) {
         if self.eligible.load(Relaxed) > 1 && self.recent.fails_everywhere() {
-            self.overloaded_until.store(now + OVERLOAD_LASTS, Relaxed);
+            self.overloaded_until_ms
+                .store(now_ms + OVERLOAD_LASTS_MS, Relaxed);
         }
     }
 
@@ -219,16 +221,10 @@ impl EjectionState {
     }
 
     /// Compares an endpoint with the other eligible ones.
-    pub(super) fn judge(&self, key: u32, class: Class, bad: u64, is_low: bool) -> Verdict {
+    pub(super) fn compare_with_peers(&self, candidate: OutlierCandidate) -> PeerComparison {
         let peers = self.eligible.load(Relaxed).saturating_sub(1);
-        self.recent.judge(
-            key,
-            class,
-            bad,
-            peers,
-            self.rule.failures_max.div_ceil(2),
-            is_low,
-        )
+        let bad_min = self.rule.failures_max.div_ceil(2);
+        self.recent.compare(candidate, peers, bad_min)
     }
 
     /// Sets the number of eligible endpoints.
@@ -236,7 +232,7 @@ impl EjectionState {
         self.eligible.store(len, Relaxed);
     }
 
-    /// Replaces the mark of an endpoint, and keeps the counts. False when the limit on soft
+    /// Replaces the mark of an endpoint, and updates the counts. False when the limit on soft
     /// ejections is reached, or another thread changed the mark since it was `seen`.
     pub(super) fn replace_mark(
         &self,
@@ -244,31 +240,56 @@ impl EjectionState {
         seen: EjectionMark,
         next: EjectionMark,
     ) -> bool {
-        let share =
-            u64::from(self.eligible.load(Relaxed)) * u64::from(self.rule.share_max.min(100)) / 100;
-        let more = |soft: u32| {
-            (self.rule.share_max > 0 && u64::from(soft) < share.max(1)).then_some(soft + 1)
-        };
         let was_soft = seen.has(EjectionMark::SOFT);
         let is_soft = next.has(EjectionMark::SOFT);
-        if is_soft && !was_soft && self.soft.fetch_update(Relaxed, Relaxed, more).is_err() {
+
+        // Count a soft ejection before it takes effect, so that threads that eject at the same time
+        // cannot exceed the limit together.
+        let becomes_soft = is_soft && !was_soft;
+        if becomes_soft && !self.try_reserve_soft_ejection() {
             return false;
         }
-        if !load.settle(seen, next) {
-            self.soft.fetch_sub((is_soft && !was_soft).into(), Relaxed);
+        if !load.try_replace_mark(seen, next) {
+            if becomes_soft {
+                self.soft.fetch_sub(1, Relaxed);
+            }
             return false;
         }
-        self.soft.fetch_sub((was_soft && !is_soft).into(), Relaxed);
-        self.marked
-            .fetch_add((next != EjectionMark::NONE).into(), Relaxed);
-        self.marked
-            .fetch_sub((seen != EjectionMark::NONE).into(), Relaxed);
-        self.clock.keep_until(next.until());
+
+        if was_soft && !is_soft {
+            self.soft.fetch_sub(1, Relaxed);
+        }
+        if next != EjectionMark::NONE {
+            self.marked.fetch_add(1, Relaxed);
+        }
+        if seen != EjectionMark::NONE {
+            self.marked.fetch_sub(1, Relaxed);
+        }
+
+        // Picks see the end of the ejection on the coarse clock.
+        self.clock.keep_until(next.until_ms());
         true
     }
 
+    /// Counts one more soft ejection. False, and not counted, if [`Ejection::share_max`] allows no
+    /// more.
+    fn try_reserve_soft_ejection(&self) -> bool {
+        if self.rule.share_max == 0 {
+            return false;
+        }
+
+        let eligible = u64::from(self.eligible.load(Relaxed));
+        let percent = u64::from(self.rule.share_max.min(100));
+        let limit = (eligible * percent / 100).max(1);
+        self.soft
+            .fetch_update(Relaxed, Relaxed, |soft| {
+                (u64::from(soft) < limit).then_some(soft + 1)
+            })
+            .is_ok()
+    }
+
     pub(super) fn next_key(&self) -> u32 {
-        self.keys.fetch_add(1, Relaxed)
+        self.next_key.fetch_add(1, Relaxed)
     }
 }
 

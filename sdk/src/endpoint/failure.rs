@@ -26,6 +26,8 @@ pub(crate) enum Failure {
 /// The kinds of outcome that are compared between endpoints, from the most to the least harmless.
 /// Those between the first and the last may be the right response, so they count only against an
 /// endpoint whose peers do not give them.
+///
+/// `history` and `recent_calls` store a class in three bits, so there is no room for a ninth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Class {
     Good,
@@ -44,10 +46,14 @@ impl Failure {
     pub(crate) fn class(self) -> Option<Class> {
         Some(match self {
             Self::Denied | Self::RateLimited | Self::NoEndpoint | Self::Overloaded => return None,
+            // gRPC: NOT_FOUND.
             Self::Status(404) | Self::Grpc(5) => Class::NotFound,
             Self::Status(..400) => Class::Redirect,
+            // gRPC: PERMISSION_DENIED, UNAUTHENTICATED.
             Self::Status(401 | 403) | Self::Grpc(7 | 16) => Class::Forbidden,
             Self::Status(429) => Class::Throttled,
+            // gRPC: CANCELLED, INVALID_ARGUMENT, ALREADY_EXISTS, FAILED_PRECONDITION, ABORTED,
+            // OUT_OF_RANGE, UNIMPLEMENTED.
             Self::Status(400..500) | Self::Grpc(1 | 3 | 6 | 9..=12) => Class::Invalid,
             Self::Silent => Class::Silent,
             _ => Class::Failed,

@@ -5,13 +5,38 @@
 //! a share that grows with the time since the last sample, `1 - exp(-dt / tau)`. Average and time
 //! share one word, so both change together without a lock; nothing is computed when it is read.
 //! Written when a call ends; read by peak EWMA and by the policies of applications.
+//!
+//! ```text
+//!  63                          32 31                           0
+//! | average in µs: bits of an f32 | time of the last sample, ms |
+//! ```
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Holds the average (microseconds, as the bits of an `f32`) above the time of its last sample
-/// (ms). 0: no sample.
+/// Holds the moving average of the duration of calls, and the time of its last sample.
 #[derive(Debug, Default)]
 pub struct Latency(AtomicU64);
+
+/// The word before the first sample.
+const NO_SAMPLE: u64 = 0;
+
+/// Packs an average and the time of its last sample. The time wraps after 49 days.
+#[inline]
+fn pack(average_us: f32, now_ms: u64) -> u64 {
+    (u64::from(average_us.to_bits()) << 32) | u64::from(now_ms as u32)
+}
+
+/// Returns the bits of the average in a word.
+#[inline]
+fn average_bits(word: u64) -> u64 {
+    word >> 32
+}
+
+/// Returns the time since the last sample of a word, modulo 2^32.
+#[inline]
+fn age_ms(word: u64, now_ms: u64) -> u32 {
+    (now_ms as u32).wrapping_sub(word as u32)
+}
 
 impl Latency {
     /// The time after which a sample has lost 63 % of its influence, in milliseconds.
@@ -21,7 +46,7 @@ impl Latency {
     #[inline]
     #[must_use]
     pub fn average(&self) -> f32 {
-        f32::from_bits((self.0.load(Relaxed) >> 32) as u32)
+        f32::from_bits(average_bits(self.0.load(Relaxed)) as u32)
     }
 
     /// Returns the average as if it had decayed since its last sample: by half every 6.9 s (`TAU`
@@ -32,45 +57,48 @@ impl Latency {
     /// 1999), which is at most 7 % off and costs a multiplication.
     #[inline]
     #[must_use]
-    pub fn faded(&self, now: u64) -> f32 {
-        /// The decrease of the float's bit pattern per millisecond of decay.
-        const BITS_PER_MILLI: u64 = ((1u32 << (f32::MANTISSA_DIGITS - 1)) as f32
-            / (Latency::TAU * std::f32::consts::LN_2)) as u64;
-        let seen = self.0.load(Relaxed);
-        // A sample may be newer than the coarse clock.
-        let passed = (now as u32).wrapping_sub(seen as u32) as i32;
-        let sunk = passed.max(0) as u64 * BITS_PER_MILLI;
-        f32::from_bits((seen >> 32).saturating_sub(sunk) as u32)
+    pub fn faded(&self, now_ms: u64) -> f32 {
+        /// Subtracting this from the bits of a float lowers its exponent by one, which halves it.
+        const BITS_PER_HALVING: u32 = 1 << (f32::MANTISSA_DIGITS - 1);
+        const HALF_LIFE_MS: f32 = Latency::TAU * std::f32::consts::LN_2;
+        const BITS_PER_MS: u64 = (BITS_PER_HALVING as f32 / HALF_LIFE_MS) as u64;
+
+        let word = self.0.load(Relaxed);
+        // A sample may be newer than the coarse clock. Its age is then negative, and counts as 0.
+        let age_ms = (age_ms(word, now_ms) as i32).max(0);
+        let decay = age_ms as u64 * BITS_PER_MS;
+        f32::from_bits(average_bits(word).saturating_sub(decay) as u32)
     }
 
     /// Clears the average.
     pub(super) fn reset(&self) {
-        self.0.store(0, Relaxed);
+        self.0.store(NO_SAMPLE, Relaxed);
     }
 
-    /// Adds a sample of `micros` at `now`, in milliseconds of the service's clock.
-    pub fn observe(&self, micros: f32, now: u64) {
-        let micros = if micros.is_finite() {
+    /// Adds a sample of `micros` at `now_ms` of the service's clock.
+    pub fn observe(&self, micros: f32, now_ms: u64) {
+        // An average of 0 means "no sample", and one that is not finite would never fall again.
+        let sample_us = if micros.is_finite() {
             micros.max(1.0)
         } else {
             f32::MAX
         };
-        let mut seen = self.0.load(Relaxed);
+
+        let mut word = self.0.load(Relaxed);
         loop {
-            let average = f32::from_bits((seen >> 32) as u32);
-            let then = seen as u32;
-            // Times are compared as 32 bits that wrap after 49 days.
-            let passed = (now as u32).wrapping_sub(then) as f32;
-            let next = if seen == 0 || micros >= average {
-                micros
+            let average_us = f32::from_bits(average_bits(word) as u32);
+            let is_peak = word == NO_SAMPLE || sample_us >= average_us;
+            let next_us = if is_peak {
+                sample_us
             } else {
-                let kept = (-passed / Self::TAU).exp();
-                average * kept + micros * (1.0 - kept)
+                let old_share = (-(age_ms(word, now_ms) as f32) / Self::TAU).exp();
+                average_us * old_share + sample_us * (1.0 - old_share)
             };
-            let word = u64::from(next.to_bits()) << 32 | u64::from(now as u32);
-            match self.0.compare_exchange_weak(seen, word, Relaxed, Relaxed) {
+
+            let next = pack(next_us, now_ms);
+            match self.0.compare_exchange_weak(word, next, Relaxed, Relaxed) {
                 Ok(_) => return,
-                Err(newer) => seen = newer,
+                Err(newer) => word = newer,
             }
         }
     }

@@ -2,6 +2,16 @@
 //! what the server reports of itself, and until when it is ejected.
 //!
 //! All other statistics are in `stats`. The loads of one service lie in a `load_table`.
+//!
+//! Values that change together share a word, so that one atomic operation reads or writes all of
+//! them. The highest bits are on the left, and widths are in parentheses:
+//!
+//! ```text
+//! calls    | calls begun (40)                                | in flight (24)            |
+//! latency  | see `latency`                                                               |
+//! report   | in flight (16) | latency in units of 4 µs (24)  | time of arrival, ms (24)  |
+//! mark     | end of the ejection or the trial, ms (61)       | OUTLIER | SOFT | TRIAL    |
+//! ```
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -12,9 +22,12 @@ const ONE_CALL: u64 = (1 << IN_FLIGHT_BITS) | 1;
 const IN_FLIGHT_BITS: u32 = 24;
 const IN_FLIGHT_MASK: u64 = (1 << IN_FLIGHT_BITS) - 1;
 
-const REPORT_TIME_BITS: u32 = 24;
-const REPORT_MASK: u64 = (1 << REPORT_TIME_BITS) - 1;
-const REPORT_LATENCY_UNIT: u32 = 4;
+const NO_REPORT: u64 = 0;
+const REPORT_IN_FLIGHT_SHIFT: u32 = 48;
+const REPORT_LATENCY_SHIFT: u32 = 24;
+/// The width of a report's latency, and of its time.
+const REPORT_FIELD_MASK: u64 = (1 << 24) - 1;
+const REPORT_LATENCY_UNIT_US: u32 = 4;
 
 /// The load that a server reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,17 +61,17 @@ impl EjectionMark {
     pub(super) const SOFT: u64 = 2;
     /// Ejected by outlier detection; only a successful trial request restores it.
     pub(super) const OUTLIER: u64 = 4;
-    const TIME_BIT: u32 = 3;
+    const TIME_SHIFT: u32 = 3;
 
-    /// Builds a mark that lasts until `until`, in milliseconds of the service's clock.
-    pub(super) fn new(until: u64, flags: u64) -> Self {
-        Self(until << Self::TIME_BIT | flags)
+    /// Builds a mark that lasts until `until_ms` of the service's clock.
+    pub(super) fn new(until_ms: u64, flags: u64) -> Self {
+        Self((until_ms << Self::TIME_SHIFT) | flags)
     }
 
     /// Returns the end of the ejection or the trial.
     #[inline]
-    pub(super) fn until(self) -> u64 {
-        self.0 >> Self::TIME_BIT
+    pub(super) fn until_ms(self) -> u64 {
+        self.0 >> Self::TIME_SHIFT
     }
 
     /// Returns those of `flags` that are set.
@@ -80,8 +93,6 @@ impl EjectionMark {
 pub struct EndpointLoad {
     calls: AtomicU64,
     latency: Latency,
-    /// In flight (16 bits), latency in units of 4 µs (24), time of arrival in ms (24); 0: no
-    /// report.
     report: AtomicU64,
     mark: AtomicU64,
 }
@@ -110,33 +121,43 @@ impl EndpointLoad {
     /// Returns the load that the server reported last, if it ever did.
     #[inline]
     #[must_use]
-    pub fn report(&self, now: u64) -> Option<Report> {
+    pub fn report(&self, now_ms: u64) -> Option<Report> {
         let word = self.report.load(Relaxed);
-        (word != 0).then(|| Report {
+        if word == NO_REPORT {
+            return None;
+        }
+
+        let in_flight = (word >> REPORT_IN_FLIGHT_SHIFT) as u32;
+        let latency_units = ((word >> REPORT_LATENCY_SHIFT) & REPORT_FIELD_MASK) as u32;
+        // The time is the lowest field, so the others do not affect these bits of the difference.
+        let age_ms = (now_ms.wrapping_sub(word) & REPORT_FIELD_MASK) as u32;
+        Some(Report {
             load: Load {
-                in_flight: (word >> 48) as u32,
-                latency: ((word >> REPORT_TIME_BITS) as u32 & REPORT_MASK as u32)
-                    * REPORT_LATENCY_UNIT,
+                in_flight,
+                latency: latency_units * REPORT_LATENCY_UNIT_US,
             },
-            age: now.wrapping_sub(word) as u32 & REPORT_MASK as u32,
+            age: age_ms,
         })
     }
 
-    /// Records a load report that came at `now`, in milliseconds of the service's clock.
-    pub fn note_report(&self, load: Load, now: u64) {
+    /// Records a load report that came at `now_ms` of the service's clock.
+    pub fn note_report(&self, load: Load, now_ms: u64) {
         let in_flight = u64::from(load.in_flight.min(u32::from(u16::MAX)));
-        let latency = u64::from(load.latency / REPORT_LATENCY_UNIT).min(REPORT_MASK);
-        let word = in_flight << 48 | latency << REPORT_TIME_BITS | now & REPORT_MASK;
+        let latency_units = u64::from(load.latency / REPORT_LATENCY_UNIT_US).min(REPORT_FIELD_MASK);
+        let word = (in_flight << REPORT_IN_FLIGHT_SHIFT)
+            | (latency_units << REPORT_LATENCY_SHIFT)
+            | (now_ms & REPORT_FIELD_MASK);
+
         // 0 means no report, so the report of an idle server at time zero is stored as 1.
         self.report.store(word.max(1), Relaxed);
     }
 
-    /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under
-    /// way.
+    /// Reports whether the endpoint is ejected at `now_ms` of its clock, or a trial request is
+    /// under way.
     #[inline]
     #[must_use]
-    pub fn is_ejected(&self, now: u64) -> bool {
-        self.mark().until() > now
+    pub fn is_ejected(&self, now_ms: u64) -> bool {
+        self.mark().until_ms() > now_ms
     }
 
     /// Reports whether it is ejected for failed calls, not for refused connections.
@@ -164,7 +185,7 @@ impl EndpointLoad {
 
     /// Replaces the mark that was read; false when another thread changed it in between, with
     /// equally recent information.
-    pub(super) fn settle(&self, seen: EjectionMark, next: EjectionMark) -> bool {
+    pub(super) fn try_replace_mark(&self, seen: EjectionMark, next: EjectionMark) -> bool {
         self.mark
             .compare_exchange(seen.0, next.0, Relaxed, Relaxed)
             .is_ok()
@@ -174,7 +195,7 @@ impl EndpointLoad {
     pub(super) fn reset(&self) {
         self.calls.store(0, Relaxed);
         self.latency.reset();
-        self.report.store(0, Relaxed);
+        self.report.store(NO_REPORT, Relaxed);
         self.mark.store(0, Relaxed);
     }
 }

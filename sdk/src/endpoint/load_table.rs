@@ -16,7 +16,7 @@ use super::{EjectionState, EndpointLoad};
 /// Cells per block; a power of two, so that finding one is a shift and a mask.
 const BLOCK: usize = 64;
 /// The number of endpoints that get a cache line each.
-const APART: u32 = 64;
+const PADDED_CELLS: u32 = 64;
 
 /// Marks a position without a cell.
 pub(crate) const NO_CELL: u32 = u32::MAX;
@@ -41,21 +41,25 @@ struct Block {
 #[derive(Debug, Default)]
 struct Free {
     returned: BinaryHeap<Reverse<u32>>,
-    given: u32,
+    /// The number of cells that have ever been in use.
+    allocated: u32,
 }
 
 impl Free {
+    /// Takes the lowest unused cell.
     fn take(&mut self) -> u32 {
         if let Some(Reverse(cell)) = self.returned.pop() {
             return cell;
         }
-        let number = self.given;
-        self.given += 1;
-        // Every other cell of the first ones stays empty.
-        let cell = if number < APART {
+
+        let number = self.allocated;
+        self.allocated += 1;
+
+        // The first endpoints get cells 0, 2, 4, …, so that no two of them share a cache line.
+        let cell = if number < PADDED_CELLS {
             number * 2
         } else {
-            number.saturating_add(APART)
+            number.saturating_add(PADDED_CELLS)
         };
         assert!(cell < NO_CELL, "endpoints are numbered by 32 bits");
         cell
@@ -88,17 +92,18 @@ impl LoadTable {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
-        while self.blocks.len() <= number as usize / BLOCK {
-            let shared = Arc::clone(&self.shared);
-            let free = Arc::clone(&self.free);
+
+        let block = number as usize / BLOCK;
+        while self.blocks.len() <= block {
             self.blocks.push(Arc::new(Block {
                 loads: std::array::from_fn(|_| EndpointLoad::default()),
-                shared,
-                free,
+                shared: Arc::clone(&self.shared),
+                free: Arc::clone(&self.free),
             }));
         }
+
         Cell {
-            block: Arc::clone(&self.blocks[number as usize / BLOCK]),
+            block: Arc::clone(&self.blocks[block]),
             number,
         }
     }

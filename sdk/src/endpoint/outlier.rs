@@ -70,15 +70,12 @@ impl Default for Outliers {
 
 impl Outliers {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        let wrong = |field, reason: &str| Err((field, reason.to_owned()));
         if self.interval.is_zero() {
-            return wrong("ejection.outliers.interval", "must be more than 0");
+            return Err(("ejection.outliers.interval", "must be more than 0".into()));
         }
         if self.pause_base.is_zero() || self.pause_max < self.pause_base {
-            return wrong(
-                "ejection.outliers.pause_base",
-                "must be more than 0 and at most pause_max",
-            );
+            let reason = "must be more than 0 and at most pause_max";
+            return Err(("ejection.outliers.pause_base", reason.into()));
         }
         Ok(())
     }

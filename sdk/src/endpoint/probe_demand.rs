@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 pub(super) struct ProbeDemand {
     picks: AtomicU64,
     asleep: AtomicBool,
-    employed: AtomicBool,
+    has_prober: AtomicBool,
     woken: Notify,
 }
 
@@ -38,7 +38,7 @@ impl ProbeDemand {
     /// Registers the caller as the one prober, to be woken by the first pick after [`Self::sleep`].
     /// Returns false if there already is one.
     pub(super) fn employ(&self) -> bool {
-        !self.employed.swap(true, SeqCst)
+        !self.has_prober.swap(true, SeqCst)
     }
 
     /// Waits for the first pick after [`Self::sleep`].
@@ -49,7 +49,7 @@ impl ProbeDemand {
     /// Removes the prober.
     pub(super) fn dismiss(&self) {
         self.asleep.store(false, SeqCst);
-        self.employed.store(false, SeqCst);
+        self.has_prober.store(false, SeqCst);
     }
 
     /// Marks the prober as asleep until the next pick. False, and not marked, when there were picks

@@ -2,21 +2,26 @@
 //! used.
 //!
 //! One pool per service and process, shared by all balancers and threads, passed on from snapshot
-//! to snapshot. A pick needs no lock: it takes the least of sixteen ranks, per weight, and counts
-//! the call it is about to add by one compare-and-swap. Losing that race costs nothing: the pick
-//! stands, and the winner's count is in the word. Results are ranked when one arrives, grows too
-//! old or was the fastest and is used up, not by each pick. The rule is Prequal's (Wydrowski et
-//! al., NSDI 2024), softened: of the endpoints that are not overloaded and whose latency is
-//! near the lowest, the one with the fewest requests in flight, else the one with the fewest of
-//! all; in flight counts for more as a result ages. Which endpoints are probed, and when, is
-//! decided in `load`.
+//! to snapshot. Which endpoints are probed, and when, is decided in `load`.
+//!
+//! The rule is Prequal's (Wydrowski et al., NSDI 2024), softened. Endpoints come first if they are
+//! not overloaded and their latency is near the lowest. Among those, or among all if there are
+//! none, the one with the fewest requests in flight wins. As a result ages, its endpoint is assumed
+//! to have more in flight.
+//!
+//! The pool has sixteen *places*. Each holds a result and its rank (see `probe_result`), which is
+//! the rule as one number. Ranks are computed when a result arrives, grows too old, or was the
+//! fastest and is used up. So a pick needs no lock: it takes the least rank, per weight, and counts
+//! its own call by one compare-and-swap. Losing that race costs nothing: the pick stands, and the
+//! winner's count is in the word.
 
 use std::array::from_fn;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use super::probe_demand::ProbeDemand;
 use super::probe_result::{
-    AGE_MAX, FLIGHT_MAX, PLACES_MAX, POSITIONS_MAX, ProbeResult, Rank, USES_MAX, decode,
+    AGE_MAX_MS, FLIGHT_MAX, MANTISSA_BITS, PLACES_MAX, POSITIONS_MAX, ProbeResult, Rank, USES_MAX,
+    decode,
 };
 use super::{EndpointStats, Load};
 
@@ -30,7 +35,11 @@ const NO_LATENCY: u32 = u32::MAX >> 1;
 /// Fewer results than this are not used.
 const CHOICE_MIN: usize = 2;
 /// The number of recent loads from which the overload threshold is computed.
-const SEEN: usize = 64;
+const LOADS_KEPT: usize = 64;
+/// The overload threshold is this percentile of the recent loads: the 2^-0.25 quantile.
+const OVERLOAD_PERCENTILE: usize = 84;
+/// The number of failures in a row beyond which the latency penalty does not grow.
+const PENALTY_FAILURES_MAX: u32 = 8;
 /// The number of results between two updates of the reuse budget.
 const BUDGET_EVERY: u64 = 16;
 /// One in this many results of a failing endpoint is recorded without a penalty, so that its
@@ -44,21 +53,23 @@ pub struct ProbePool {
     ranks: [AtomicU64; RESULTS_MAX],
     /// The last millisecond at which the ranks hold: then the oldest result is too old. 0 while
     /// there are too few.
-    until: AtomicU64,
+    ranked_until_ms: AtomicU64,
     /// The lowest latency at the last ranking, as [`ProbeResult::latency`] has it.
-    least: AtomicU32,
+    lowest_latency: AtomicU32,
     /// A server with more requests in flight than this is overloaded.
     threshold: AtomicU32,
     /// How many picks may use a new result.
     uses: AtomicU32,
-    result: [AtomicU64; RESULTS_MAX],
-    /// When the last result arrived, in milliseconds.
-    newest: AtomicU64,
+    results: [AtomicU64; RESULTS_MAX],
+    /// When the last result arrived.
+    newest_ms: AtomicU64,
     demand: ProbeDemand,
-    seen: [AtomicU32; SEEN],
-    noted: AtomicU64,
+    /// A ring buffer of the requests in flight of the last results.
+    recent_loads: [AtomicU32; LOADS_KEPT],
+    /// The number of results so far.
+    arrivals: AtomicU64,
     /// The number of picks when `uses` was last updated.
-    picked: AtomicU64,
+    picks_at_budget: AtomicU64,
 }
 
 /// A usable result in its current state.
@@ -66,9 +77,9 @@ pub struct ProbePool {
 struct UsableResult {
     result: ProbeResult,
     rank: Rank,
+    /// The reported requests in flight, and the picks since.
     in_flight: u32,
-    /// In milliseconds.
-    age: u64,
+    age_ms: u64,
 }
 
 /// A result that a pick may use.
@@ -99,7 +110,7 @@ impl Offer {
 type Fresh = [Option<UsableResult>; RESULTS_MAX];
 
 impl UsableResult {
-    fn new(result: ProbeResult, rank: Rank, age: u64) -> Self {
+    fn new(result: ProbeResult, rank: Rank, age_ms: u64) -> Self {
         // While a result is being replaced, the rank may belong to the other one and have more
         // uses.
         let picks = result.uses().saturating_sub(rank.uses());
@@ -107,8 +118,20 @@ impl UsableResult {
             result,
             rank,
             in_flight: (result.in_flight() + picks).min(FLIGHT_MAX),
-            age,
+            age_ms,
         }
+    }
+
+    /// Estimates how many requests the server got since it reported, in a service whose lowest
+    /// latency is given as [`ProbeResult::latency`] has it.
+    ///
+    /// During one request about as many new ones arrive as are in flight, because other clients
+    /// hold the same result. So the estimate grows with the age divided by the latency.
+    fn requests_since(&self, lowest_latency: u32) -> u32 {
+        // The exponent of an encoded latency is its binary logarithm in units of 64 µs, rounded
+        // down, so a shift divides by it. This gives two to four requests per latency of age.
+        let exponent = (lowest_latency >> MANTISSA_BITS).min(31);
+        ((self.age_ms * 32) >> exponent) as u32
     }
 }
 
@@ -116,48 +139,61 @@ impl Default for ProbePool {
     fn default() -> Self {
         Self {
             ranks: [const { AtomicU64::new(Rank::NONE.0) }; RESULTS_MAX],
-            until: AtomicU64::new(0),
-            least: AtomicU32::new(0),
+            ranked_until_ms: AtomicU64::new(0),
+            lowest_latency: AtomicU32::new(0),
             threshold: AtomicU32::new(0),
             uses: AtomicU32::new(1),
-            result: [const { AtomicU64::new(0) }; RESULTS_MAX],
-            newest: AtomicU64::new(0),
+            results: [const { AtomicU64::new(0) }; RESULTS_MAX],
+            newest_ms: AtomicU64::new(0),
             demand: ProbeDemand::default(),
-            seen: [const { AtomicU32::new(0) }; SEEN],
-            noted: AtomicU64::new(0),
-            picked: AtomicU64::new(0),
+            recent_loads: [const { AtomicU32::new(0) }; LOADS_KEPT],
+            arrivals: AtomicU64::new(0),
+            picks_at_budget: AtomicU64::new(0),
         }
     }
 }
 
 impl ProbePool {
-    /// Takes the best result at `now` (milliseconds of the service's clock) whose endpoint `allows`
-    /// accepts, and counts one more request in flight there; `None` when there are fewer than
-    /// two results.
+    /// Takes the best result at `now_ms` of the service's clock whose endpoint `allows` accepts,
+    /// and counts one more request in flight there; `None` when there are fewer than two results.
     #[inline]
-    pub fn take(&self, now: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        let best = self.best(now, |position| allows(position).into())?;
-        self.count(best, now);
+    pub fn take(&self, now_ms: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+        let best = self.best(now_ms, |position| allows(position).into())?;
+        self.count(best, now_ms);
         Some(best.position())
     }
 
-    /// Returns the best result at `now`, with requests in flight counted per weight; a weight of 0
-    /// excludes an endpoint. `None` when fewer than two results are left. Tells the prober that
-    /// a pick needs results.
-    pub(crate) fn best(&self, now: u64, weight: impl Fn(usize) -> u32) -> Option<Offer> {
+    /// Returns the best result, with requests in flight counted per weight; a weight of 0 excludes
+    /// an endpoint. `None` when fewer than two results are left. Tells the prober that a pick needs
+    /// results.
+    pub(crate) fn best(&self, now_ms: u64, weight_at: impl Fn(usize) -> u32) -> Option<Offer> {
         self.demand.count();
-        if now > self.until.load(Relaxed) && !self.is_choice(now) {
+
+        if now_ms > self.ranked_until_ms.load(Relaxed) {
+            let has_choice = self.renew_ranks(now_ms);
+            if !has_choice {
+                return None;
+            }
+        }
+
+        let mut choices = 0;
+        let mut best = None;
+        for rank in self.usable() {
+            let weight = weight_at(rank.position());
+            if weight == 0 {
+                continue;
+            }
+            choices += 1;
+            let key = rank.per_weight(weight);
+            if best.as_ref().is_none_or(|(best_key, _)| key < *best_key) {
+                best = Some((key, rank));
+            }
+        }
+
+        if choices < CHOICE_MIN {
             return None;
         }
-        let mut count = 0;
-        let weighted = self
-            .usable()
-            .map(|rank| (rank, weight(rank.position())))
-            .filter(|(_, weight)| *weight > 0);
-        let (best, _) = weighted
-            .inspect(|_| count += 1)
-            .min_by_key(|(rank, weight)| rank.per_weight(*weight))?;
-        (count >= CHOICE_MIN).then(|| self.offer(best))
+        best.map(|(_, rank)| self.offer(rank))
     }
 
     /// Returns the result of an endpoint, if it has one. Valid after [`Self::best`] returned one.
@@ -180,7 +216,7 @@ impl ProbePool {
     }
 
     fn offer(&self, rank: Rank) -> Offer {
-        let result = ProbeResult(self.result[rank.place()].load(Relaxed));
+        let result = ProbeResult(self.results[rank.place()].load(Relaxed));
         Offer {
             rank,
             in_flight: UsableResult::new(result, rank, 0).in_flight,
@@ -189,145 +225,181 @@ impl ProbePool {
 
     /// Counts a pick on a result, which is removed with its last use.
     #[inline]
-    pub(crate) fn count(&self, offer: Offer, now: u64) {
-        let best = offer.rank;
-        let next = best.picked();
-        let _ = self.ranks[best.place()].compare_exchange(best.0, next.0, Relaxed, Relaxed);
+    pub(crate) fn count(&self, offer: Offer, now_ms: u64) {
+        let rank = offer.rank;
+        let next = rank.picked();
+        // If another thread changed the rank first, the pick stands and goes uncounted.
+        let _ = self.ranks[rank.place()].compare_exchange(rank.0, next.0, Relaxed, Relaxed);
         if next == Rank::NONE {
-            self.used_up(best, now);
+            self.used_up(rank, now_ms);
         }
     }
 
-    /// Ranks the remaining results where their order may change because the lowest latency does.
+    /// Ranks the remaining results after one was used up, if too few are left or that one had the
+    /// lowest latency, on which all ranks depend.
     #[inline(never)]
-    fn used_up(&self, last: Rank, now: u64) {
-        let left = self.usable().count();
-        if left < CHOICE_MIN || last.latency() <= self.least.load(Relaxed) {
-            self.rank(&self.fresh(now), now);
+    fn used_up(&self, removed: Rank, now_ms: u64) {
+        let remaining = self.usable().count();
+        if remaining < CHOICE_MIN || removed.latency() <= self.lowest_latency.load(Relaxed) {
+            self.rank(&self.fresh(now_ms), now_ms);
         }
     }
 
-    /// Reports whether there are enough results, when the ranks no longer hold.
+    /// Ranks the results again after the ranks have expired. Returns whether enough results are
+    /// left to choose from.
     #[cold]
-    fn is_choice(&self, now: u64) -> bool {
-        // Times are unambiguous while results arrive, because each arrival removes those that are
-        // too old.
-        if now.saturating_sub(self.newest.load(Relaxed)) > AGE_MAX {
+    fn renew_ranks(&self, now_ms: u64) -> bool {
+        if self.has_only_old_results(now_ms) {
             return false;
         }
-        self.rank(&self.fresh(now), now);
-        now <= self.until.load(Relaxed)
+        self.rank(&self.fresh(now_ms), now_ms);
+        now_ms <= self.ranked_until_ms.load(Relaxed)
     }
 
-    fn fresh(&self, now: u64) -> Fresh {
+    /// Reports whether even the newest result is too old. The times in the results cannot tell,
+    /// because they wrap. They are unambiguous only while results arrive, since each arrival
+    /// removes those that are too old.
+    fn has_only_old_results(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.newest_ms.load(Relaxed)) > AGE_MAX_MS
+    }
+
+    /// Reads the results that are neither used up nor too old.
+    fn fresh(&self, now_ms: u64) -> Fresh {
         from_fn(|place| {
-            let result = ProbeResult(self.result[place].load(Relaxed));
+            let result = ProbeResult(self.results[place].load(Relaxed));
             let rank = Rank(self.ranks[place].load(Relaxed));
-            let age = result.age(now);
-            (rank != Rank::NONE && age <= AGE_MAX).then(|| UsableResult::new(result, rank, age))
+            let age_ms = result.age_ms(now_ms);
+            let is_usable = rank != Rank::NONE && age_ms <= AGE_MAX_MS;
+            is_usable.then(|| UsableResult::new(result, rank, age_ms))
         })
     }
 
-    /// Ranks results as they are at `now`. Between two rankings the order changes only by what
+    /// Ranks results as they are at `now_ms`. Between two rankings the order changes only by what
     /// picks count: ageing affects all results alike.
-    fn rank(&self, fresh: &Fresh, now: u64) {
+    fn rank(&self, fresh: &Fresh, now_ms: u64) {
         let threshold = self.threshold.load(Relaxed);
+
         let mut count = 0;
-        let mut oldest = 0;
-        let mut least = NO_LATENCY;
+        let mut oldest_age_ms = 0;
+        let mut lowest_latency = NO_LATENCY;
         for usable in fresh.iter().flatten() {
-            count = count + 1;
-            oldest = oldest.max(usable.age);
+            count += 1;
+            oldest_age_ms = oldest_age_ms.max(usable.age_ms);
             // Overloaded servers, and those without a latency, say nothing about how fast a server
             // can be.
             if usable.in_flight <= threshold && usable.result.latency() > 0 {
-                least = least.min(usable.result.latency());
+                lowest_latency = lowest_latency.min(usable.result.latency());
             }
         }
-        let limit = least.saturating_add(SLACK);
-        // During one request about as many new ones arrive as are in flight, because other clients
-        // hold the same result: in flight grows by one per latency of age, to within a
-        // factor of two.
-        let turnover = (least >> 7).min(31);
-        for (place, (slot, usable)) in self.ranks.iter().zip(fresh).enumerate() {
+
+        let latency_limit = lowest_latency.saturating_add(SLACK);
+        for (place, (stored_rank, usable)) in self.ranks.iter().zip(fresh).enumerate() {
             let Some(usable) = usable else {
-                slot.store(Rank::NONE.0, Relaxed);
+                stored_rank.store(Rank::NONE.0, Relaxed);
                 continue;
             };
-            let come = (usable.age << 5 >> turnover) as u32;
-            let comes_last = usable.in_flight > threshold || usable.result.latency() > limit;
+
+            let is_overloaded = usable.in_flight > threshold;
+            let is_slow = usable.result.latency() > latency_limit;
             let rank = Rank::new(
                 usable.result,
                 place,
                 usable.rank.uses(),
-                usable.in_flight + come,
-                comes_last,
+                usable.in_flight + usable.requests_since(lowest_latency),
+                is_overloaded || is_slow,
             );
             if rank != usable.rank {
                 // A pick that came in between has counted its call, which matters more.
-                let _ = slot.compare_exchange(usable.rank.0, rank.0, Relaxed, Relaxed);
+                let _ = stored_rank.compare_exchange(usable.rank.0, rank.0, Relaxed, Relaxed);
             }
         }
-        let until = if count < CHOICE_MIN {
+
+        // With too few results the ranks expire at once, so that no pick uses them.
+        let ranked_until_ms = if count < CHOICE_MIN {
             0
         } else {
-            ProbeResult::believed_until(oldest, now)
+            ProbeResult::usable_until_ms(oldest_age_ms, now_ms)
         };
-        self.least.store(least, Relaxed);
-        self.until.store(until, Relaxed);
+        self.lowest_latency.store(lowest_latency, Relaxed);
+        self.ranked_until_ms.store(ranked_until_ms, Relaxed);
     }
 
-    /// Records the load that the endpoint at a position reported at `now`: in its statistics, and
-    /// in the pool in place of its earlier result, else of one that is used up or too old, else
-    /// of the oldest and the worst in turn. An endpoint whose last calls failed is recorded as
-    /// slower than it reports, because failing is fast.
-    pub fn note(&self, position: usize, stats: &EndpointStats, load: Load, now: u64) {
-        stats.note_report(load, now);
-        self.stand_in(position, stats, load, now);
+    /// Records the load that the endpoint at a position reported at `now_ms`, in its statistics and
+    /// in the pool.
+    ///
+    /// The result replaces the endpoint's earlier one, else one that is used up or too old, else
+    /// the oldest and the worst in turn. An endpoint whose last calls failed is recorded as slower
+    /// than it reports, because failing is fast.
+    pub fn note(&self, position: usize, stats: &EndpointStats, load: Load, now_ms: u64) {
+        stats.note_report(load, now_ms);
+        self.stand_in(position, stats, load, now_ms);
     }
 
     /// Records an estimate for an endpoint that reports nothing itself; as [`Self::note`], without
     /// changing its statistics.
-    pub fn stand_in(&self, position: usize, stats: &EndpointStats, load: Load, now: u64) {
-        stats.clock().keep_until(now + AGE_MAX + 1);
+    pub fn stand_in(&self, position: usize, stats: &EndpointStats, load: Load, now_ms: u64) {
+        // The coarse clock must run until the result has expired.
+        stats.clock().keep_until(now_ms + AGE_MAX_MS + 1);
         if position >= POSITIONS_MAX {
             return;
         }
-        let noted = self.noted.fetch_add(1, Relaxed);
-        self.see(noted, load.in_flight);
-        if noted.is_multiple_of(BUDGET_EVERY) {
+
+        let arrival = self.arrivals.fetch_add(1, Relaxed);
+        self.update_threshold(arrival, load.in_flight);
+        if arrival.is_multiple_of(BUDGET_EVERY) {
             self.update_uses();
         }
-        let failures = stats.failures_in_row().min(8);
-        let latency = if failures > 0 && !noted.is_multiple_of(PARDON_EVERY) {
-            load.latency
-                .max(self.typical(now))
-                .saturating_mul(2 << failures)
-        } else {
-            load.latency
-        };
+
+        let latency = self.penalized_latency_us(stats, load.latency, arrival, now_ms);
         let uses = self.uses.load(Relaxed);
-        let result = ProbeResult::new(position, Load { latency, ..load }, now, uses);
-        if now.saturating_sub(self.newest.fetch_max(now, Relaxed)) > AGE_MAX {
+        let result = ProbeResult::new(position, Load { latency, ..load }, now_ms, uses);
+
+        let previous_arrival_ms = self.newest_ms.fetch_max(now_ms, Relaxed);
+        if now_ms.saturating_sub(previous_arrival_ms) > AGE_MAX_MS {
             // All results are too old, and by the wrapped times some might look recent.
-            self.ranks
-                .iter()
-                .for_each(|rank| rank.store(Rank::NONE.0, Relaxed));
+            for rank in &self.ranks {
+                rank.store(Rank::NONE.0, Relaxed);
+            }
         }
-        let mut fresh = self.fresh(now);
-        let place = self.place_for(position, noted, &fresh);
-        let rank = Rank::new(result, place, uses, load.in_flight, false);
-        self.result[place].store(result.0, Relaxed);
+
+        // The first rank only marks the place as used. The ranking below corrects it.
+        let mut fresh = self.fresh(now_ms);
+        let place = self.place_for(position, arrival, &fresh);
+        let comes_last = false;
+        let rank = Rank::new(result, place, uses, load.in_flight, comes_last);
+        self.results[place].store(result.0, Relaxed);
         self.ranks[place].store(rank.0, Relaxed);
+
         fresh[place] = Some(UsableResult::new(result, rank, 0));
-        self.rank(&fresh, now);
+        self.rank(&fresh, now_ms);
     }
 
-    /// Returns the place of a new result.
-    fn place_for(&self, from: usize, noted: u64, fresh: &Fresh) -> usize {
+    /// Returns the latency to record for an endpoint. Failing is fast, so a failing endpoint gets
+    /// a multiple of the median latency at least, which doubles with each failure in a row.
+    fn penalized_latency_us(
+        &self,
+        stats: &EndpointStats,
+        reported_us: u32,
+        arrival: u64,
+        now_ms: u64,
+    ) -> u32 {
+        let failures = stats.failures_in_row().min(PENALTY_FAILURES_MAX);
+        if failures == 0 || arrival.is_multiple_of(PARDON_EVERY) {
+            return reported_us;
+        }
+        reported_us
+            .max(self.median_latency_us(now_ms))
+            .saturating_mul(2 << failures)
+    }
+
+    /// Returns the place for a new result of the endpoint at `position`: that of its earlier
+    /// result, else an empty one, else that of the oldest or the worst result.
+    fn place_for(&self, position: usize, arrival: u64, fresh: &Fresh) -> usize {
         let threshold = self.threshold.load(Relaxed);
+
+        let mut same_endpoint = None;
         let mut empty = None;
-        let mut same = None;
+        // Each is a measure, and the place at which it is highest.
         let mut oldest = (0, 0);
         let mut worst = (0, 0);
         for (place, usable) in fresh.iter().enumerate() {
@@ -335,59 +407,72 @@ impl ProbePool {
                 empty = Some(place);
                 continue;
             };
-            if usable.result.position() == from {
-                same = Some(place);
+            if usable.result.position() == position {
+                same_endpoint = Some(place);
             }
-            oldest = oldest.max((usable.age, place));
-            let is_hot = usable.in_flight > threshold;
-            let badness = if is_hot {
+            oldest = oldest.max((usable.age_ms, place));
+
+            // The shift makes every overloaded server worse than any slow one.
+            let is_overloaded = usable.in_flight > threshold;
+            let badness = if is_overloaded {
                 u64::from(usable.in_flight) << 32
             } else {
                 usable.result.latency().into()
             };
             worst = worst.max((badness, place));
         }
-        same.or(empty)
-            .unwrap_or(if noted & 1 == 0 { oldest.1 } else { worst.1 })
+
+        let (_, evicted) = if arrival.is_multiple_of(2) {
+            oldest
+        } else {
+            worst
+        };
+        same_endpoint.or(empty).unwrap_or(evicted)
     }
 
-    /// Adds a load to the last ones; the threshold is their 2^-0.25 quantile.
-    fn see(&self, noted: u64, in_flight: u32) {
-        let before = self.seen[noted as usize % SEEN].swap(in_flight, Relaxed);
+    /// Adds a load to the recent ones, and updates the overload threshold from them.
+    fn update_threshold(&self, arrival: u64, in_flight: u32) {
+        let replaced = self.recent_loads[arrival as usize % LOADS_KEPT].swap(in_flight, Relaxed);
+
+        // A percentile does not move when a load is replaced by one on the same side of it.
         let threshold = self.threshold.load(Relaxed);
-        if noted >= SEEN as u64 && before.cmp(&threshold) == in_flight.cmp(&threshold) {
-            // The new load and the one that it replaces are on the same side of the threshold.
+        let is_full = arrival >= LOADS_KEPT as u64;
+        if is_full && replaced.cmp(&threshold) == in_flight.cmp(&threshold) {
             return;
         }
-        let count = (noted + 1).min(SEEN as u64) as usize;
-        let mut loads = [0; SEEN];
-        for (load, seen) in loads.iter_mut().zip(&self.seen) {
-            *load = seen.load(Relaxed);
+
+        let mut loads = [0; LOADS_KEPT];
+        for (load, recent) in loads.iter_mut().zip(&self.recent_loads) {
+            *load = recent.load(Relaxed);
         }
-        let loads = &mut loads[..count];
-        let (_, quantile, _) = loads.select_nth_unstable(count * 84 / 100);
-        self.threshold.store(*quantile, Relaxed);
+        let count = (arrival + 1).min(LOADS_KEPT as u64) as usize;
+        let nth = count * OVERLOAD_PERCENTILE / 100;
+        let (_, percentile, _) = loads[..count].select_nth_unstable(nth);
+        self.threshold.store(*percentile, Relaxed);
     }
 
     /// Updates how many picks may use one result: one, unless fewer results than picks arrive. This
     /// is the paper's budget, with removals only when a result arrives.
     fn update_uses(&self) {
         let picks = self.demand.picks();
-        let fresh = picks.wrapping_sub(self.picked.swap(picks, Relaxed));
-        let uses = (fresh * 3)
+        let new_picks = picks.wrapping_sub(self.picks_at_budget.swap(picks, Relaxed));
+
+        // The picks per result, and half as many again.
+        let uses = (new_picks * 3)
             .div_ceil(BUDGET_EVERY * 2)
             .clamp(1, USES_MAX.into());
         self.uses.store(uses as u32, Relaxed);
     }
 
-    /// Returns the median latency of the pool in microseconds; 0 when it is empty.
-    fn typical(&self, now: u64) -> u32 {
+    /// Returns the median latency of the pool; 0 when it is empty.
+    fn median_latency_us(&self, now_ms: u64) -> u32 {
         let mut latencies = [0; RESULTS_MAX];
         let mut count = 0;
-        for usable in self.fresh(now).iter().flatten() {
+        for usable in self.fresh(now_ms).iter().flatten() {
             latencies[count] = usable.result.latency();
             count += 1;
         }
+
         let latencies = &mut latencies[..count];
         latencies.sort_unstable();
         latencies
@@ -404,16 +489,16 @@ impl ProbePool {
     /// Returns the number of results recorded.
     #[must_use]
     pub fn noted(&self) -> u64 {
-        self.noted.load(Relaxed)
+        self.arrivals.load(Relaxed)
     }
 
-    /// Returns how many results may be used at `now`.
+    /// Returns how many results may be used at `now_ms`.
     #[must_use]
-    pub fn len(&self, now: u64) -> usize {
-        if now.saturating_sub(self.newest.load(Relaxed)) > AGE_MAX {
+    pub fn len(&self, now_ms: u64) -> usize {
+        if self.has_only_old_results(now_ms) {
             return 0;
         }
-        self.fresh(now).iter().flatten().count()
+        self.fresh(now_ms).iter().flatten().count()
     }
 
     /// Registers the caller as the one prober of the pool, to be woken by the first pick after

@@ -60,7 +60,9 @@ fn the_fastest_endpoint_wins_and_among_overloaded_ones_the_least_busy() {
 #[test]
 fn results_expire() {
     let fleet = Fleet::new(3);
-    (0..3).for_each(|position| fleet.say(position, 1, 100));
+    for position in 0..3 {
+        fleet.say(position, 1, 100);
+    }
     fleet.clock.advance(Duration::from_millis(1000));
     assert_eq!(fleet.pool.len(fleet.clock.coarse()), 3);
     fleet.clock.advance(Duration::from_millis(8));
@@ -93,7 +95,7 @@ fn a_full_pool_gives_up_its_oldest_and_its_worst_in_turn() {
     fleet.say(21, 1, 1_000);
     let held: Vec<usize> = fleet
         .pool
-        .result
+        .results
         .iter()
         .map(|word| ProbeResult(word.load(Relaxed)).position())
         .collect();
@@ -105,7 +107,9 @@ fn a_full_pool_gives_up_its_oldest_and_its_worst_in_turn() {
 fn scarce_results_are_used_several_times() {
     let fleet = Fleet::new(4);
     for _ in 0..40 {
-        (0..2).for_each(|position| fleet.say(position, 5, 1_000));
+        for position in 0..2 {
+            fleet.say(position, 5, 1_000);
+        }
         for _ in 0..20 {
             fleet.take();
         }
@@ -115,7 +119,9 @@ fn scarce_results_are_used_several_times() {
         15,
         "ten picks a usable, and half as much again"
     );
-    (0..2).for_each(|position| fleet.say(position, 5, 1_000));
+    for position in 0..2 {
+        fleet.say(position, 5, 1_000);
+    }
     let taken: Vec<usize> = (0..8).filter_map(|_| fleet.take()).collect();
     assert_eq!(
         taken.iter().filter(|position| **position == 0).count(),
@@ -138,7 +144,9 @@ fn an_endpoint_that_fails_fast_does_not_look_good() {
     }
     assert!(chosen <= 13, "{chosen} of 100 picks");
     fleet.stats[3].record(Outcome::Success);
-    (0..8).for_each(|position| fleet.say(position, 1, if position == 3 { 50 } else { 10_000 }));
+    for position in 0..8 {
+        fleet.say(position, 1, if position == 3 { 50 } else { 10_000 });
+    }
     assert_eq!(fleet.take(), Some(3));
 }
 
@@ -161,7 +169,9 @@ fn when_the_fastest_result_is_used_up_the_next_one_sets_the_standard() {
 #[test]
 fn endpoints_that_are_not_allowed_are_skipped() {
     let fleet = Fleet::new(4);
-    (0..4).for_each(|position| fleet.say(position, 1, 100 * (1 + position as u32)));
+    for position in 0..4 {
+        fleet.say(position, 1, 100 * (1 + position as u32));
+    }
     let now = fleet.clock.coarse();
     assert_eq!(fleet.pool.take(now, |position| position > 1), Some(2));
     assert_eq!(
@@ -179,7 +189,9 @@ fn the_first_pick_after_a_sleep_wakes() {
     fleet.take();
     assert!(!fleet.pool.sleep(0), "there was a pick");
     assert!(fleet.pool.sleep(1));
-    (0..5).for_each(|_| assert!(fleet.take().is_none()));
+    for _ in 0..5 {
+        assert!(fleet.take().is_none());
+    }
     let is_woken = || {
         pin!(fleet.pool.woken())
             .poll(&mut Context::from_waker(Waker::noop()))
@@ -204,12 +216,12 @@ fn best_by_definition(result: &[(ProbeResult, u32)], threshold: u32, now: u64) -
     let there = result
         .iter()
         .enumerate()
-        .filter(|(_, (result, left))| *left > 0 && result.age(now) <= AGE_MAX);
+        .filter(|(_, (result, left))| *left > 0 && result.age_ms(now) <= AGE_MAX_MS);
     let there: Vec<One> = there
         .map(|(place, (result, left))| One {
             in_flight: (result.in_flight() + result.uses() - left).min(FLIGHT_MAX),
             latency: result.latency(),
-            age: result.age(now),
+            age: result.age_ms(now),
             place,
             position: result.position(),
         })
@@ -250,7 +262,7 @@ proptest! {
         let pool = ProbePool::default();
         let threshold = if narrow { threshold % 8 } else { threshold };
         pool.threshold.store(threshold, Relaxed);
-        pool.newest.store(now, Relaxed);
+        pool.newest_ms.store(now, Relaxed);
         let result = result.into_iter().enumerate().map(|(position, (uses, picks, ago, in_flight, latency))| {
             // Values that are close together exercise the lowest bits.
             let (in_flight, latency) = if narrow { (in_flight % 8, latency % 5000) } else { (in_flight, latency) };
@@ -259,7 +271,7 @@ proptest! {
         let mut result: Vec<(ProbeResult, u32)> = result.collect();
         for (place, (result, left)) in result.iter().enumerate() {
             let rank = if *left == 0 { Rank::NONE } else { Rank::new(*result, place, *left, 0, false) };
-            pool.result[place].store(result.0, Relaxed);
+            pool.results[place].store(result.0, Relaxed);
             pool.ranks[place].store(rank.0, Relaxed);
         }
         // Repeat until the results are used up.

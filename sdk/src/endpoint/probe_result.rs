@@ -3,11 +3,22 @@
 //!
 //! Each word is read and written whole, so no reader sees half a result. The result is written
 //! once, when it arrives; the rank is what picks compare and update. Used by `probe_pool`.
+//!
+//! The highest bits are on the left, and widths are in parentheses:
+//!
+//! ```text
+//! result | position (22) | uses (6) | time (10) | in flight (14) | latency (12) |
+//! rank   | last (1) | in flight (15) | latency (12) | place (4) | uses left (6) | position (22) |
+//! ```
+//!
+//! The *position* is that of the endpoint in its snapshot, and the *place* is that of the result in
+//! the pool. A rank has its criteria in the order of their importance, so the better of two results
+//! is simply the lower number.
 
 use super::Load;
 
-/// How long a result is used, in milliseconds.
-pub(super) const AGE_MAX: u64 = 1000;
+/// How long a result is used.
+pub(super) const AGE_MAX_MS: u64 = 1000;
 /// The cap on the requests in flight of a result.
 pub(super) const FLIGHT_MAX: u32 = (1 << FLIGHT_BITS) - 1;
 /// The cap on the picks that may use one result.
@@ -24,24 +35,32 @@ const TIME_BITS: u32 = 10;
 const USES_BITS: u32 = 6;
 const POSITION_BITS: u32 = 22;
 const PLACE_BITS: u32 = 4;
-/// Milliseconds per unit of the time, as a shift: times wrap after 4.096 s.
-const TIME_UNIT: u32 = 2;
+/// Times are stored in ticks of this length, so they wrap after 4.096 s.
+const TICK_MS: u64 = 4;
+const TIME_MASK: u64 = (1 << TIME_BITS) - 1;
+/// The bits of precision in an encoded latency; see [`encode`].
+pub(super) const MANTISSA_BITS: u32 = 7;
 
-/// The load that an endpoint reported. From the lowest bit: latency, in flight, time, uses,
-/// position.
+/// The load that an endpoint reported, when it did, and how many picks may use the report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProbeResult(pub(super) u64);
 
 impl ProbeResult {
-    pub(super) fn new(position: usize, load: Load, now: u64, uses: u32) -> Self {
-        let word = (position as u64) << USES_BITS | u64::from(uses.min(USES_MAX));
-        let word = word << TIME_BITS | time(now);
-        let word = word << FLIGHT_BITS | u64::from(load.in_flight.min(FLIGHT_MAX));
-        Self(word << LATENCY_BITS | u64::from(encode(load.latency)))
+    const FLIGHT_SHIFT: u32 = LATENCY_BITS;
+    const TIME_SHIFT: u32 = Self::FLIGHT_SHIFT + FLIGHT_BITS;
+    const USES_SHIFT: u32 = Self::TIME_SHIFT + TIME_BITS;
+    const POSITION_SHIFT: u32 = Self::USES_SHIFT + USES_BITS;
+
+    pub(super) fn new(position: usize, load: Load, now_ms: u64, uses: u32) -> Self {
+        let word = (position as u64) << Self::POSITION_SHIFT
+            | u64::from(uses.min(USES_MAX)) << Self::USES_SHIFT
+            | ticks(now_ms) << Self::TIME_SHIFT
+            | u64::from(load.in_flight.min(FLIGHT_MAX)) << Self::FLIGHT_SHIFT;
+        Self(word | u64::from(encode(load.latency)))
     }
 
     pub(super) fn position(self) -> usize {
-        (self.0 >> (LATENCY_BITS + FLIGHT_BITS + TIME_BITS + USES_BITS)) as usize
+        (self.0 >> Self::POSITION_SHIFT) as usize
     }
 
     /// Returns the latency as [`encode`] writes it; 0 when the server does not know it yet.
@@ -50,29 +69,31 @@ impl ProbeResult {
     }
 
     pub(super) fn in_flight(self) -> u32 {
-        field(self.0, LATENCY_BITS, FLIGHT_BITS)
+        field(self.0, Self::FLIGHT_SHIFT, FLIGHT_BITS)
     }
 
     pub(super) fn uses(self) -> u32 {
-        field(self.0, LATENCY_BITS + FLIGHT_BITS + TIME_BITS, USES_BITS)
+        field(self.0, Self::USES_SHIFT, USES_BITS)
     }
 
-    /// Returns the age in milliseconds, exact to 4; wrong by a multiple of 4.096 s where it is more
-    /// than that.
-    pub(super) fn age(self, now: u64) -> u64 {
-        let result = u64::from(field(self.0, LATENCY_BITS + FLIGHT_BITS, TIME_BITS));
-        (time(now).wrapping_sub(result) & ((1 << TIME_BITS) - 1)) << TIME_UNIT
+    /// Returns the age, exact to one tick. An age of more than 4.096 s wraps.
+    pub(super) fn age_ms(self, now_ms: u64) -> u64 {
+        let arrived = u64::from(field(self.0, Self::TIME_SHIFT, TIME_BITS));
+        let age_ticks = ticks(now_ms).wrapping_sub(arrived) & TIME_MASK;
+        age_ticks * TICK_MS
     }
 
-    /// Returns the last millisecond of the clock at which a result that is `age` old now may be
-    /// used.
-    pub(super) fn believed_until(age: u64, now: u64) -> u64 {
-        ((now >> TIME_UNIT << TIME_UNIT) + AGE_MAX).saturating_sub(age) | ((1 << TIME_UNIT) - 1)
+    /// Returns the last millisecond of the clock at which a result of the given age may be used.
+    pub(super) fn usable_until_ms(age_ms: u64, now_ms: u64) -> u64 {
+        // Ages grow by whole ticks, so a result lasts to the end of its last tick.
+        let this_tick_ms = now_ms - now_ms % TICK_MS;
+        let last_tick_ms = (this_tick_ms + AGE_MAX_MS).saturating_sub(age_ms);
+        last_tick_ms | (TICK_MS - 1)
     }
 }
 
-/// The order in which results are used, lowest first. From the highest bit that is used: whether
-/// the endpoint is overloaded, in flight, latency, place; then uses left and position.
+/// The order in which results are used, lowest first. Overloaded and slow endpoints come last.
+/// Otherwise the requests in flight decide, then the latency, then the place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank(pub(super) u64);
 
@@ -124,12 +145,13 @@ impl Rank {
         field(self.0, Self::USES_SHIFT, USES_BITS)
     }
 
-    /// Returns its place in an order in which requests in flight count per weight.
+    /// Returns a sort key that is like the rank, but counts the requests in flight per weight.
     #[inline]
-    pub(super) fn per_weight(self, weight: u32) -> (bool, u32, Self) {
+    pub(super) fn per_weight(self, weight: u32) -> impl Ord + use<> {
+        let comes_last = self.0 >> Self::LAST_SHIFT != 0;
         let in_flight = field(self.0, Self::FLIGHT_SHIFT, FLIGHT_BITS + 1) as f32 / weight as f32;
         // The bits of positive floats are in the order of the numbers.
-        (self.0 >> Self::LAST_SHIFT != 0, in_flight.to_bits(), self)
+        (comes_last, in_flight.to_bits(), self)
     }
 
     /// Returns the rank after a pick: one more in flight, one use less; [`Self::NONE`] after the
@@ -146,27 +168,36 @@ impl Rank {
 
 #[inline]
 fn field(word: u64, shift: u32, bits: u32) -> u32 {
-    (word >> shift & ((1 << bits) - 1)) as u32
+    let mask = (1 << bits) - 1;
+    ((word >> shift) & mask) as u32
 }
 
-fn time(now: u64) -> u64 {
-    now >> TIME_UNIT & ((1 << TIME_BITS) - 1)
+/// Returns a time as a result stores it.
+fn ticks(now_ms: u64) -> u64 {
+    (now_ms / TICK_MS) & TIME_MASK
 }
 
-/// Writes microseconds as 12 bits that keep the order: 7 of precision, 5 of size; exact below 256.
-/// So a doubling adds 128.
+/// Writes microseconds as a floating-point number of 12 bits that keeps their order.
+///
+/// The highest eight bits of the time are kept, and each dropped bit adds 128. So times below 256
+/// are exact, and from there on a doubling adds 128: 256 µs is 256, 512 µs is 384, 1024 µs is 512.
 pub(super) fn encode(micros: u32) -> u32 {
-    let size = (32 - micros.leading_zeros()).saturating_sub(8);
-    (size << 7) + (micros >> size)
+    let width = u32::BITS - micros.leading_zeros();
+    let dropped_bits = width.saturating_sub(MANTISSA_BITS + 1);
+    (dropped_bits << MANTISSA_BITS) + (micros >> dropped_bits)
 }
 
-/// Reads what [`encode`] wrote.
-pub(super) fn decode(bits: u32) -> u32 {
-    if bits < 256 {
-        return bits;
+/// Reads what [`encode`] wrote, in microseconds.
+pub(super) fn decode(encoded: u32) -> u32 {
+    const LEADING_ONE: u32 = 1 << MANTISSA_BITS;
+    if encoded < 2 * LEADING_ONE {
+        return encoded;
     }
-    let size = (bits >> 7) - 1;
-    ((bits & 127) + 128) << size
+
+    // The leading one of the eight bits was added to the exponent.
+    let dropped_bits = (encoded >> MANTISSA_BITS) - 1;
+    let mantissa = encoded & (LEADING_ONE - 1);
+    (LEADING_ONE + mantissa) << dropped_bits
 }
 
 #[cfg(test)]
@@ -192,10 +223,10 @@ mod tests {
             let result = ProbeResult::new(position, Load { in_flight, latency }, now, uses);
             prop_assert_eq!((result.position(), result.in_flight(), result.uses()), (position, in_flight, uses));
             prop_assert_eq!(result.latency(), encode(latency));
-            let age = result.age(now + later);
+            let age = result.age_ms(now + later);
             prop_assert!(age.abs_diff(later) < 4, "{age} for {later}");
-            let until = ProbeResult::believed_until(age, now + later);
-            prop_assert!(result.age(until) <= AGE_MAX && result.age(until + 1) > AGE_MAX);
+            let until = ProbeResult::usable_until_ms(age, now + later);
+            prop_assert!(result.age_ms(until) <= AGE_MAX_MS && result.age_ms(until + 1) > AGE_MAX_MS);
         }
 
         #[test]

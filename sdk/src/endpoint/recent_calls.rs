@@ -1,7 +1,14 @@
 //! How the last calls to a service ended, so that an endpoint can be judged beside its peers.
 //!
 //! After a call that was not good, `stats` asks whether the endpoint's last calls of that class are
-//! explained by the rate at which its peers have them.
+//! explained by the rate at which its peers have them. A call is *bad* here if it has the class in
+//! question.
+//!
+//! The calls are kept in a ring buffer, one word each, so that recording one takes no lock:
+//!
+//! ```text
+//! | key of the endpoint (27 bits) | was broken (1) | is used (1) | class (3) |
+//! ```
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -21,207 +28,315 @@ const RATE_FAILING: f32 = 0.05;
 /// The odds required to declare an outlier, per call seen so far, because more calls allow more
 /// false positives.
 const ODDS_PER_CALL: f32 = 200.0;
-/// The minimum and maximum of these odds. At the maximum, a false positive occurs once in millions
-/// of calls.
-const ODDS: (f32, f32) = (3_000.0, 700_000.0);
+/// The minimum of these odds.
+const ODDS_MIN: f32 = 3_000.0;
+/// The maximum of these odds, at which a false positive occurs once in millions of calls.
+const ODDS_MAX: f32 = 700_000.0;
 /// The odds that keep a lowered weight low.
 const ODDS_TO_STAY: f32 = 50.0;
+/// The shares of lost calls for which an endpoint is tested.
+const LARGE_LOSS: f32 = 0.5;
+const SMALL_LOSS: f32 = 0.125;
 /// This many calls of one class in a row mark an endpoint as broken.
 const BROKEN: u32 = 3;
-
-// An entry, from the lowest bit: the class of the call, whether the entry is used, whether its
-// endpoint was broken then, and the endpoint's key.
-const CLASS: u32 = 7;
-const USED: u32 = 8;
-const WAS_BROKEN: u32 = 16;
-const KEY_SHIFT: u32 = 5;
+/// The number of values of [`Entry::bucket`].
+const BUCKETS: usize = 256;
 
 /// The last calls to all endpoints of one service.
 #[derive(Debug)]
 pub(super) struct RecentCalls {
     count: AtomicU64,
-    /// The mean time to a good response in microseconds; 0 before the first.
-    latency: AtomicU32,
+    /// The mean time to a good response; 0 before the first.
+    latency_us: AtomicU32,
     entries: [AtomicU32; KEPT],
+}
+
+/// An endpoint that is compared with its peers after a bad call.
+#[derive(Clone, Copy)]
+pub(super) struct OutlierCandidate {
+    pub(super) key: u32,
+    /// The class of the bad call.
+    pub(super) class: Class,
+    /// The endpoint's last calls of that class, as [`History::of`] returns them.
+    pub(super) bad_calls: u64,
+    pub(super) has_lowered_weight: bool,
 }
 
 /// How an endpoint compares with its peers.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Verdict {
+pub(super) enum PeerComparison {
     /// The endpoint is clearly worse than its peers, and gets this weight.
-    Worse(f32),
+    Outlier { weight: f32 },
     /// The peers fail too, and the endpoint is not clearly worse.
-    Alike,
+    PeersFailToo,
     /// The peers do not fail, but the endpoint has too few bad calls to decide.
-    Open,
+    Inconclusive,
 }
 
-/// Calls to an endpoint's peers.
+/// One call in the ring buffer.
+#[derive(Clone, Copy)]
+struct Entry(u32);
+
+/// Counts calls to an endpoint's peers.
 #[derive(Clone, Copy, Default)]
 struct PeerCalls {
     calls: u32,
     bad: u32,
 }
 
+/// The calls to the peers, with which an endpoint is compared.
+struct Baseline {
+    all: PeerCalls,
+    /// The rate of bad calls among all calls or among the last [`WINDOW`], whichever is higher.
+    rate: f32,
+    /// The calls to the peers since each of the endpoint's last calls, newest first.
+    since: [PeerCalls; u64::BITS as usize],
+}
+
 impl Default for RecentCalls {
     fn default() -> Self {
         Self {
             count: AtomicU64::new(0),
-            latency: AtomicU32::new(0),
+            latency_us: AtomicU32::new(0),
             entries: [const { AtomicU32::new(0) }; KEPT],
         }
     }
 }
 
 impl RecentCalls {
-    /// Records the newest call in an endpoint's history.
+    /// Records a call. It must already be in `history`, which is that of its endpoint.
     #[inline]
     pub(super) fn add(&self, key: u32, class: Class, history: &History) {
-        let broken = if history.of(class).trailing_ones() >= BROKEN {
-            WAS_BROKEN
-        } else {
-            0
-        };
-        let slot = self.count.fetch_add(1, Relaxed) as usize % KEPT;
-        self.entries[slot].store(key << KEY_SHIFT | broken | USED | class as u32, Relaxed);
+        let is_broken = history.of(class).trailing_ones() >= BROKEN;
+        let entry = Entry::new(key, class, is_broken);
+
+        let index = self.count.fetch_add(1, Relaxed) as usize % KEPT;
+        self.entries[index].store(entry.0, Relaxed);
     }
 
-    /// Records the time to a good response, in microseconds.
+    /// Records the time to a good response.
     #[inline]
-    pub(super) fn answered(&self, took: u32) {
-        self.latency
-            .store(moving_mean(self.latency(), took.max(1)), Relaxed);
+    pub(super) fn answered(&self, took_us: u32) {
+        let mean_us = moving_mean(self.latency_us(), took_us.max(1));
+        self.latency_us.store(mean_us, Relaxed);
     }
 
-    /// Returns the mean time to a good response in microseconds; 0 before the first.
+    /// Returns the mean time to a good response; 0 before the first.
     #[inline]
-    pub(super) fn latency(&self) -> u32 {
-        self.latency.load(Relaxed)
+    pub(super) fn latency_us(&self) -> u32 {
+        self.latency_us.load(Relaxed)
     }
 
-    /// Compares the `bad` calls of a class at an endpoint with its `peers`. It is worse only with
-    /// `bad_min` of them.
-    pub(super) fn judge(
+    /// Compares an endpoint with its peers, of which there are `peers`. An outlier needs at least
+    /// `bad_min` bad calls.
+    pub(super) fn compare(
         &self,
-        key: u32,
-        class: Class,
-        bad: u64,
+        candidate: OutlierCandidate,
         peers: u32,
         bad_min: u32,
-        is_low: bool,
-    ) -> Verdict {
-        let is_own = |entry: u32| entry >> KEY_SHIFT == key & u32::MAX >> KEY_SHIFT;
-        let is_left_out = self.broken_peers(is_own, class, peers);
-        // The peers' calls in all, lately, and since each of the endpoint's last calls.
-        let mut seen = PeerCalls::default();
-        let mut lately = 0.0;
-        let mut since = [PeerCalls::default(); u64::BITS as usize];
-        let mut own_calls = 0;
-        for entry in self.newest_first() {
-            if is_own(entry) {
-                if let Some(since) = since.get_mut(own_calls) {
-                    *since = seen;
-                }
-                own_calls += 1;
-            } else if !is_left_out[group(entry)] {
-                seen = seen.with(entry, class);
-                if seen.calls <= WINDOW {
-                    lately = seen.rate();
-                }
-            }
-        }
-        since
-            .iter_mut()
-            .skip(own_calls)
-            .for_each(|since| *since = seen);
-        let rate = seen.rate().max(lately);
-        let peer_rate = |age: u32| since[age as usize].cautious_rate().max(rate);
-        let odds = (self.count.load(Relaxed) as f32 * ODDS_PER_CALL).clamp(ODDS.0, ODDS.1);
-        // A small loss counts only for certain failures, and needs a margin for the error in the
-        // peers' rate.
-        let tests = [
-            (0.5, 0.0, odds),
-            (0.125, rate, if is_low { ODDS_TO_STAY } else { ODDS.1 }),
-        ];
-        let found = tests[..if class == Class::Failed { 2 } else { 1 }]
-            .iter()
-            .find_map(|(loss, margin, odds)| {
-                let evidence = Evidence::of(bad, bad_min, *loss, |age| {
-                    (peer_rate(age) + margin).min(1.0)
-                });
-                (evidence.strength >= odds.ln()).then_some(evidence)
-            });
-        let is_known = if class == Class::Failed {
-            seen.calls > 0
+    ) -> PeerComparison {
+        let baseline = self.baseline(candidate, peers);
+
+        // Any class but a failure may be the right response. It counts against the endpoint only
+        // if the peers have given enough better responses.
+        let has_baseline = if candidate.class == Class::Failed {
+            baseline.all.calls > 0
         } else {
-            seen.calls - seen.bad >= WINDOW
+            baseline.all.calls - baseline.all.bad >= WINDOW
         };
-        if let Some(evidence) = found.filter(|_| is_known) {
-            Verdict::Worse(evidence.weight())
-        } else if rate >= RATE_FAILING {
-            Verdict::Alike
+        if has_baseline && let Some(evidence) = self.find_loss(candidate, &baseline, bad_min) {
+            return PeerComparison::Outlier {
+                weight: evidence.weight(),
+            };
+        }
+
+        if baseline.rate >= RATE_FAILING {
+            PeerComparison::PeersFailToo
         } else {
-            Verdict::Open
+            PeerComparison::Inconclusive
         }
     }
 
-    /// Marks the peers that are broken, by [`group`]. They are left out of the baseline, or they
-    /// would excuse each other. Unless they are a failing minority, the others must succeed,
-    /// because chance spares a few where all are alike.
-    fn broken_peers(&self, is_own: impl Fn(u32) -> bool, class: Class, peers: u32) -> [bool; 256] {
-        let mut is_seen = [false; 256];
-        let mut is_broken = [false; 256];
-        let mut broken = 0;
-        let mut rest = PeerCalls::default();
-        for entry in self.newest_first().filter(|entry| !is_own(*entry)) {
-            let is_newest = !std::mem::replace(&mut is_seen[group(entry)], true);
-            if is_newest && entry & (WAS_BROKEN | CLASS) == WAS_BROKEN | class as u32 {
-                is_broken[group(entry)] = true;
-                broken += 1;
-            } else if !is_broken[group(entry)] && rest.calls < WINDOW {
-                rest = rest.with(entry, class);
+    /// Tests whether the endpoint loses calls that its peers serve. Returns the evidence if chance
+    /// does not explain it.
+    fn find_loss(
+        &self,
+        candidate: OutlierCandidate,
+        baseline: &Baseline,
+        bad_min: u32,
+    ) -> Option<Evidence> {
+        let odds = (self.count.load(Relaxed) as f32 * ODDS_PER_CALL).clamp(ODDS_MIN, ODDS_MAX);
+        let large = Evidence::of(candidate.bad_calls, bad_min, LARGE_LOSS, |age| {
+            baseline.rate_since(age).min(1.0)
+        });
+        if large.strength >= odds.ln() {
+            return Some(large);
+        }
+
+        // A small loss counts only for certain failures, and needs a margin for the error in the
+        // peers' rate.
+        if candidate.class != Class::Failed {
+            return None;
+        }
+        let margin = baseline.rate;
+        let small = Evidence::of(candidate.bad_calls, bad_min, SMALL_LOSS, |age| {
+            (baseline.rate_since(age) + margin).min(1.0)
+        });
+        let odds = if candidate.has_lowered_weight {
+            ODDS_TO_STAY
+        } else {
+            ODDS_MAX
+        };
+        (small.strength >= odds.ln()).then_some(small)
+    }
+
+    /// Counts the calls to the candidate's peers, without the broken peers.
+    fn baseline(&self, candidate: OutlierCandidate, peers: u32) -> Baseline {
+        let is_left_out = self.broken_peers(candidate, peers);
+
+        let mut all = PeerCalls::default();
+        let mut latest_rate = 0.0;
+        let mut since = [PeerCalls::default(); u64::BITS as usize];
+        let mut candidate_calls = 0;
+        for entry in self.newest_first() {
+            if entry.is_of(candidate.key) {
+                if let Some(since_this_call) = since.get_mut(candidate_calls) {
+                    *since_this_call = all;
+                }
+                candidate_calls += 1;
+            } else if !is_left_out[entry.bucket()] {
+                all.add(entry, candidate.class);
+                if all.calls <= WINDOW {
+                    latest_rate = all.rate();
+                }
             }
         }
-        let is_minority = class == Class::Failed && broken * 2 <= peers.min(KEPT as u32 / 2);
-        if is_minority || (rest.calls, rest.bad) == (WINDOW, 0) {
+
+        // The endpoint's own history may reach further back than the ring buffer.
+        for since_older_call in since.iter_mut().skip(candidate_calls) {
+            *since_older_call = all;
+        }
+
+        Baseline {
+            all,
+            rate: all.rate().max(latest_rate),
+            since,
+        }
+    }
+
+    /// Returns which peers to leave out of the baseline, by [`Entry::bucket`]. Broken peers are
+    /// left out, or they would excuse each other.
+    fn broken_peers(&self, candidate: OutlierCandidate, peers: u32) -> [bool; BUCKETS] {
+        let class = candidate.class;
+
+        let mut is_seen = [false; BUCKETS];
+        let mut is_broken = [false; BUCKETS];
+        let mut broken = 0;
+        let mut other_peers = PeerCalls::default();
+        for entry in self.newest_first() {
+            if entry.is_of(candidate.key) {
+                continue;
+            }
+
+            // Only its newest call tells whether a peer is still broken.
+            let bucket = entry.bucket();
+            let is_newest = !is_seen[bucket];
+            is_seen[bucket] = true;
+            if is_newest && entry.was_broken_with(class) {
+                is_broken[bucket] = true;
+                broken += 1;
+            } else if !is_broken[bucket] && other_peers.calls < WINDOW {
+                other_peers.add(entry, class);
+            }
+        }
+
+        // Where all endpoints fail alike, chance spares a few, which would be a false baseline. So
+        // the broken peers must be a failing minority, or the last calls to the others be good.
+        let is_failing_minority =
+            class == Class::Failed && broken * 2 <= peers.min(KEPT as u32 / 2);
+        let others_succeed = other_peers.calls == WINDOW && other_peers.bad == 0;
+        if is_failing_minority || others_succeed {
             is_broken
         } else {
-            [false; 256]
+            [false; BUCKETS]
         }
     }
 
     /// Reports whether the last calls to every endpoint failed.
     pub(super) fn fails_everywhere(&self) -> bool {
-        let mut is_seen = [false; 256];
-        let mut newest = self
-            .newest_first()
-            .filter(|entry| !std::mem::replace(&mut is_seen[group(*entry)], true));
-        newest.all(|entry| entry & (WAS_BROKEN | CLASS) == WAS_BROKEN | Class::Failed as u32)
+        let mut is_seen = [false; BUCKETS];
+        for entry in self.newest_first() {
+            let is_newest = !is_seen[entry.bucket()];
+            is_seen[entry.bucket()] = true;
+            if is_newest && !entry.was_broken_with(Class::Failed) {
+                return false;
+            }
+        }
+        true
     }
 
-    fn newest_first(&self) -> impl Iterator<Item = u32> {
-        let newest = self.count.load(Relaxed) as usize;
-        let entries =
-            (1..=KEPT).map(move |age| self.entries[newest.wrapping_sub(age) % KEPT].load(Relaxed));
-        entries.filter(|entry| entry & USED != 0)
+    fn newest_first(&self) -> impl Iterator<Item = Entry> {
+        let count = self.count.load(Relaxed) as usize;
+        (1..=KEPT)
+            .map(move |age| Entry(self.entries[count.wrapping_sub(age) % KEPT].load(Relaxed)))
+            .filter(|entry| entry.is_used())
     }
 }
 
-/// Returns the low byte of an entry's key, which tells the endpoints of all but very large services
-/// apart.
-fn group(entry: u32) -> usize {
-    usize::from((entry >> KEY_SHIFT) as u8)
+impl Entry {
+    const CLASS_MASK: u32 = 0b111;
+    const IS_USED: u32 = 1 << 3;
+    const WAS_BROKEN: u32 = 1 << 4;
+    const KEY_SHIFT: u32 = 5;
+
+    #[inline]
+    fn new(key: u32, class: Class, is_broken: bool) -> Self {
+        let broken = if is_broken { Self::WAS_BROKEN } else { 0 };
+        Self((key << Self::KEY_SHIFT) | broken | Self::IS_USED | class as u32)
+    }
+
+    fn is_used(self) -> bool {
+        self.0 & Self::IS_USED != 0
+    }
+
+    /// Returns the class of the call, as a number.
+    fn class(self) -> u32 {
+        self.0 & Self::CLASS_MASK
+    }
+
+    /// Reports whether the call went to the endpoint with this key, as far as the entry holds it.
+    fn is_of(self, key: u32) -> bool {
+        let stored_bits = u32::MAX >> Self::KEY_SHIFT;
+        self.0 >> Self::KEY_SHIFT == key & stored_bits
+    }
+
+    /// Reports whether the call was the last of at least [`BROKEN`] calls of a class in a row at
+    /// its endpoint.
+    fn was_broken_with(self, class: Class) -> bool {
+        self.0 & Self::WAS_BROKEN != 0 && self.class() == class as u32
+    }
+
+    /// Returns the low byte of the key, which tells the endpoints of all but very large services
+    /// apart.
+    fn bucket(self) -> usize {
+        usize::from((self.0 >> Self::KEY_SHIFT) as u8)
+    }
+}
+
+impl Baseline {
+    /// Returns the peers' rate of bad calls since the endpoint's call of the given age, or
+    /// [`Self::rate`] if that is higher.
+    fn rate_since(&self, age: u32) -> f32 {
+        self.since[age as usize].cautious_rate().max(self.rate)
+    }
 }
 
 impl PeerCalls {
     /// Adds a call, unless it ended worse than `class`: then it does not show what the peer would
     /// have responded.
-    fn with(self, entry: u32, class: Class) -> Self {
-        let order = (entry & CLASS).cmp(&(class as u32));
-        Self {
-            calls: self.calls + u32::from(order.is_le()),
-            bad: self.bad + u32::from(order.is_eq()),
-        }
+    fn add(&mut self, entry: Entry, class: Class) {
+        self.calls += u32::from(entry.class() <= class as u32);
+        self.bad += u32::from(entry.class() == class as u32);
     }
 
     fn rate(self) -> f32 {
@@ -258,10 +373,16 @@ mod tests {
             history.push(class, 0);
             recent.add(key, class, history);
             bad += u32::from(is_bad && key == 0);
+            let candidate = OutlierCandidate {
+                key,
+                class,
+                bad_calls: history.of(class),
+                has_lowered_weight: false,
+            };
             if is_bad
                 && matches!(
-                    recent.judge(key, class, history.of(class), endpoints - 1, 3, false),
-                    Verdict::Worse(_)
+                    recent.compare(candidate, endpoints - 1, 3),
+                    PeerComparison::Outlier { .. }
                 )
             {
                 return Some(bad);

@@ -10,103 +10,118 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 /// The inverse of the weight of a new sample in the mean.
 const SAMPLES: u64 = 8;
+/// The inverse of the weight of a new value in the usual time.
+const USUAL_SAMPLES: u32 = 64;
 
 /// The low bits of the totals hold the sum of the logarithms, the others the number of responses.
 const SUM_BITS: u32 = 38;
+/// Counts one response in the totals.
+const ONE_RESPONSE: u64 = 1 << SUM_BITS;
 /// The unit of a logarithm: this many steps double a time.
-const STEPS: f32 = 32.0;
+const STEPS_PER_DOUBLING: f32 = 32.0;
 
 /// The recent response times of one endpoint. 0 means unknown.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseTimes {
-    last: AtomicU32,
-    before_last: AtomicU32,
-    mean: AtomicU32,
+    last_us: AtomicU32,
+    before_last_us: AtomicU32,
+    mean_us: AtomicU32,
     /// The mean distance of a sample from the mean.
-    deviation: AtomicU32,
+    deviation_us: AtomicU32,
     /// Follows mean plus deviation slowly: it doubles in 45 calls at the earliest.
-    usual: AtomicU32,
-    called_at: AtomicU64,
+    usual_us: AtomicU32,
+    called_at_us: AtomicU64,
     /// The start of the first call since the last response.
-    silent_since: AtomicU64,
-    /// Of all good responses; it wraps.
+    silent_since_us: AtomicU64,
+    /// The number of good responses and the sum of the logarithms of their times, from which a
+    /// geometric mean follows. They share a word so that one addition updates both. It wraps.
     totals: AtomicU64,
 }
 
 impl ResponseTimes {
     /// Records the start of a call.
     #[inline]
-    pub(crate) fn begin(&self, now: u64) {
-        self.called_at.store(now, Relaxed);
-        if self.silent_since.load(Relaxed) == 0 {
-            self.silent_since.store(now, Relaxed);
+    pub(crate) fn begin(&self, now_us: u64) {
+        self.called_at_us.store(now_us, Relaxed);
+        if self.silent_since_us.load(Relaxed) == 0 {
+            self.silent_since_us.store(now_us, Relaxed);
         }
     }
 
     /// Records a successful response.
     #[inline]
-    pub(crate) fn answered(&self, took: u32) {
+    pub(crate) fn answered(&self, took_us: u32) {
+        // 0 would mean unknown.
+        let took_us = took_us.max(1);
         self.end_silence();
-        self.add(took.max(1));
-        let logarithm = ((took.max(1) as f32).log2() * STEPS + 0.5) as u64;
-        self.totals.fetch_add(1 << SUM_BITS | logarithm, Relaxed);
+        self.add_sample(took_us);
+
+        let logarithm = ((took_us as f32).log2() * STEPS_PER_DOUBLING + 0.5) as u64;
+        self.totals.fetch_add(ONE_RESPONSE | logarithm, Relaxed);
     }
 
-    /// Returns the geometric mean of the good responses since `seen`, which starts at 0 and is
-    /// advanced.
-    pub(crate) fn typical_since(&self, seen: &mut u64) -> Option<u32> {
+    /// Returns the geometric mean of the good responses since the last call with the same `cursor`;
+    /// `None` if there were none. A new cursor is 0.
+    pub(crate) fn typical_since(&self, cursor: &mut u64) -> Option<u32> {
         let totals = self.totals.load(Relaxed);
-        let added = totals.wrapping_sub(std::mem::replace(seen, totals));
-        let responses = added >> SUM_BITS;
-        let sum = added % (1 << SUM_BITS);
-        (responses > 0).then(|| (sum as f32 / responses as f32 / STEPS).exp2() as u32)
+        let added = totals.wrapping_sub(*cursor);
+        *cursor = totals;
+
+        let responses = added / ONE_RESPONSE;
+        if responses == 0 {
+            return None;
+        }
+        let sum_of_logarithms = added % ONE_RESPONSE;
+        let mean_logarithm = sum_of_logarithms as f32 / responses as f32 / STEPS_PER_DOUBLING;
+        Some(mean_logarithm.exp2() as u32)
     }
 
     /// Records that a response began.
     #[inline]
     pub(crate) fn end_silence(&self) {
-        self.silent_since.store(0, Relaxed);
+        self.silent_since_us.store(0, Relaxed);
     }
 
-    /// Records that the call which began at `begun` no longer waits.
+    /// Records that the call which began at `begun_us` has stopped waiting.
     #[inline]
-    pub(crate) fn stop_waiting(&self, begun: u64) {
-        if self.silent_since.load(Relaxed) == begun {
+    pub(crate) fn stop_waiting(&self, begun_us: u64) {
+        if self.silent_since_us.load(Relaxed) == begun_us {
             self.end_silence();
         }
     }
 
-    /// Records a call without a good response. A response would have taken at least `took`, so this
-    /// can only make the endpoint look slower.
-    pub(crate) fn failed(&self, took: u32) {
-        let mean = self.mean.load(Relaxed);
-        if took > mean {
-            let floor = self.floor();
-            self.push(took.max(floor));
-            // Without a good response the mean stays unknown: the endpoint is no baseline for
-            // others.
-            if mean != 0 {
-                self.mean.store(moving_mean(mean, took), Relaxed);
-            }
+    /// Records a call without a good response. A response would have taken at least `took_us`, so
+    /// this can only make the endpoint look slower.
+    pub(crate) fn failed(&self, took_us: u32) {
+        let mean_us = self.mean_us.load(Relaxed);
+        if took_us <= mean_us {
+            return;
+        }
+
+        self.push(took_us.max(self.shorter_of_last_two()));
+
+        // Without a good response the mean stays unknown: the endpoint is no baseline for others.
+        if mean_us != 0 {
+            self.mean_us.store(moving_mean(mean_us, took_us), Relaxed);
         }
     }
 
     /// Returns a lower bound of the response time: the shorter of the last two, or the current
     /// silence.
     #[inline]
-    pub(crate) fn at_least(&self, now: u64) -> u32 {
-        self.floor().max(self.silence(now))
+    pub(crate) fn at_least(&self, now_us: u64) -> u32 {
+        self.shorter_of_last_two().max(self.silence(now_us))
     }
 
     /// Returns an upper estimate of the response time, which grows with its variance; 0 before the
     /// first good response.
     #[inline]
-    pub(crate) fn expected(&self, now: u64) -> u32 {
-        match self.mean.load(Relaxed) {
+    pub(crate) fn expected(&self, now_us: u64) -> u32 {
+        match self.mean_us.load(Relaxed) {
             0 => 0,
-            mean => mean
-                .saturating_add(self.deviation.load(Relaxed))
-                .max(self.at_least(now)),
+            mean_us => mean_us
+                .saturating_add(self.deviation_us.load(Relaxed))
+                .max(self.at_least(now_us)),
         }
     }
 
@@ -114,59 +129,80 @@ impl ResponseTimes {
     /// response.
     #[inline]
     pub(crate) fn usual(&self) -> u32 {
-        self.usual.load(Relaxed)
+        self.usual_us.load(Relaxed)
     }
 
     /// Returns the moving average; none before the first good response.
     pub(crate) fn mean(&self) -> Option<u32> {
-        Some(self.mean.load(Relaxed)).filter(|mean| *mean != 0)
+        let mean_us = self.mean_us.load(Relaxed);
+        (mean_us != 0).then_some(mean_us)
     }
 
     /// Returns the time since the last call began.
-    pub(crate) fn idle(&self, now: u64) -> u64 {
-        now.saturating_sub(self.called_at.load(Relaxed))
+    pub(crate) fn idle(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(self.called_at_us.load(Relaxed))
     }
 
-    fn floor(&self) -> u32 {
-        self.last.load(Relaxed).min(self.before_last.load(Relaxed))
+    fn shorter_of_last_two(&self) -> u32 {
+        let last_us = self.last_us.load(Relaxed);
+        last_us.min(self.before_last_us.load(Relaxed))
     }
 
-    fn silence(&self, now: u64) -> u32 {
-        match self.silent_since.load(Relaxed) {
+    /// Returns how long a call has been waiting without any response from the endpoint.
+    fn silence(&self, now_us: u64) -> u32 {
+        match self.silent_since_us.load(Relaxed) {
             0 => 0,
-            since => u32::try_from(now.saturating_sub(since)).unwrap_or(u32::MAX),
+            since_us => u32::try_from(now_us.saturating_sub(since_us)).unwrap_or(u32::MAX),
         }
     }
 
-    fn add(&self, took: u32) {
-        let is_second = self.before_last.load(Relaxed) == 0;
-        self.push(took);
-        let before = self.mean.load(Relaxed);
-        let (mean, deviation) = match before {
-            0 => (took, 0),
+    /// Moves the mean, the deviation and the usual time towards the time of a good response.
+    fn add_sample(&self, took_us: u32) {
+        let is_among_first_two = self.before_last_us.load(Relaxed) == 0;
+        self.push(took_us);
+
+        let old_mean_us = self.mean_us.load(Relaxed);
+        let distance_us = old_mean_us.abs_diff(took_us);
+        let mean_us;
+        let deviation_us;
+        if old_mean_us == 0 {
+            mean_us = took_us;
+            deviation_us = 0;
+        } else if is_among_first_two {
             // The first call also opened a connection, so a long one says little.
-            first if is_second => (
-                first.min(took.saturating_mul(2)).midpoint(took),
-                first.abs_diff(took).min(took),
-            ),
-            _ => (
-                moving_mean(before, took),
-                moving_mean(self.deviation.load(Relaxed).max(1), before.abs_diff(took)),
-            ),
+            let first_us = old_mean_us.min(took_us.saturating_mul(2));
+            mean_us = first_us.midpoint(took_us);
+            deviation_us = distance_us.min(took_us);
+        } else {
+            mean_us = moving_mean(old_mean_us, took_us);
+            // `moving_mean` would take a deviation of 0 for unknown.
+            deviation_us = moving_mean(self.deviation_us.load(Relaxed).max(1), distance_us);
+        }
+        self.mean_us.store(mean_us, Relaxed);
+        self.deviation_us.store(deviation_us, Relaxed);
+
+        // Below `USUAL_SAMPLES`, the steps of the slow average would be rounded away.
+        let old_usual_us = self.usual();
+        let usual_us = if is_among_first_two || old_usual_us < USUAL_SAMPLES {
+            mean_us
+        } else {
+            follow_slowly(old_usual_us, mean_us.saturating_add(deviation_us))
         };
-        self.mean.store(mean, Relaxed);
-        self.deviation.store(deviation, Relaxed);
-        let usual = self.usual();
-        let now = mean.saturating_add(deviation);
-        let moved = (usual - usual / 64).saturating_add(now.min(usual.saturating_mul(2)) / 64);
-        self.usual
-            .store(if is_second || usual < 64 { mean } else { moved }, Relaxed);
+        self.usual_us.store(usual_us, Relaxed);
     }
 
-    fn push(&self, took: u32) {
-        self.before_last.store(self.last.load(Relaxed), Relaxed);
-        self.last.store(took, Relaxed);
+    fn push(&self, took_us: u32) {
+        self.before_last_us
+            .store(self.last_us.load(Relaxed), Relaxed);
+        self.last_us.store(took_us, Relaxed);
     }
+}
+
+/// Moves the usual time a small step towards the current one. The current time counts as at most
+/// twice the usual one, so that an endpoint that turns slow does not soon count as usually slow.
+fn follow_slowly(usual_us: u32, current_us: u32) -> u32 {
+    let target_us = current_us.min(usual_us.saturating_mul(2));
+    (usual_us - usual_us / USUAL_SAMPLES).saturating_add(target_us / USUAL_SAMPLES)
 }
 
 /// Moves a mean towards a sample; a mean of 0 is unknown.
@@ -185,7 +221,9 @@ mod tests {
 
     fn after(samples: &[u32]) -> ResponseTimes {
         let times = ResponseTimes::default();
-        samples.iter().for_each(|took| times.answered(*took));
+        for took in samples {
+            times.answered(*took);
+        }
         times
     }
 
@@ -193,9 +231,8 @@ mod tests {
     fn the_typical_time_covers_only_the_responses_since_it_was_read() {
         let times = ResponseTimes::default();
         let mut seen = 0;
-        [1024, 16_384]
-            .into_iter()
-            .for_each(|took| times.answered(took));
+        times.answered(1024);
+        times.answered(16_384);
         assert_eq!(
             (
                 times.typical_since(&mut seen),

@@ -19,9 +19,8 @@ use super::response_times::ResponseTimes;
 use super::weight::Weight;
 use super::{Clock, EjectionState, EndpointLoad, Latency, Load, Report};
 
-/// The margin over the service's usual response time after which a cancelled call is overdue, in
-/// microseconds.
-const OVERDUE_MARGIN: u32 = 1_000;
+/// The margin over the service's usual response time after which a cancelled call is overdue.
+const OVERDUE_MARGIN_US: u32 = 1_000;
 
 /// Identifies an endpoint of one service within this process, across snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,7 +79,7 @@ pub struct EndpointStats {
     cell: Cell,
     key: EndpointKey,
     counts: Counts,
-    standing: Standing,
+    outlier: OutlierState,
     history: Mutex<History>,
     response_times: ResponseTimes,
 }
@@ -101,13 +100,15 @@ struct Counts {
     bad: AtomicU32,
 }
 
-/// The results of `judging`.
+/// What outlier detection (`judging`) remembers of one endpoint, besides its ejection mark.
 #[derive(Debug, Default)]
-struct Standing {
+struct OutlierState {
     weight: Weight,
-    /// The number of ejections in a row, and when the last one ended.
-    level: AtomicU16,
-    restored_at: AtomicU64,
+    /// The number of ejections in a row. Each one doubles the duration of the next.
+    ejections_in_row: AtomicU16,
+    /// When the last ejection ended.
+    restored_at_ms: AtomicU64,
+    /// Whether the registry says that several callers fail at the endpoint.
     is_suspect: AtomicBool,
     /// Whether the last call since the registry's verdict was good.
     is_cleared: AtomicBool,
@@ -117,14 +118,14 @@ impl EndpointStats {
     /// Builds the statistics of a new endpoint, with a cell in the load table of its service.
     pub(crate) fn new(table: &mut LoadTable) -> Self {
         let cell = table.cell();
-        let (counts, standing, history, response_times) = Default::default();
+        let key = EndpointKey(cell.shared().next_key());
         Self {
-            key: EndpointKey(cell.shared().next_key()),
             cell,
-            counts,
-            standing,
-            history,
-            response_times,
+            key,
+            counts: Counts::default(),
+            outlier: OutlierState::default(),
+            history: Mutex::default(),
+            response_times: ResponseTimes::default(),
         }
     }
 
@@ -220,46 +221,48 @@ impl EndpointStats {
 
     /// Reports whether any endpoint of the service has ever given a good response.
     pub(crate) fn service_has_answered(&self) -> bool {
-        self.shared().recent().latency() != 0
+        self.shared().recent().latency_us() != 0
     }
 
-    /// Records that a response of unknown outcome began after `took`, at `now`; both in
-    /// microseconds.
-    pub(crate) fn time_head(&self, took: u32, now: u64) {
+    /// Records that a response of unknown outcome began after `took_us`.
+    pub(crate) fn time_head(&self, took_us: u32, now_us: u64) {
         self.response_times.end_silence();
         self.note_reachable();
-        if took as f32 > self.latency().average() {
-            self.latency().observe(took as f32, now / 1000);
+
+        // The call may still fail, and a failure must not make the endpoint look faster.
+        if took_us as f32 > self.latency().average() {
+            self.latency().observe(took_us as f32, now_us / 1000);
         }
     }
 
     /// Records the time to a good response.
     #[inline]
-    pub(crate) fn time_success(&self, took: u32, now: u64) {
-        self.response_times.answered(took);
-        self.shared().recent().answered(took);
-        self.latency().observe(took as f32, now / 1000);
+    pub(crate) fn time_success(&self, took_us: u32, now_us: u64) {
+        self.response_times.answered(took_us);
+        self.shared().recent().answered(took_us);
+        self.latency().observe(took_us as f32, now_us / 1000);
     }
 
     /// Records the time that a call waited in vain: a lower bound of the latency.
-    pub(crate) fn time_failure(&self, took: u32, now: u64) {
-        self.response_times.failed(took);
-        let known = self
-            .latency()
-            .average()
-            .max(self.shared().recent().latency() as f32);
-        self.latency().observe(known.max(took as f32), now / 1000);
+    pub(crate) fn time_failure(&self, took_us: u32, now_us: u64) {
+        self.response_times.failed(took_us);
+
+        // Failing is fast. It must not make the endpoint look faster than before or than its peers.
+        let endpoint_us = self.latency().average();
+        let service_us = self.shared().recent().latency_us() as f32;
+        let sample_us = endpoint_us.max(service_us).max(took_us as f32);
+        self.latency().observe(sample_us, now_us / 1000);
     }
 
     /// Returns the load that the server reported last, if it ever did.
     #[must_use]
-    pub fn report(&self, now: u64) -> Option<Report> {
-        self.load().report(now)
+    pub fn report(&self, now_ms: u64) -> Option<Report> {
+        self.load().report(now_ms)
     }
 
-    /// Records a load report that came at `now`, in milliseconds of the service's clock.
-    pub fn note_report(&self, load: Load, now: u64) {
-        self.load().note_report(load, now);
+    /// Records a load report that came at `now_ms` of the service's clock.
+    pub fn note_report(&self, load: Load, now_ms: u64) {
+        self.load().note_report(load, now_ms);
     }
 
     /// Takes the numbers of good and bad calls since they were last taken.
@@ -270,12 +273,12 @@ impl EndpointStats {
         )
     }
 
-    /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under
-    /// way.
+    /// Reports whether the endpoint is ejected at `now_ms` of its clock, or a trial request is
+    /// under way.
     #[inline]
     #[must_use]
-    pub fn is_ejected(&self, now: u64) -> bool {
-        self.load().is_ejected(now)
+    pub fn is_ejected(&self, now_ms: u64) -> bool {
+        self.load().is_ejected(now_ms)
     }
 
     /// Counts a call that ended without an outcome.
@@ -283,16 +286,13 @@ impl EndpointStats {
         self.counts.abandoned.fetch_add(1, Relaxed);
     }
 
-    /// Reports whether a call that has waited this many microseconds would usually have its
-    /// response.
-    pub(crate) fn is_overdue(&self, waited: u32) -> bool {
-        self.service_has_answered()
-            && waited
-                > self
-                    .shared()
-                    .recent()
-                    .latency()
-                    .saturating_add(OVERDUE_MARGIN)
+    /// Reports whether a call that has waited this long would usually have its response.
+    pub(crate) fn is_overdue(&self, waited_us: u32) -> bool {
+        if !self.service_has_answered() {
+            return false;
+        }
+        let usual_us = self.shared().recent().latency_us();
+        waited_us > usual_us.saturating_add(OVERDUE_MARGIN_US)
     }
 
     /// Counts a call that was cancelled before its response.
@@ -321,15 +321,20 @@ impl EndpointStats {
         let Some(failure) = failure else {
             self.counts.successes.fetch_add(1, Relaxed);
             self.remember(Class::Good, label.key);
-            return self.clear();
+            self.note_success();
+            return;
         };
+
+        // A refusal by Callboard itself has no class, and says nothing about the endpoint.
         if let Some(class) = failure.class() {
-            if !self.judge(failure, class, label.key) {
+            let counts_as_failure = self.judge(failure, class, label.key);
+            if !counts_as_failure {
                 self.counts.successes.fetch_add(1, Relaxed);
                 return;
             }
             self.counts.failures.fetch_add(1, Relaxed);
         }
+
         match failure {
             // The guard counts these, because not every cancelled call is judged.
             Failure::Cancelled => return,
@@ -344,19 +349,22 @@ impl EndpointStats {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a call to the history of the endpoint and to that of its service, unless its key is at
-    /// fault. Returns the endpoint's last calls of that class.
-    fn remember(&self, class: Class, key: Option<u64>) -> Option<u64> {
+    /// Adds a call to the history of the endpoint and to that of its service. Returns the
+    /// endpoint's last calls of that class, as [`History::of`] does. `None`, and nothing is added,
+    /// if the call's key is at fault and not the endpoint.
+    fn remember(&self, class: Class, key_hash: Option<u64>) -> Option<u64> {
         let mut history = self.history();
-        let now = self.clock().coarse();
-        if key.is_some_and(|key| history.blames_key(key, class, now)) {
-            return None;
+        let now_ms = self.clock().coarse();
+        if let Some(key_hash) = key_hash {
+            let is_key_at_fault = history.blames_key(key_hash, class, now_ms);
+            if is_key_at_fault {
+                return None;
+            }
         }
-        history.push(class, now);
+
+        history.push(class, now_ms);
         self.shared().recent().add(self.key.0, class, &history);
-        self.standing
-            .is_cleared
-            .store(class == Class::Good, Relaxed);
+        self.outlier.is_cleared.store(class == Class::Good, Relaxed);
         Some(history.of(class))
     }
 }

@@ -74,8 +74,11 @@ fn soft_ejections_are_limited_and_hard_ones_are_not() {
     shared.set_eligible(8);
     let mut gauges = LoadTable::new(&shared);
     let all: Vec<EndpointStats> = (0..8).map(|_| EndpointStats::new(&mut gauges)).collect();
-    let fail = |stats: &EndpointStats| (0..5).for_each(|_| stats.record(Outcome::Failed));
-    all.iter().take(4).for_each(fail);
+    for stats in &all[..4] {
+        for _ in 0..5 {
+            stats.record(Outcome::Failed);
+        }
+    }
     let aside = || {
         all.iter()
             .map(|stats| stats.is_ejected(clock.coarse()))
@@ -85,9 +88,9 @@ fn soft_ejections_are_limited_and_hard_ones_are_not() {
         aside(),
         [true, true, false, false, false, false, false, false]
     );
-    all[2..]
-        .iter()
-        .for_each(|stats| stats.record(Outcome::ConnectFailed));
+    for stats in &all[2..] {
+        stats.record(Outcome::ConnectFailed);
+    }
     assert!(aside().iter().all(|aside| *aside));
     assert!(all[0].load().is_soft_ejection() && !all[2].load().is_soft_ejection());
     // A refused connection turns a soft ejection into a hard one, which makes room for another soft
@@ -109,7 +112,9 @@ fn an_outlier_returns_only_by_a_trial_request() {
     let peer = EndpointStats::new(&mut LoadTable::new(&shared));
     let eject = || {
         while !stats.is_ejected(clock.coarse()) {
-            (0..9).for_each(|_| peer.record(Outcome::Success));
+            for _ in 0..9 {
+                peer.record(Outcome::Success);
+            }
             stats.record(Outcome::Failed);
         }
     };

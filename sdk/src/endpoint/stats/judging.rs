@@ -2,30 +2,39 @@
 //! back.
 //!
 //! An ejection is hard (a connection was refused) or soft (its weight would be too low to notice a
-//! recovery). Soft ejections are limited to a share of the service, see `ejection`.
+//! recovery). Soft ejections are limited to a share of the service, see `ejection`. The rules are
+//! described for users in `docs/failures.md`.
+//!
+//! ```text
+//!         eject            time is over, claim
+//! in use ───────▶ ejected ────────────────────▶ on trial ──▶ in use: the trial was good, or the
+//!                    ▲                              │                peers fail too
+//!                    └──── the trial failed ────────┘
+//! ```
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use callboard_proto::api::traffic::EjectionCause;
 
-use super::{EndpointStats, Standing};
+use super::EndpointStats;
 use crate::endpoint::clock::millis;
 use crate::endpoint::failure::{Class, Failure};
 use crate::endpoint::load::EjectionMark;
-use crate::endpoint::recent_calls::Verdict;
+use crate::endpoint::recent_calls::{OutlierCandidate, PeerComparison};
 use crate::endpoint::weight::Weight;
 
 /// The weight of an endpoint on which the registry has a verdict.
-const SUSPECT: f32 = 1.0 / 32.0;
-/// Keys differ between endpoints, and so do their statuses. They count only after this many in a
-/// row.
+const SUSPECT_WEIGHT: f32 = 1.0 / 32.0;
+/// Under a hash policy, endpoints get different keys and so give different statuses. A status that
+/// may be the right response then counts only after this many in a row.
 const KEYED_IN_ROW: u32 = 12;
 
-// The flags of an ejection for a refused connection, for failures in a row, and for being worse
-// than the peers.
-const REFUSED: u64 = 0;
-const IN_ROW: u64 = EjectionMark::SOFT;
-const WORSE: u64 = EjectionMark::SOFT | EjectionMark::OUTLIER;
+// The flags of an ejection, by its cause.
+const CONNECT_REFUSED: u64 = 0;
+const FAILURES_IN_ROW: u64 = EjectionMark::SOFT;
+const WORSE_THAN_PEERS: u64 = EjectionMark::SOFT | EjectionMark::OUTLIER;
+/// The flags that tell the cause.
+const CAUSE_MASK: u64 = EjectionMark::SOFT | EjectionMark::OUTLIER;
 
 impl EndpointStats {
     /// Claims the one trial request to an endpoint whose ejection time is over. True when the
@@ -35,149 +44,196 @@ impl EndpointStats {
         if seen == EjectionMark::NONE {
             return true;
         }
+
         // Once per trial, so the exact time is affordable; the coarse clock may have stood still.
-        let now = self.clock().exact();
+        let now_ms = self.clock().exact();
+        if seen.until_ms() > now_ms {
+            return false;
+        }
+
+        // To all other calls, an endpoint on trial looks ejected.
         let trial = EjectionMark::new(
-            now + self.shared().rule().trial(),
-            seen.flags(WORSE) | EjectionMark::TRIAL,
+            now_ms + self.shared().rule().trial(),
+            seen.flags(CAUSE_MASK) | EjectionMark::TRIAL,
         );
-        seen.until() <= now && self.shared().replace_mark(self.load(), seen, trial)
+        self.shared().replace_mark(self.load(), seen, trial)
     }
 
     /// Returns the share of its calls that the endpoint keeps while it is not ejected.
-    pub(crate) fn weight(&self, now: u64) -> f32 {
-        // An ejected endpoint needs its trial request.
+    pub(crate) fn weight(&self, now_ms: u64) -> f32 {
+        // The registry's verdict must not keep an ejected endpoint from its trial request.
         let is_suspect = self.is_suspect() && self.load().mark() == EjectionMark::NONE;
-        self.standing
-            .weight
-            .at(now)
-            .min(if is_suspect { SUSPECT } else { 1.0 })
+        let weight_max = if is_suspect { SUSPECT_WEIGHT } else { 1.0 };
+        self.outlier.weight.at(now_ms).min(weight_max)
     }
 
     /// Reports whether the endpoint gets hardly any calls.
-    pub(crate) fn is_avoided(&self, now: u64) -> bool {
-        self.is_ejected(now) || self.weight(now) < Weight::USABLE
+    pub(crate) fn is_avoided(&self, now_ms: u64) -> bool {
+        self.is_ejected(now_ms) || self.weight(now_ms) < Weight::USABLE
     }
 
+    /// Reports whether the registry suspects the endpoint, and the last call did not refute that.
     fn is_suspect(&self) -> bool {
-        self.standing.is_suspect.load(Relaxed) && !self.standing.is_cleared.load(Relaxed)
+        self.outlier.is_suspect.load(Relaxed) && !self.outlier.is_cleared.load(Relaxed)
     }
 
-    /// Follows the registry's verdict.
+    /// Follows the registry's verdict, unless outlier detection is off.
     pub(crate) fn set_suspect(&self, is_suspect: bool) {
         let is_suspect = is_suspect && self.shared().rule().compares();
-        match (
-            self.standing.is_suspect.swap(is_suspect, Relaxed),
-            is_suspect,
-        ) {
-            (false, true) => self.shared().suspects.fetch_add(1, Relaxed),
-            (true, false) => self.shared().suspects.fetch_sub(1, Relaxed),
-            _ => return,
-        };
-        self.standing.is_cleared.store(false, Relaxed);
+        let was_suspect = self.outlier.is_suspect.swap(is_suspect, Relaxed);
+        if is_suspect == was_suspect {
+            return;
+        }
+
+        if is_suspect {
+            self.shared().suspects.fetch_add(1, Relaxed);
+        } else {
+            self.shared().suspects.fetch_sub(1, Relaxed);
+        }
+        self.outlier.is_cleared.store(false, Relaxed);
     }
 
-    /// Compares the endpoint with its peers after a call that was not good. Returns whether the
-    /// call is a failure.
-    pub(super) fn judge(&self, failure: Failure, class: Class, key: Option<u64>) -> bool {
+    /// Compares the endpoint with its peers after a call that was not good, and lowers its weight
+    /// or ejects it if it is worse.
+    ///
+    /// Returns whether the call counts as a failure. A call of [`Class::Failed`] always does. Any
+    /// other class, such as a 404, may be the right response: it counts only at an endpoint that is
+    /// an outlier or that the registry suspects.
+    pub(super) fn judge(&self, failure: Failure, class: Class, key_hash: Option<u64>) -> bool {
         let shared = self.shared();
         let mark = self.load().mark();
-        let is_certain = class == Class::Failed;
+        let is_certain_failure = class == Class::Failed;
+
+        // An endpoint that does not listen needs no comparison.
         if failure == Failure::Connect {
-            self.count_in_row();
-            self.eject_for(REFUSED);
+            self.count_failure_in_row();
+            self.eject(CONNECT_REFUSED);
             return true;
         }
-        let Some(bad) = self.remember(class, key) else {
-            return is_certain;
+
+        let Some(bad_calls) = self.remember(class, key_hash) else {
+            // The call's key is at fault, not the endpoint.
+            return is_certain_failure;
         };
         shared.bad_calls.fetch_add(1, Relaxed);
-        self.counts.bad.fetch_add(key.is_none().into(), Relaxed);
-        let in_row = if is_certain && failure != Failure::Cancelled {
-            self.count_in_row()
+        if key_hash.is_none() {
+            self.counts.bad.fetch_add(1, Relaxed);
+        }
+        let failures_in_row = if is_certain_failure && failure != Failure::Cancelled {
+            self.count_failure_in_row()
         } else {
             0
         };
-        let now = self.clock().exact();
-        let on_trial = mark.has(EjectionMark::TRIAL);
-        let is_unanswered = matches!(failure, Failure::Timeout | Failure::Cancelled);
-        if is_unanswered && mark == EjectionMark::NONE {
-            shared.note_unanswered(now);
+
+        // An overloaded service needs all of its endpoints, so none is penalized for a timeout.
+        let now_ms = self.clock().exact();
+        if matches!(failure, Failure::Timeout | Failure::Cancelled) {
+            if mark == EjectionMark::NONE {
+                shared.note_unanswered(now_ms);
+            }
+            if shared.is_overloaded() {
+                return true;
+            }
         }
-        let compares = shared.rule().compares()
-            && (is_certain || key.is_none() || bad.trailing_ones() >= KEYED_IN_ROW);
-        let (cause, weight) =
-            match shared.judge(self.key.0, class, bad, self.standing.weight.is_lowered(now)) {
-                _ if is_unanswered && shared.is_overloaded() => return true,
-                Verdict::Worse(weight) if compares => (WORSE, weight),
-                _ if !is_certain => {
-                    self.clear();
-                    return self.is_suspect();
-                }
-                Verdict::Alike if on_trial => {
-                    self.restore(mark);
-                    return true;
-                }
-                Verdict::Worse(_) | Verdict::Open
-                    if on_trial || in_row >= shared.rule().failures_max =>
-                {
-                    (IN_ROW, 0.0)
-                }
-                _ => return true,
-            };
-        if on_trial || weight < Weight::USABLE {
-            self.eject_for(cause);
+
+        let comparison = shared.compare_with_peers(OutlierCandidate {
+            key: self.key.0,
+            class,
+            bad_calls,
+            has_lowered_weight: self.outlier.weight.is_lowered(now_ms),
+        });
+        let may_be_due_to_keys =
+            !is_certain_failure && key_hash.is_some() && bad_calls.trailing_ones() < KEYED_IN_ROW;
+        if let PeerComparison::Outlier { weight } = comparison
+            && shared.rule().compares()
+            && !may_be_due_to_keys
+        {
+            self.penalize(WORSE_THAN_PEERS, weight, mark, now_ms);
+            return true;
         }
-        if self.load().mark() == EjectionMark::NONE && shared.rule().share_max > 0 {
-            self.standing.weight.lower(weight, now);
-            self.clock().keep_until(shared.lowest.lower(weight, now));
+
+        if !is_certain_failure {
+            self.note_success();
+            return self.is_suspect();
+        }
+
+        let is_trial = mark.has(EjectionMark::TRIAL);
+        if comparison == PeerComparison::PeersFailToo {
+            // Avoiding the endpoint would gain nothing, so even a failed trial brings it back.
+            if is_trial {
+                self.restore(mark);
+            }
+        } else if is_trial || failures_in_row >= shared.rule().failures_max {
+            self.penalize(FAILURES_IN_ROW, 0.0, mark, now_ms);
         }
         true
     }
 
+    /// Takes calls away from the endpoint, by an ejection or by a lower weight. `mark` is the one
+    /// that it had when the bad call ended.
+    fn penalize(&self, cause: u64, weight: f32, mark: EjectionMark, now_ms: u64) {
+        if mark.has(EjectionMark::TRIAL) || weight < Weight::USABLE {
+            self.eject(cause);
+        }
+
+        // The limit on soft ejections may have prevented the ejection. Then the weight applies,
+        // however low it is.
+        let shared = self.shared();
+        let is_in_use = self.load().mark() == EjectionMark::NONE;
+        if is_in_use && shared.rule().share_max > 0 {
+            self.outlier.weight.lower(weight, now_ms);
+            let all_recovered_at_ms = shared.lowest.lower(weight, now_ms);
+            self.clock().keep_until(all_recovered_at_ms);
+        }
+    }
+
     /// Counts a failure or a timeout, and returns how many there were in a row.
-    fn count_in_row(&self) -> u32 {
-        let more = |row: u16| Some(row.saturating_add(1));
-        u32::from(
-            self.counts
-                .failures_in_row
-                .fetch_update(Relaxed, Relaxed, more)
-                .unwrap_or(u16::MAX),
-        ) + 1
+    fn count_failure_in_row(&self) -> u32 {
+        let before = self
+            .counts
+            .failures_in_row
+            .fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(1)))
+            .unwrap_or(u16::MAX);
+        u32::from(before) + 1
     }
 
     /// Ends an ejection for refused connections, because a response has begun.
     pub(super) fn note_reachable(&self) {
         let seen = self.load().mark();
-        if seen.flags(EjectionMark::SOFT | EjectionMark::TRIAL) == EjectionMark::TRIAL {
+        if seen.has(EjectionMark::TRIAL) && !seen.has(EjectionMark::SOFT) {
             self.restore(seen);
         }
     }
 
-    /// Ends failures in a row and ejection after a success.
-    pub(super) fn clear(&self) {
+    /// Ends the failures in a row and the ejection, after a success.
+    pub(super) fn note_success(&self) {
         self.counts.failures_in_row.store(0, Relaxed);
+
         let seen = self.load().mark();
+        if seen == EjectionMark::NONE {
+            return;
+        }
         // The success of a call that began before the ejection says little about an outlier.
-        if seen != EjectionMark::NONE
-            && (seen.has(EjectionMark::TRIAL) || !seen.has(EjectionMark::OUTLIER))
-        {
+        let needs_trial = seen.has(EjectionMark::OUTLIER) && !seen.has(EjectionMark::TRIAL);
+        if !needs_trial {
             self.restore(seen);
         }
     }
 
     /// Ends the ejection that was read as `seen`.
     fn restore(&self, seen: EjectionMark) {
-        if self
+        let is_restored = self
             .shared()
-            .replace_mark(self.load(), seen, EjectionMark::NONE)
-        {
-            self.standing
-                .restored_at
-                .store(self.clock().exact(), Relaxed);
-            if !seen.has(EjectionMark::OUTLIER) {
-                self.standing.level.store(0, Relaxed);
-            }
+            .replace_mark(self.load(), seen, EjectionMark::NONE);
+        if !is_restored {
+            return;
+        }
+
+        let now_ms = self.clock().exact();
+        self.outlier.restored_at_ms.store(now_ms, Relaxed);
+        // An outlier's count falls only with time; see `next_ejection_level`.
+        if !seen.has(EjectionMark::OUTLIER) {
+            self.outlier.ejections_in_row.store(0, Relaxed);
         }
     }
 
@@ -194,55 +250,65 @@ impl EndpointStats {
         }
     }
 
-    fn eject_for(&self, cause: u64) {
+    /// Ejects the endpoint, for longer with each ejection in a row. Does nothing if the ejection is
+    /// soft and the service has reached its limit of those.
+    fn eject(&self, cause: u64) {
         let load = self.load();
         let shared = self.shared();
-        let now = self.clock().exact();
+        let now_ms = self.clock().exact();
         let seen = load.mark();
-        let Standing {
-            level,
-            restored_at,
-            weight,
-            ..
-        } = &self.standing;
-        if !seen.has(EjectionMark::TRIAL) && seen.until() > now {
-            // Calls that began before the ejection fail together: one event, which does not
-            // lengthen the ejection. But a refused connection turns a soft ejection
-            // into a hard one.
-            if cause == REFUSED {
-                shared.replace_mark(load, seen, EjectionMark::new(seen.until(), REFUSED));
+
+        // Calls that began before the ejection fail together: one event, which does not lengthen
+        // the ejection. But a refused connection turns a soft ejection into a hard one.
+        let is_already_ejected = !seen.has(EjectionMark::TRIAL) && seen.until_ms() > now_ms;
+        if is_already_ejected {
+            if cause == CONNECT_REFUSED {
+                let hard = EjectionMark::new(seen.until_ms(), CONNECT_REFUSED);
+                shared.replace_mark(load, seen, hard);
             }
             return;
         }
-        // After a failed trial the first reason still holds.
-        let is_hard =
-            cause == REFUSED || seen != EjectionMark::NONE && !seen.has(EjectionMark::SOFT);
-        let flags = if is_hard {
-            REFUSED
+
+        // After a failed trial the first cause still holds.
+        let was_hard = seen != EjectionMark::NONE && !seen.has(EjectionMark::SOFT);
+        let flags = if cause == CONNECT_REFUSED || was_hard {
+            CONNECT_REFUSED
         } else {
-            cause | seen.flags(WORSE)
+            cause | seen.flags(CAUSE_MASK)
         };
-        let rule = shared
-            .rule()
-            .outliers
-            .as_ref()
-            .filter(|_| seen == EjectionMark::NONE);
-        let calm = rule.map_or(0, |rule| {
-            now.saturating_sub(restored_at.load(Relaxed)) / millis(rule.interval).max(1)
-        });
-        let next = level
-            .load(Relaxed)
-            .saturating_sub(calm.try_into().unwrap_or(u16::MAX))
-            .saturating_add(1);
-        let until = now
-            + shared
-                .rule()
-                .pause_for(flags == WORSE, next.into(), fastrand::u32(..));
-        if shared.replace_mark(load, seen, EjectionMark::new(until, flags)) {
-            level.store(next, Relaxed);
-            weight.restore();
+
+        let level = self.next_ejection_level(seen, now_ms);
+        let jitter = fastrand::u32(..);
+        let pause_ms = if flags == WORSE_THAN_PEERS {
+            shared.rule().outlier_pause_ms(level.into(), jitter)
+        } else {
+            shared.rule().pause(level.into(), jitter)
+        };
+
+        let ejected = EjectionMark::new(now_ms + pause_ms, flags);
+        if shared.replace_mark(load, seen, ejected) {
+            self.outlier.ejections_in_row.store(level, Relaxed);
+            // The ejection takes the place of the lowered weight.
+            self.outlier.weight.restore();
             shared.ejections.fetch_add(1, Relaxed);
         }
+    }
+
+    /// Returns the number of ejections in a row, including the one that begins. Each interval that
+    /// the endpoint has been in use since its last ejection cancels an earlier one.
+    fn next_ejection_level(&self, seen: EjectionMark, now_ms: u64) -> u16 {
+        let calm_intervals = match &self.shared().rule().outliers {
+            Some(outliers) if seen == EjectionMark::NONE => {
+                let in_use_ms = now_ms.saturating_sub(self.outlier.restored_at_ms.load(Relaxed));
+                in_use_ms / millis(outliers.interval).max(1)
+            }
+            _ => 0,
+        };
+
+        let earlier = self.outlier.ejections_in_row.load(Relaxed);
+        earlier
+            .saturating_sub(calm_intervals.try_into().unwrap_or(u16::MAX))
+            .saturating_add(1)
     }
 }
 
