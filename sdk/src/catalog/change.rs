@@ -3,7 +3,6 @@
 //! Pure. Nothing has to apply a change, since the newest snapshot is always available; a subscriber
 //! that missed one compares the two snapshots that it has.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::{Member, Snapshot};
@@ -24,27 +23,30 @@ impl Change {
     #[must_use]
     pub fn between(old: &Snapshot, new: &Snapshot) -> Self {
         let mut change = Self::default();
-        let mut olds = old.members().iter().peekable();
-        let mut news = new.members().iter().peekable();
-        loop {
-            let order = match (olds.peek(), news.peek()) {
-                (None, None) => return change,
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                (Some(a), Some(b)) => a.endpoint().identity().cmp(&b.endpoint().identity()),
+
+        // Both snapshots are sorted by identity, so one pass over both finds all differences.
+        let mut old_members = old.members().iter().peekable();
+        for member in new.members().iter() {
+            let identity = member.endpoint().identity();
+            while let Some(removed) =
+                old_members.next_if(|old| old.endpoint().identity() < identity)
+            {
+                change.removed.push(Arc::clone(removed));
+            }
+
+            let Some(before) = old_members.next_if(|old| old.endpoint().identity() == identity)
+            else {
+                change.added.push(Arc::clone(member));
+                continue;
             };
-            // The endpoint that sorts first is on one side only; equal identities are compared.
-            let gone = if order.is_le() { olds.next() } else { None };
-            let come = if order.is_ge() { news.next() } else { None };
-            match (gone, come) {
-                (Some(gone), None) => change.removed.push(Arc::clone(gone)),
-                (None, Some(come)) => change.added.push(Arc::clone(come)),
-                (Some(a), Some(b)) if !Arc::ptr_eq(a, b) && a.endpoint() != b.endpoint() => {
-                    change.updated.push(Arc::clone(b));
-                }
-                _ => {}
+            // Successive snapshots share unchanged members, which saves most comparisons.
+            if !Arc::ptr_eq(before, member) && before.endpoint() != member.endpoint() {
+                change.updated.push(Arc::clone(member));
             }
         }
+
+        change.removed.extend(old_members.cloned());
+        change
     }
 
     /// Reports whether the snapshots list the same endpoints.

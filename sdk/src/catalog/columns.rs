@@ -11,8 +11,11 @@ use crate::endpoint::NO_CELL;
 
 /// Marks an endpoint without a slot.
 const NO_SLOT: u32 = u32::MAX;
+/// Marks an endpoint that does not respond to probes.
+const NO_PORT: u16 = 0;
 
-/// Holds the numbers of one snapshot.
+/// Holds the numbers of one snapshot. Slots and ports are optional: each of these columns stays
+/// empty until an endpoint has a value for it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Columns {
     weights: Arc<[u32]>,
@@ -76,27 +79,35 @@ impl Draft<'_> {
 
     /// Sets a position, which is at most one past the end.
     pub(super) fn set(&mut self, at: usize, member: &Member) {
-        let row = member.endpoint();
         if at == self.len() {
-            self.weights.to_mut().push(0);
-            self.cells.to_mut().push(NO_CELL);
-            if !self.slots.is_empty() {
-                self.slots.to_mut().push(NO_SLOT);
-            }
-            if !self.ports.is_empty() {
-                self.ports.to_mut().push(0);
-            }
+            self.push_vacant();
         }
-        put(&mut self.weights, at, row.weight_effective());
-        put(&mut self.cells, at, member.stats().cell());
+
+        // The first slot or port brings its column into use.
+        let row = member.endpoint();
         if row.slot().is_some() && self.slots.is_empty() {
             self.slots = vec![NO_SLOT; self.len()].into();
         }
-        put(&mut self.slots, at, row.slot().unwrap_or(NO_SLOT));
         if row.probe_port().is_some() && self.ports.is_empty() {
-            self.ports = vec![0; self.len()].into();
+            self.ports = vec![NO_PORT; self.len()].into();
         }
-        put(&mut self.ports, at, row.probe_port().unwrap_or(0));
+
+        put(&mut self.weights, at, row.weight_effective());
+        put(&mut self.cells, at, member.stats().cell());
+        put(&mut self.slots, at, row.slot().unwrap_or(NO_SLOT));
+        put(&mut self.ports, at, row.probe_port().unwrap_or(NO_PORT));
+    }
+
+    /// Adds a vacant position to the columns that are in use.
+    fn push_vacant(&mut self) {
+        self.weights.to_mut().push(0);
+        self.cells.to_mut().push(NO_CELL);
+        if !self.slots.is_empty() {
+            self.slots.to_mut().push(NO_SLOT);
+        }
+        if !self.ports.is_empty() {
+            self.ports.to_mut().push(NO_PORT);
+        }
     }
 
     /// Clears a position.
@@ -104,7 +115,7 @@ impl Draft<'_> {
         put(&mut self.weights, at, 0);
         put(&mut self.cells, at, NO_CELL);
         put(&mut self.slots, at, NO_SLOT);
-        put(&mut self.ports, at, 0);
+        put(&mut self.ports, at, NO_PORT);
     }
 
     /// Returns the finished arrays.
@@ -125,6 +136,7 @@ fn put<T: Copy + PartialEq>(column: &mut Cow<'_, [T]>, at: usize, value: T) {
     }
 }
 
+/// Returns a finished column: that of the previous snapshot if nothing changed.
 fn settled<T: Copy>(column: Cow<'_, [T]>, before: &Arc<[T]>) -> Arc<[T]> {
     match column {
         Cow::Borrowed(_) => Arc::clone(before),

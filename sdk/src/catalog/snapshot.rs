@@ -30,7 +30,7 @@ pub struct Snapshot {
     chunks: Chunks,
     /// Positions in the order of identities.
     order: Arc<[u32]>,
-    /// Vacant positions, in order.
+    /// Vacant positions, the lowest last: it is reused first.
     vacant: Arc<[u32]>,
     columns: Columns,
     /// Positions of the eligible endpoints, in order. Empty when that is every position, so that
@@ -40,6 +40,21 @@ pub struct Snapshot {
     ejections: Arc<EjectionState>,
     loads: LoadTable,
     probe_pool: Arc<ProbePool>,
+}
+
+/// A row that is new or has changed.
+struct Upsert {
+    row: Endpoint,
+    /// The position of the endpoint with the same identity in the previous snapshot.
+    replaces: Option<u32>,
+}
+
+/// Which endpoint is at which position in a new snapshot. The fields are those of [`Snapshot`].
+struct Layout {
+    chunks: Chunks,
+    columns: Columns,
+    order: Arc<[u32]>,
+    vacant: Vec<u32>,
 }
 
 impl Snapshot {
@@ -75,33 +90,27 @@ impl Snapshot {
     /// with one identity the later one counts.
     #[must_use]
     pub fn next(&self, rows: impl IntoIterator<Item = Endpoint>, index: u64) -> Self {
-        let mut rows: Vec<Endpoint> = rows.into_iter().collect();
-        // Stable, so that the later row of an identity stays the later one.
-        rows.sort_by(|a, b| a.identity().cmp(&b.identity()));
-        let mut put = Vec::new();
-        let mut gone = Vec::new();
+        let mut upserts = Vec::new();
+        let mut removed = Vec::new();
+
+        // Both sides are sorted by identity, so one pass over both finds all differences.
         let mut old = self.order.iter().copied().peekable();
-        let mut rows = rows.into_iter().peekable();
-        while let Some(row) = rows.next() {
-            if rows
-                .peek()
-                .is_some_and(|later| later.identity() == row.identity())
-            {
-                continue;
+        for row in sorted_without_duplicates(rows) {
+            while let Some(at) = old.next_if(|at| self.compare(*at, row.identity()).is_lt()) {
+                removed.push(at);
             }
-            while let Some(before) = old.next_if(|at| self.compare(*at, row.identity()).is_lt()) {
-                gone.push(before);
-            }
-            let before = old.next_if(|at| self.compare(*at, row.identity()).is_eq());
-            let same = before
-                .and_then(|at| self.member(at as usize))
-                .is_some_and(|member| *member.endpoint() == row);
-            if !same {
-                put.push((before, row));
+
+            // An unchanged row is left alone, so that its chunk stays shared.
+            let replaces = old.next_if(|at| self.compare(*at, row.identity()).is_eq());
+            let before = replaces.and_then(|at| self.member(at as usize));
+            let is_unchanged = before.is_some_and(|member| *member.endpoint() == row);
+            if !is_unchanged {
+                upserts.push(Upsert { row, replaces });
             }
         }
-        gone.extend(old);
-        self.succeed(put, &gone, index)
+        removed.extend(old);
+
+        self.apply(upserts, &removed, index)
     }
 
     /// Builds the successor from a change: rows that are new or differ, and the identities (id and
@@ -114,82 +123,86 @@ impl Snapshot {
         gone: &[(&str, &str)],
         index: u64,
     ) -> Self {
-        let mut put: Vec<Endpoint> = put.into_iter().collect();
-        put.sort_by(|a, b| a.identity().cmp(&b.identity()));
-        put.reverse();
-        // Of two rows with one identity keeps the later one, which now comes first.
-        put.dedup_by(|earlier, later| earlier.identity() == later.identity());
-        put.reverse();
-        let mut gone: Vec<u32> = gone
+        let upserts: Vec<Upsert> = sorted_without_duplicates(put)
+            .into_iter()
+            .map(|row| Upsert {
+                replaces: self.position(row.identity()),
+                row,
+            })
+            .collect();
+
+        let mut removed: Vec<u32> = gone
             .iter()
             .filter_map(|identity| self.position(*identity))
             .collect();
-        gone.sort_unstable();
-        gone.dedup();
-        let put: Vec<_> = put
-            .into_iter()
-            .map(|row| (self.position(row.identity()), row))
-            .collect();
+        removed.sort_unstable();
+        removed.dedup();
         // An endpoint that is both put and removed stays.
-        gone.retain(|at| put.iter().all(|(before, _)| *before != Some(*at)));
-        self.succeed(put, &gone, index)
+        removed.retain(|at| upserts.iter().all(|upsert| upsert.replaces != Some(*at)));
+
+        self.apply(upserts, &removed, index)
     }
 
-    /// `put` is in the order of identities, with the position of the endpoint that each row
-    /// replaces; no identity occurs twice.
-    fn succeed(&self, put: Vec<(Option<u32>, Endpoint)>, gone: &[u32], index: u64) -> Self {
+    /// Builds the successor with `upserts`, and without the endpoints at the positions `removed`.
+    /// The upserts are in the order of identities, and no identity occurs twice.
+    fn apply(&self, upserts: Vec<Upsert>, removed: &[u32], index: u64) -> Self {
         let mut chunks = self.chunks.clone();
         let mut loads = self.loads.clone();
         let mut columns = self.columns.draft();
         let mut vacant = self.vacant.to_vec();
-        let mut come = Vec::new();
-        for at in gone {
+
+        for at in removed {
             chunks.set(*at as usize, None);
             columns.clear(*at as usize);
         }
-        for (before, row) in put {
-            let at = before
-                .or_else(|| vacant.pop())
-                .unwrap_or(columns.len() as u32);
+
+        let mut added = Vec::new();
+        for Upsert { row, replaces } in upserts {
+            // A new endpoint fills a vacant position before the arrays grow.
+            let at = match replaces {
+                Some(at) => at,
+                None => vacant.pop().unwrap_or(columns.len() as u32),
+            };
             assert!(at < u32::MAX, "endpoints are numbered by 32 bits");
-            let member = self.heir(before, row, &mut loads);
+
+            let member = self.new_member(row, replaces, &mut loads);
             columns.set(at as usize, &member);
-            if before.is_none() {
-                come.push((at, Arc::clone(&member)));
+            if replaces.is_none() {
+                added.push((at, Arc::clone(&member)));
             }
             chunks.set(at as usize, Some(member));
         }
-        // Positions of endpoints that left are reused by the next snapshot at the earliest: here a
-        // position names one endpoint.
-        vacant.extend(gone);
+
+        // The positions of removed endpoints become free only now, because `reorder` needs each
+        // position to name one endpoint: a removed one or an added one.
+        vacant.extend(removed);
         vacant.sort_unstable_by(|a, b| b.cmp(a));
-        let order = self.reorder(&come, gone);
-        if vacant.len() > VACANT_MIN && vacant.len() * 2 > columns.len() {
-            // Most positions are vacant: renumber all endpoints.
-            let sparse = std::mem::take(&mut chunks);
-            let empty = Columns::default();
-            let mut columns = empty.draft();
-            for (at, member) in order
-                .iter()
-                .filter_map(|at| sparse.get(*at as usize))
-                .enumerate()
-            {
-                chunks.set(at, Some(Arc::clone(member)));
-                columns.set(at, member);
+
+        let order = self.reorder(&added, removed);
+        let is_mostly_vacant = vacant.len() > VACANT_MIN && vacant.len() * 2 > columns.len();
+        let layout = if is_mostly_vacant {
+            Layout::renumbered(&chunks, &order)
+        } else {
+            Layout {
+                chunks,
+                columns: columns.finish(),
+                order,
+                vacant,
             }
-            let order = (0..columns.len() as u32).collect();
-            return self.successor(index, (chunks, loads, columns.finish()), order, Vec::new());
-        }
-        self.successor(index, (chunks, loads, columns.finish()), order, vacant)
+        };
+        self.successor(index, layout, loads)
     }
 
-    fn successor(
-        &self,
-        index: u64,
-        (chunks, loads, columns): (Chunks, LoadTable, Columns),
-        order: Arc<[u32]>,
-        vacant: Vec<u32>,
-    ) -> Self {
+    /// Assembles the next snapshot, which shares the state of the service with this one.
+    fn successor(&self, index: u64, layout: Layout, loads: LoadTable) -> Self {
+        let Layout {
+            chunks,
+            columns,
+            order,
+            vacant,
+        } = layout;
+
+        // If every position is eligible, `eligible_at` needs no list.
         let weights = columns.weights();
         let eligible_len = weights.iter().filter(|weight| **weight > 0).count();
         let eligible = if eligible_len == weights.len() {
@@ -201,7 +214,9 @@ impl Snapshot {
                 .map(|(at, _)| at)
                 .collect()
         };
+        // The limit on soft ejections is a share of this number.
         self.ejections.set_eligible(eligible_len as u32);
+
         Self {
             service: Arc::clone(&self.service),
             index,
@@ -218,9 +233,15 @@ impl Snapshot {
         }
     }
 
-    /// Returns the new member for `row`, given the position that held its identity before.
-    fn heir(&self, before: Option<u32>, row: Endpoint, loads: &mut LoadTable) -> Arc<Member> {
-        let stats = match before.and_then(|at| self.member(at as usize)) {
+    /// Returns the member for a new or changed row. It inherits the statistics of the endpoint that
+    /// it replaces, unless the address differs.
+    fn new_member(
+        &self,
+        row: Endpoint,
+        replaces: Option<u32>,
+        loads: &mut LoadTable,
+    ) -> Arc<Member> {
+        let stats = match replaces.and_then(|at| self.member(at as usize)) {
             Some(before) if before.endpoint().authority() == row.authority() => {
                 Arc::clone(before.stats())
             }
@@ -230,36 +251,40 @@ impl Snapshot {
         Member::new(row, stats)
     }
 
-    /// Returns the order of identities without the endpoints that left and with those that joined,
-    /// which are sorted.
-    fn reorder(&self, come: &[(u32, Arc<Member>)], gone: &[u32]) -> Arc<[u32]> {
-        if come.is_empty() && gone.is_empty() {
+    /// Returns the successor's positions in the order of identities. `added` must be in that order.
+    fn reorder(&self, added: &[(u32, Arc<Member>)], removed: &[u32]) -> Arc<[u32]> {
+        if added.is_empty() && removed.is_empty() {
             return Arc::clone(&self.order);
         }
-        let mut order = Vec::with_capacity(self.order.len() + come.len());
+
+        // A binary search for each new endpoint visits far fewer old ones than a merge would.
+        let mut order = Vec::with_capacity(self.order.len() + added.len());
         let mut rest = &*self.order;
-        for (at, member) in come {
-            let cut = rest
-                .partition_point(|old| self.compare(*old, member.endpoint().identity()).is_lt());
+        for (at, member) in added {
+            let identity = member.endpoint().identity();
+            let cut = rest.partition_point(|old| self.compare(*old, identity).is_lt());
             order.extend_from_slice(&rest[..cut]);
             order.push(*at);
             rest = &rest[cut..];
         }
         order.extend_from_slice(rest);
-        if !gone.is_empty() {
-            let mut leaves = vec![false; self.columns.weights().len()];
-            gone.iter().for_each(|at| leaves[*at as usize] = true);
+
+        if !removed.is_empty() {
+            let mut is_removed = vec![false; self.columns.weights().len()];
+            for at in removed {
+                is_removed[*at as usize] = true;
+            }
             // The position of a new endpoint may lie past the end.
-            order.retain(|at| !leaves.get(*at as usize).copied().unwrap_or(false));
+            order.retain(|at| is_removed.get(*at as usize) != Some(&true));
         }
         order.into()
     }
 
+    /// Compares the identity of the endpoint at a position with another identity.
     fn compare(&self, position: u32, identity: (&str, &str)) -> Ordering {
-        let own = self
-            .member(position as usize)
-            .map_or(("", ""), |member| member.endpoint().identity());
-        own.cmp(&identity)
+        self.member(position as usize)
+            .map_or(("", ""), |member| member.endpoint().identity())
+            .cmp(&identity)
     }
 
     fn position(&self, identity: (&str, &str)) -> Option<u32> {
@@ -380,9 +405,9 @@ impl Snapshot {
         if !self.ejections.any() {
             return 0;
         }
-        let now = self.ejections.clock().coarse();
+        let now_ms = self.ejections.clock().coarse();
         self.eligible()
-            .filter(|(_, member)| member.stats().is_ejected(now))
+            .filter(|(_, member)| member.stats().is_ejected(now_ms))
             .count()
     }
 
@@ -416,6 +441,45 @@ impl Snapshot {
     pub fn ejections(&self) -> &Arc<EjectionState> {
         &self.ejections
     }
+}
+
+impl Layout {
+    /// Moves the endpoints to the positions 0, 1, … in the given order, so that none is vacant.
+    fn renumbered(sparse: &Chunks, order: &[u32]) -> Self {
+        let mut chunks = Chunks::default();
+        let empty = Columns::default();
+        let mut columns = empty.draft();
+
+        let members = order.iter().filter_map(|at| sparse.get(*at as usize));
+        for (at, member) in members.enumerate() {
+            chunks.set(at, Some(Arc::clone(member)));
+            columns.set(at, member);
+        }
+
+        Self {
+            chunks,
+            order: (0..columns.len() as u32).collect(),
+            columns: columns.finish(),
+            vacant: Vec::new(),
+        }
+    }
+}
+
+/// Sorts rows by identity. Of two rows with one identity, the later one is kept.
+fn sorted_without_duplicates(rows: impl IntoIterator<Item = Endpoint>) -> Vec<Endpoint> {
+    let mut rows: Vec<Endpoint> = rows.into_iter().collect();
+    // Stable, so that the later row of an identity stays the later one.
+    rows.sort_by(|a, b| a.identity().cmp(&b.identity()));
+
+    // `dedup_by` keeps the first of two rows, so the later row is moved there.
+    rows.dedup_by(|later, first| {
+        let is_duplicate = later.identity() == first.identity();
+        if is_duplicate {
+            std::mem::swap(later, first);
+        }
+        is_duplicate
+    });
+    rows
 }
 
 #[cfg(test)]
