@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::counter::PickCounter;
 use super::guard::{NoEndpoint, PickGuard};
 use super::hash;
-use super::localities::Localities;
+use super::localities::{Localities, ShareBasis};
 use super::policy::Policy;
 use super::request::PickRequest;
 use super::settings::BalancerSettings;
@@ -67,8 +67,8 @@ pub(super) struct Shared {
     counters_started: AtomicU64,
     /// Whether a policy may have a bound to report.
     has_bounds: bool,
-    /// When the registry last confirmed the snapshot, in milliseconds of the process clock.
-    confirmed: AtomicU64,
+    /// When the registry last confirmed the snapshot, on the clock of the process.
+    confirmed_at_ms: AtomicU64,
     /// The source of snapshots. Weak, because the source owns the balancer.
     pub(super) source: OnceLock<Weak<dyn SnapshotSource>>,
 }
@@ -110,33 +110,39 @@ impl Balancer {
         seed: u64,
     ) -> Self {
         let settings = settings.into();
+        let mut zone_policies = settings.zone_policies.iter().map(|(_, policy)| policy);
+        let has_bounds = settings.policy.may_bound() || zone_policies.any(Policy::may_bound);
+
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let counters = (processors * 4).clamp(*COUNTERS.start(), *COUNTERS.end());
         let counters = (0..counters).map(|_| Counter(AtomicU64::new(0))).collect();
-        let mut zone_policies = settings.zone_policies.iter().map(|(_, policy)| policy);
-        let has_bounds = settings.policy.may_bound() || zone_policies.any(Policy::may_bound);
+
+        // The balancer starts without a picker, and gets its first one as it gets all later ones.
+        let current = Current {
+            snapshot: Arc::clone(&snapshot),
+            localities: None,
+        };
+        let newest = Newest {
+            snapshot,
+            client: Ordinal::random(seed),
+            is_built: false,
+        };
         let balancer = Self {
             owner: None,
             shared: Arc::new(Shared {
-                current: ArcSwap::from_pointee(Current {
-                    snapshot: Arc::clone(&snapshot),
-                    localities: None,
-                }),
+                current: ArcSwap::from_pointee(current),
                 settings,
                 seed,
-                newest: Mutex::new(Newest {
-                    snapshot,
-                    client: Ordinal::random(seed),
-                    is_built: false,
-                }),
+                newest: Mutex::new(newest),
                 building: Mutex::default(),
                 counters,
                 counters_started: AtomicU64::new(0),
                 has_bounds,
-                confirmed: AtomicU64::new(Clock::process().exact()),
+                confirmed_at_ms: AtomicU64::new(Clock::process().exact()),
                 source: OnceLock::new(),
             }),
         };
+
         balancer.build_picker();
         balancer
     }
@@ -144,22 +150,21 @@ impl Balancer {
     /// Updates the shares of zones. Call it about once a second.
     pub fn tick(&self) {
         if let Some(localities) = &self.shared.current.load().localities {
-            localities.update_shares(true);
+            localities.update_shares(ShareBasis::HealthAndLoad);
         }
     }
 
     /// Notes that the registry confirmed the published snapshot; [`Self::age`] starts again.
     pub fn confirm(&self) {
-        self.shared
-            .confirmed
-            .store(Clock::process().exact(), Relaxed);
+        let now_ms = Clock::process().exact();
+        self.shared.confirmed_at_ms.store(now_ms, Relaxed);
     }
 
     /// Returns the time since the registry last confirmed the snapshot.
     #[must_use]
     pub fn age(&self) -> Duration {
-        let confirmed = self.shared.confirmed.load(Relaxed);
-        Duration::from_millis(Clock::process().exact().saturating_sub(confirmed))
+        let confirmed_at_ms = self.shared.confirmed_at_ms.load(Relaxed);
+        Duration::from_millis(Clock::process().exact().saturating_sub(confirmed_at_ms))
     }
 
     /// Returns the published snapshot.
@@ -207,6 +212,8 @@ impl Balancer {
     #[inline]
     pub fn pick(&self, request: &PickRequest<'_>) -> Result<PickGuard, NoEndpoint> {
         let mut picked = self.choose(request, |member| self.hold(Arc::clone(member)))?;
+
+        // A failure can be blamed on the key only if the key chose the endpoint.
         picked.label.key = request.hashed().filter(|_| self.policy().may_hash());
         Ok(picked)
     }
@@ -223,10 +230,12 @@ impl Balancer {
         read: impl FnOnce(&Arc<Member>) -> R,
     ) -> Result<R, NoEndpoint> {
         let current = self.shared.current.load();
-        let localities = current.localities.as_deref();
-        match localities.and_then(|localities| {
-            localities.pick(&current.snapshot, request, self.shared.counter())
-        }) {
+        let member = match &current.localities {
+            Some(localities) => localities.pick(&current.snapshot, request, self.shared.counter()),
+            None => None,
+        };
+
+        match member {
             Some(member) => Ok(read(member)),
             None => Err(self.no_endpoint(&current.snapshot, request.tried().len())),
         }
@@ -237,13 +246,10 @@ impl Balancer {
     #[doc(hidden)]
     #[must_use]
     pub fn shares(&self) -> Vec<(Arc<Member>, f64)> {
-        self.shared
-            .current
-            .load()
-            .localities
-            .as_ref()
-            .map(|localities| localities.shares())
-            .unwrap_or_default()
+        match &self.shared.current.load().localities {
+            Some(localities) => localities.shares(),
+            None => Vec::new(),
+        }
     }
 
     /// Returns how many requests of all clients the picked server may have in flight, this one
@@ -292,22 +298,19 @@ impl Shared {
     /// Returns this thread's counter, or the one that the threads without their own share.
     #[inline]
     fn counter(&self) -> PickCounter<'_> {
-        let (own, others) = self.counters.split_at(self.counters.len() - 1);
-        let own = own.get(thread_index());
-        let Counter(counter) = own.unwrap_or(&others[0]);
+        let (per_thread, shared) = self.counters.split_at(self.counters.len() - 1);
+        let exclusive = per_thread.get(thread_index());
+        let Counter(counter) = exclusive.unwrap_or(&shared[0]);
+
         if counter.load(Relaxed) == 0 {
             // A random start, or every client would begin with the same endpoint. The start depends
-            // on the order of first use, so that the picks of a single thread follow
-            // from the seed alone.
-            counter.store(
-                hash::mix(
-                    self.seed
-                        .wrapping_add(self.counters_started.fetch_add(1, Relaxed)),
-                ),
-                Relaxed,
-            );
+            // on the order of first use, so that the picks of a single thread follow from the seed
+            // alone.
+            let nth_used = self.counters_started.fetch_add(1, Relaxed);
+            counter.store(hash::mix(self.seed.wrapping_add(nth_used)), Relaxed);
         }
-        if own.is_some() {
+
+        if exclusive.is_some() {
             PickCounter::exclusive(counter)
         } else {
             PickCounter::shared(counter)

@@ -15,70 +15,90 @@ use crate::catalog::{Member, Snapshot};
 /// A position in the snapshot with its endpoint.
 type Row<'a> = (u32, &'a Arc<Member>);
 
-/// Returns the endpoints that the settings allow, with their effective weights. `subset` follows
-/// the known servers.
+/// Returns the endpoints that the settings allow, with their effective weights. Also updates
+/// `subset` to the servers of this snapshot.
 pub(super) fn candidates(
     settings: &BalancerSettings,
     snapshot: &Arc<Snapshot>,
     subset: &mut Subset,
     client: Ordinal,
 ) -> EndpointSet {
-    let is_panic = |healthy: usize, known: usize| {
-        (healthy as u64) * 100 < known as u64 * u64::from(settings.panic_threshold.min(100))
-    };
+    // The usual case visits no endpoint. `order` counts drained endpoints too, so this estimate
+    // errs only by falling through to the exact count below.
     let is_restricted = settings.only.is_some() || settings.subset.is_some();
-    // `order` counts drained endpoints too, so this estimate errs only by falling through to the
-    // exact count below.
-    if !is_restricted && !is_panic(snapshot.eligible_len() as usize, snapshot.order().len()) {
+    let eligible = snapshot.eligible_len() as usize;
+    if !is_restricted && !is_below_panic_threshold(settings, eligible, snapshot.order().len()) {
         return EndpointSet::whole(Arc::clone(snapshot));
     }
-    let mut known: Vec<Row<'_>> = snapshot
+
+    // Critical endpoints are still among the rows, so that health does not change the subset.
+    let mut rows: Vec<Row<'_>> = snapshot
         .order()
         .iter()
         .filter_map(|at| snapshot.member(*at as usize).map(|member| (*at, member)))
-        .filter(|(_, member)| member.endpoint().weight() > 0 || is_healthy(member))
-        .filter(|(_, member)| {
-            settings
-                .only
-                .as_ref()
-                .is_none_or(|filter| filter.meets(member.endpoint()))
-        })
+        .filter(|(_, member)| !is_drained(member) && meets_filter(settings, member))
         .collect();
     if let Some(size) = settings.subset {
-        let place = |(at, member): &Row<'_>| {
-            let (id, node) = member.endpoint().identity();
-            ServerPlace::of(id, node, snapshot.slot(*at as usize))
-        };
-        *subset = subset.follow(known.iter().map(place).collect(), size as usize);
-        let chosen: BTreeSet<ServerPlace> = subset.chosen(client).collect();
-        let own: Vec<Row<'_>> = known
-            .iter()
-            .filter(|row| chosen.contains(&place(row)))
-            .copied()
-            .collect();
-        // A subset without a healthy endpoint is of no use.
-        if own.iter().any(|(_, member)| is_healthy(member)) {
-            known = own;
-        }
+        let places = rows.iter().map(|row| place_of(snapshot, row)).collect();
+        *subset = subset.follow(places, size as usize);
+        rows = narrow_to_subset(rows, snapshot, subset, client);
     }
-    let panic = is_panic(
-        known
-            .iter()
-            .filter(|(_, member)| is_healthy(member))
-            .count(),
-        known.len(),
-    );
-    if !is_restricted && !panic {
+
+    let healthy = rows.iter().filter(|(_, member)| is_healthy(member)).count();
+    let is_panic = is_below_panic_threshold(settings, healthy, rows.len());
+    if !is_restricted && !is_panic {
         return EndpointSet::whole(Arc::clone(snapshot));
     }
-    let weight = |member: &Member| match member.endpoint().weight_effective() {
-        0 if panic => member.endpoint().weight(),
-        weight => weight,
-    };
-    EndpointSet::part(
-        Arc::clone(snapshot),
-        known.into_iter().map(|(at, member)| (at, weight(member))),
-    )
+
+    let weighted = rows.into_iter().map(|(at, member)| {
+        let weight = match member.endpoint().weight_effective() {
+            0 if is_panic => member.endpoint().weight(),
+            weight => weight,
+        };
+        (at, weight)
+    });
+    EndpointSet::part(Arc::clone(snapshot), weighted)
+}
+
+/// Returns the rows in a client's subset, or all rows if none of those is healthy.
+fn narrow_to_subset<'a>(
+    rows: Vec<Row<'a>>,
+    snapshot: &Snapshot,
+    subset: &Subset,
+    client: Ordinal,
+) -> Vec<Row<'a>> {
+    let chosen: BTreeSet<ServerPlace> = subset.chosen(client).collect();
+    let in_subset: Vec<Row<'_>> = rows
+        .iter()
+        .filter(|row| chosen.contains(&place_of(snapshot, row)))
+        .copied()
+        .collect();
+
+    if in_subset.iter().any(|(_, member)| is_healthy(member)) {
+        in_subset
+    } else {
+        rows
+    }
+}
+
+fn place_of(snapshot: &Snapshot, (at, member): &Row<'_>) -> ServerPlace {
+    let (id, node) = member.endpoint().identity();
+    ServerPlace::of(id, node, snapshot.slot(*at as usize))
+}
+
+fn is_below_panic_threshold(settings: &BalancerSettings, healthy: usize, total: usize) -> bool {
+    let percent = u64::from(settings.panic_threshold.min(100));
+    (healthy as u64) * 100 < total as u64 * percent
+}
+
+fn meets_filter(settings: &BalancerSettings, member: &Member) -> bool {
+    let filter = settings.only.as_ref();
+    filter.is_none_or(|filter| filter.meets(member.endpoint()))
+}
+
+/// Reports whether an endpoint has no weight now, and would have none while passing.
+fn is_drained(member: &Member) -> bool {
+    member.endpoint().weight() == 0 && !is_healthy(member)
 }
 
 fn is_healthy(member: &Member) -> bool {

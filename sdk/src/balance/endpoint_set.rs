@@ -45,6 +45,7 @@ impl EndpointSet {
                 positions.push(position);
             }
         }
+
         Self {
             snapshot,
             part: Some(Part {
@@ -122,6 +123,11 @@ impl EndpointSet {
             .map_or(self.snapshot.weights(), |part| &part.weights)
     }
 
+    /// Returns the sum of the weights.
+    pub(super) fn total_weight(&self) -> u64 {
+        self.weights().iter().map(|weight| u64::from(*weight)).sum()
+    }
+
     /// Returns the load of the endpoint at `position`, if there is one.
     #[inline]
     #[must_use]
@@ -138,17 +144,19 @@ impl EndpointSet {
 
     /// Returns positions and weights, in no particular order.
     pub fn weighted(&self) -> impl Iterator<Item = (u32, u32)> {
-        let (whole, part) = match &self.part {
+        // Both cases must return the same type, so there are two iterators, of which one is empty.
+        let (whole_weights, part_positions) = match &self.part {
             None => (self.snapshot.weights(), &[][..]),
             Some(part) => (&[][..], &*part.positions),
         };
+
         let whole = (0u32..)
-            .zip(whole.iter().copied())
+            .zip(whole_weights.iter().copied())
             .filter(|(_, weight)| *weight > 0);
-        whole.chain(
-            part.iter()
-                .map(|position| (*position, self.weight_at(*position as usize))),
-        )
+        let part = part_positions
+            .iter()
+            .map(|position| (*position, self.weight_at(*position as usize)));
+        whole.chain(part)
     }
 
     /// Reports whether all endpoints have the same weight.

@@ -36,8 +36,8 @@ pub(super) enum EjectionRule {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Filter<'a> {
     rule: EjectionRule,
-    /// In milliseconds of the service's clock.
-    now: u64,
+    /// The time on the service's clock.
+    now_ms: u64,
     /// The newest snapshot, where the set belongs to an earlier one.
     newest: Option<&'a Snapshot>,
     slow_start: Option<&'a SlowStartState>,
@@ -49,7 +49,7 @@ pub(super) struct Filter<'a> {
 impl<'a> Filter<'a> {
     pub(super) fn new(
         rule: EjectionRule,
-        now: u64,
+        now_ms: u64,
         newest: Option<&'a Snapshot>,
         request: &PickRequest<'_>,
         counter: PickCounter<'_>,
@@ -60,7 +60,7 @@ impl<'a> Filter<'a> {
             .unwrap_or_else(|| hash::mix(counter.peek().wrapping_add(SLOW_START_SALT)));
         Self {
             rule,
-            now,
+            now_ms,
             newest,
             slow_start: None,
             salt,
@@ -75,6 +75,7 @@ impl<'a> Filter<'a> {
         }
     }
 
+    /// Reports whether the endpoint at a position may be picked.
     #[cold]
     pub(super) fn allows(
         &self,
@@ -85,25 +86,33 @@ impl<'a> Filter<'a> {
         let Some(load) = set.load(position) else {
             return false;
         };
-        let is_ejected = load.is_ejected(self.now) && !self.ignores_ejection(set, position);
-        let is_held_back = self
-            .slow_start
-            .is_some_and(|state| !state.accepts(position, self.salt, self.now));
-        let is_light = self.rule == EjectionRule::Respect
-            && set.stats(position).is_some_and(|stats| {
-                stats.weight(self.now) <= hash::fraction(self.salt ^ WEIGHT_SALT)
-            });
+        if load.is_ejected(self.now_ms) && !self.ignores_ejection(set, position) {
+            return false;
+        }
+
+        // Slow start and a lowered weight each let only a share of the calls through.
+        if let Some(slow_start) = self.slow_start
+            && !slow_start.accepts(position, self.salt, self.now_ms)
+        {
+            return false;
+        }
+        if self.rule == EjectionRule::Respect
+            && let Some(stats) = set.stats(position)
+            && stats.weight(self.now_ms) <= hash::fraction(self.salt ^ WEIGHT_SALT)
+        {
+            return false;
+        }
+
         let tried = request.tried();
-        let is_tried = || {
-            set.stats(position)
-                .is_some_and(|stats| tried.contains(&stats.key()))
-        };
-        let is_listed = || self.newest.is_none() || self.find(set, position).is_some();
-        !is_ejected
-            && !is_light
-            && !is_held_back
-            && (tried.is_empty() || !is_tried())
-            && is_listed()
+        if !tried.is_empty()
+            && let Some(stats) = set.stats(position)
+            && tried.contains(&stats.key())
+        {
+            return false;
+        }
+
+        // Last, because it takes a search in the newest snapshot.
+        self.newest.is_none() || self.find(set, position).is_some()
     }
 
     /// Returns the endpoint at a position of the set, as the newest snapshot lists it.
@@ -112,22 +121,21 @@ impl<'a> Filter<'a> {
         'a: 's,
     {
         let member = set.snapshot().member(position)?;
-        self.newest
-            .map_or(Some(member), |newest| callable_in(newest, member))
+        match self.newest {
+            Some(newest) => callable_in(newest, member),
+            None => Some(member),
+        }
     }
 
     /// Reports whether an endpoint may be called in spite of its ejection.
     pub(super) fn ignores_ejection(&self, set: &EndpointSet, position: usize) -> bool {
-        let is_healthy = || {
-            set.snapshot()
-                .weights()
-                .get(position)
-                .is_some_and(|weight| *weight > 0)
-        };
         match self.rule {
             EjectionRule::Respect | EjectionRule::IgnoreWeights => false,
             EjectionRule::IgnoreSoft => {
-                is_healthy()
+                // A critical endpoint whose calls fail stays out, even in panic mode.
+                let registry_weight = set.snapshot().weights().get(position);
+                let is_healthy = registry_weight.is_some_and(|weight| *weight > 0);
+                is_healthy
                     && set
                         .load(position)
                         .is_some_and(EndpointLoad::is_soft_ejection)
@@ -141,8 +149,13 @@ impl<'a> Filter<'a> {
 /// address, or turned critical or drained since.
 pub(super) fn callable_in<'a>(newer: &'a Snapshot, member: &Member) -> Option<&'a Arc<Member>> {
     let endpoint = member.endpoint();
-    let is_same = |row: &&Arc<Member>| row.stats().key() == member.stats().key();
-    let row = newer.find(endpoint.id(), endpoint.node()).filter(is_same)?;
+    let row = newer.find(endpoint.id(), endpoint.node())?;
+
+    // An endpoint at another address has new statistics, and so a new key.
+    if row.stats().key() != member.stats().key() {
+        return None;
+    }
+
     // In panic mode a picker's set holds critical endpoints on purpose.
     let was_critical = endpoint.weight_effective() == 0;
     let weight = if was_critical {

@@ -24,13 +24,13 @@ pub struct PickGuard {
     is_superseded: Option<Arc<AtomicBool>>,
 }
 
-/// How far a call has come. Times are in microseconds.
+/// How far a call has come.
 #[derive(Clone, Copy, Debug)]
 enum Progress {
     /// The call began at this time of the service's clock.
-    Waiting(u64),
+    Waiting { begun_us: u64 },
     /// Its response began after this time, which is the endpoint's latency unless the call fails.
-    Answered(u32),
+    Answered { took_us: u32 },
     /// Its caller does not need the response.
     NotWaiting,
     /// An outcome is recorded.
@@ -40,12 +40,12 @@ enum Progress {
 impl PickGuard {
     #[inline]
     pub(super) fn new(member: Arc<Member>) -> Self {
-        let begun = member.stats().clock().micros();
+        let begun_us = member.stats().clock().micros();
         member.stats().load().begin();
-        member.stats().response_times().begin(begun);
+        member.stats().response_times().begin(begun_us);
         Self {
             member,
-            progress: Progress::Waiting(begun),
+            progress: Progress::Waiting { begun_us },
             label: CallLabel::default(),
             is_superseded: None,
         }
@@ -79,18 +79,21 @@ impl PickGuard {
     /// lasts. For calls whose outcome is known only at their end, as with gRPC; not needed
     /// where [`Self::record`] is called with the response.
     pub fn answered(&mut self) {
-        self.answered_ago(std::time::Duration::ZERO);
+        self.answered_ago(Duration::ZERO);
     }
 
     /// As [`Self::answered`], for a response that began some time ago.
     #[doc(hidden)]
-    pub fn answered_ago(&mut self, ago: std::time::Duration) {
-        if let Progress::Waiting(begun) = self.progress {
-            let (took, now) = self.since(begun);
-            let took = took.saturating_sub(u32::try_from(ago.as_micros()).unwrap_or(u32::MAX));
-            self.stats().time_head(took, now);
-            self.progress = Progress::Answered(took);
-        }
+    pub fn answered_ago(&mut self, ago: Duration) {
+        let Progress::Waiting { begun_us } = self.progress else {
+            return;
+        };
+
+        let now_us = self.stats().clock().micros();
+        let ago_us = u32::try_from(ago.as_micros()).unwrap_or(u32::MAX);
+        let took_us = elapsed_us(begun_us, now_us).saturating_sub(ago_us);
+        self.stats().time_head(took_us, now_us);
+        self.progress = Progress::Answered { took_us };
     }
 
     /// Records the outcome of the call at once, and its duration. A streaming call may record its
@@ -103,10 +106,12 @@ impl PickGuard {
     /// As [`Self::record`], with the cause of a failure.
     #[inline]
     pub(crate) fn end(&mut self, failure: Option<Failure>) {
-        self.time(
-            failure
-                .is_none_or(|failure| failure.class().is_some_and(|class| class < Class::Silent)),
-        );
+        // A status such as 404 may be the right response, so its time is the endpoint's latency.
+        let is_response = match failure {
+            None => true,
+            Some(failure) => failure.class().is_some_and(|class| class < Class::Silent),
+        };
+        self.record_duration(is_response);
         self.stats().record_end(failure, &self.label);
     }
 
@@ -134,8 +139,8 @@ impl PickGuard {
     /// Notes that the caller does not need the response, so that the call will not count as
     /// unanswered.
     pub(crate) fn expect_no_response(&mut self) {
-        if let Progress::Waiting(begun) = self.progress {
-            self.stats().response_times().stop_waiting(begun);
+        if let Progress::Waiting { begun_us } = self.progress {
+            self.stats().response_times().stop_waiting(begun_us);
             self.progress = Progress::NotWaiting;
         }
     }
@@ -146,53 +151,53 @@ impl PickGuard {
         self.is_superseded = Some(Arc::clone(is_superseded));
     }
 
-    /// Records the duration of the call, once.
+    /// Records the duration of the call, once. Unless the call got a valid response, the duration
+    /// is only a lower bound of the latency.
     #[inline]
-    fn time(&mut self, is_success: bool) {
-        let (took, now) = match std::mem::replace(&mut self.progress, Progress::Recorded) {
-            Progress::Waiting(begun) => {
-                self.stats().response_times().stop_waiting(begun);
-                self.since(begun)
+    fn record_duration(&mut self, is_response: bool) {
+        let (took_us, now_us) = match std::mem::replace(&mut self.progress, Progress::Recorded) {
+            Progress::Waiting { begun_us } => {
+                self.stats().response_times().stop_waiting(begun_us);
+                let now_us = self.stats().clock().micros();
+                (elapsed_us(begun_us, now_us), now_us)
             }
-            Progress::Answered(took) => (took, self.stats().clock().micros()),
+            Progress::Answered { took_us } => (took_us, self.stats().clock().micros()),
             Progress::NotWaiting | Progress::Recorded => return,
         };
-        match is_success {
-            true => self.stats().time_success(took, now),
-            false => self.stats().time_failure(took, now),
+
+        if is_response {
+            self.stats().time_success(took_us, now_us);
+        } else {
+            self.stats().time_failure(took_us, now_us);
         }
     }
 
-    /// Returns the time since `begun`, and the current time.
-    #[inline]
-    fn since(&self, begun: u64) -> (u32, u64) {
-        let now = self.stats().clock().micros();
-        (
-            u32::try_from(now.saturating_sub(begun)).unwrap_or(u32::MAX),
-            now,
-        )
-    }
-
+    /// Accounts for a call whose guard is dropped without an outcome.
     #[cold]
     fn abandon(&mut self) {
         self.stats().abandon();
-        let Progress::Waiting(begun) = self.progress else {
-            return self.time(true);
+
+        let Progress::Waiting { begun_us } = self.progress else {
+            // If the response had begun, its time stands.
+            let is_response = true;
+            self.record_duration(is_response);
+            return;
         };
-        if !self
-            .is_superseded
-            .as_ref()
-            .is_some_and(|flag| flag.load(Relaxed))
-        {
+
+        // The slower attempt of a hedged call is cancelled on purpose.
+        let flag = self.is_superseded.as_ref();
+        let is_superseded = flag.is_some_and(|flag| flag.load(Relaxed));
+        if !is_superseded {
             self.stats().count_cancelled(&self.label);
         }
-        let (took, _) = self.since(begun);
+
         // A caller that gives up early, or panics, is no evidence of a slow endpoint.
-        if self.stats().is_overdue(took) && !std::thread::panicking() {
+        let waited_us = elapsed_us(begun_us, self.stats().clock().micros());
+        if self.stats().is_overdue(waited_us) && !std::thread::panicking() {
             self.end(Some(Failure::Cancelled));
         } else {
             self.expect_no_response();
-            self.stats().response_times().failed(took);
+            self.stats().response_times().failed(waited_us);
         }
     }
 
@@ -216,6 +221,11 @@ impl Drop for PickGuard {
             self.abandon();
         }
     }
+}
+
+#[inline]
+fn elapsed_us(begun_us: u64, now_us: u64) -> u32 {
+    u32::try_from(now_us.saturating_sub(begun_us)).unwrap_or(u32::MAX)
 }
 
 /// Says why no endpoint could be picked. No call was counted.
@@ -251,13 +261,16 @@ impl fmt::Display for NoEndpoint {
             index,
             age,
         } = self;
-        if *known == 0 && *index == 0 {
+
+        let is_before_first_response = *known == 0 && *index == 0;
+        if is_before_first_response {
             return write!(
                 f,
                 "no endpoint of {service} to call: no registry has responded yet (policy \
                  {policy}); `Balancer::ready` waits for the first response"
             );
         }
+
         write!(
             f,
             "no endpoint of {service} to call: {known} known, {healthy} healthy, {aside} ejected, \

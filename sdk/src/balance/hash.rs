@@ -57,15 +57,37 @@ pub(crate) fn below(random: u32, n: u32) -> u32 {
     ((u64::from(random) * u64::from(n)) >> 32) as u32
 }
 
-/// Says whether a draw with a weight beats another, in rendezvous hashing: lowest `-log2(draw) /
-/// weight` wins. Each is 64 random bits, as a fraction of 2^64, and a weight above 0.
-#[inline]
-pub(crate) fn outdraws(own: (u64, u32), other: (u64, u32)) -> bool {
-    if own.1 == other.1 {
-        return own.0 > other.0;
+/// Hashes the ID and the node of an endpoint, for slow start and subsets.
+pub(super) fn identity(id: &str, node: &str) -> u64 {
+    mix(key(id.as_bytes()) ^ mix(key(node.as_bytes())))
+}
+
+/// The score of one endpoint for one key, in rendezvous hashing. The lowest `-log2(draw) / weight`
+/// wins.
+#[derive(Clone, Copy)]
+pub(super) struct Score {
+    /// 64 random bits, read as a fraction of 2^64.
+    pub(super) draw: u64,
+    /// Above 0.
+    pub(super) weight: u32,
+}
+
+impl Score {
+    #[inline]
+    pub(super) fn beats(self, other: Self) -> bool {
+        // The logarithm keeps the order of the draws, so equal weights do not need it.
+        if self.weight == other.weight {
+            return self.draw > other.draw;
+        }
+        // Both sides are multiplied by both weights, which avoids the divisions.
+        self.cost() * u128::from(other.weight) < other.cost() * u128::from(self.weight)
     }
-    let cost = |draw: u64| u128::from((64 << LOG2_BITS) - log2(draw.max(1)));
-    cost(own.0) * u128::from(other.1) < cost(other.0) * u128::from(own.1)
+
+    /// Returns `-log2(draw / 2^64)` in fixed point.
+    #[inline]
+    fn cost(self) -> u128 {
+        u128::from((64 << LOG2_BITS) - log2(self.draw.max(1)))
+    }
 }
 
 /// The number of fractional bits in the result of [`log2`].
@@ -79,43 +101,60 @@ const LOG2_TABLE: [u64; (1 << LOG2_TABLE_BITS) + 1] = log2_table();
 /// below 3e-6.
 #[inline]
 pub(crate) fn log2(x: u64) -> u64 {
-    let whole = 63 - x.leading_zeros();
-    // The bits after the leading one.
-    let fraction = (x << (63 - whole)) << 1;
-    let stretch = (fraction >> (64 - LOG2_TABLE_BITS)) as usize;
-    let within = (fraction << LOG2_TABLE_BITS) >> 32;
-    let low = LOG2_TABLE[stretch];
-    let high = LOG2_TABLE[stretch + 1];
-    (u64::from(whole) << LOG2_BITS) + low + (((high - low) * within) >> 32)
+    // x = 2^exponent × (1 + fraction), where the fraction is the bits after the leading one.
+    let exponent = 63 - x.leading_zeros();
+    let fraction = (x << (63 - exponent)) << 1;
+
+    // The first bits of the fraction select two entries, and the next 32 a point between them.
+    let entry = (fraction >> (64 - LOG2_TABLE_BITS)) as usize;
+    let between = (fraction << LOG2_TABLE_BITS) >> 32;
+    let low = LOG2_TABLE[entry];
+    let high = LOG2_TABLE[entry + 1];
+
+    (u64::from(exponent) << LOG2_BITS) + low + (((high - low) * between) >> 32)
 }
 
-/// Logarithms of 1 + n/256, bit by bit: the square of a number has twice its logarithm.
+/// Returns the logarithms of 1 + n/256, for n from 0 to 256.
 const fn log2_table() -> [u64; (1 << LOG2_TABLE_BITS) + 1] {
-    let mut table = [0; (1 << LOG2_TABLE_BITS) + 1];
-    let mut at = 0;
-    while at < 1 << LOG2_TABLE_BITS {
-        // Between 1 and 2, in units of 2^-62.
-        let mut number = (((1 << LOG2_TABLE_BITS) + at) as u64) << (62 - LOG2_TABLE_BITS);
-        let mut bit = 0;
-        while bit < LOG2_BITS {
-            number = ((number as u128 * number as u128) >> 62) as u64;
-            table[at] <<= 1;
-            if number >> 63 != 0 {
-                number >>= 1;
-                table[at] |= 1;
-            }
-            bit += 1;
-        }
-        at += 1;
+    const STEPS: usize = 1 << LOG2_TABLE_BITS;
+
+    let mut table = [0; STEPS + 1];
+    let mut n = 0;
+    while n < STEPS {
+        table[n] = log2_below_two(((STEPS + n) as u64) << (62 - LOG2_TABLE_BITS));
+        n += 1;
     }
-    table[1 << LOG2_TABLE_BITS] = 1 << LOG2_BITS;
+    table[STEPS] = 1 << LOG2_BITS;
     table
+}
+
+/// Returns the logarithm of a number from 1 to below 2, which is given in units of 2^-62.
+///
+/// Squaring a number doubles its logarithm, which moves the next bit of the logarithm in front of
+/// the point. That bit is 1 if the square is at least 2, and halving the square removes it.
+const fn log2_below_two(mut number: u64) -> u64 {
+    const TWO: u64 = 1 << 63;
+
+    let mut logarithm = 0;
+    let mut bits = 0;
+    while bits < LOG2_BITS {
+        number = ((number as u128 * number as u128) >> 62) as u64;
+        logarithm <<= 1;
+        if number >= TWO {
+            number >>= 1;
+            logarithm |= 1;
+        }
+        bits += 1;
+    }
+    logarithm
 }
 
 /// Mixes a word into a number from 0 to below 1.
 #[inline]
 pub(crate) fn fraction(word: u64) -> f32 {
-    (mix(word) >> 40) as f32 / (1u32 << 24) as f32
+    // No more bits than a float holds exactly, so that the result is never rounded up to 1.
+    const BITS: u32 = f32::MANTISSA_DIGITS;
+    (mix(word) >> (u64::BITS - BITS)) as f32 / (1u32 << BITS) as f32
 }
 
 #[cfg(test)]

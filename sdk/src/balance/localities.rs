@@ -3,6 +3,14 @@
 //! Usually there is one locality with all endpoints. With a zone in the settings, the caller's own
 //! zone comes first. Built when the service changes; the shares of zones are updated by ticks as
 //! well.
+//!
+//! The shares divide the range of a `u32`. A pick draws a number, and begins with the locality in
+//! whose part it lies:
+//!
+//! ```text
+//! 0                           ends[0]      ends[1]        2^32
+//! |      first (local zone)      | others[0]  |  others[1]  |
+//! ```
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +27,10 @@ use super::settings::BalancerSettings;
 use super::zone::{self, ZoneSpillover};
 use crate::catalog::{Member, Snapshot};
 
-/// The maximum age of a load report that counts for its zone, in milliseconds.
-const REPORT_AGE_MAX: u32 = 10_000;
+/// The maximum age of a load report that counts for its zone.
+const REPORT_AGE_MAX_MS: u32 = 10_000;
+/// All calls, in the unit of [`ZoneShares::ends`].
+const ALL_CALLS: u64 = 1 << 32;
 /// Makes the choice of a zone independent of other uses of a key or a turn.
 const ZONE_SALT: u64 = 0x05EE_D20E;
 
@@ -36,7 +46,7 @@ pub(super) struct Localities {
 struct ZoneShares {
     spillover: ZoneSpillover,
     /// The number of the local zone, if the first locality is that zone.
-    own: Option<u32>,
+    local_zone: Option<u32>,
     /// The number of each endpoint's zone, by position.
     zone_of: Box<[u32]>,
     zones_len: usize,
@@ -45,6 +55,15 @@ struct ZoneShares {
     /// The share of calls that stays in the local zone according to load reports, as the bits of
     /// an `f64`.
     relief: AtomicU64,
+}
+
+/// What an update of the zones' shares takes into account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ShareBasis {
+    Health,
+    /// Also moves one step towards even load, by the reports of the servers. For ticks only, so
+    /// that the number of steps does not depend on how often the service changes.
+    HealthAndLoad,
 }
 
 impl Localities {
@@ -56,68 +75,73 @@ impl Localities {
         seed: u64,
         before: Option<&Self>,
     ) -> Option<Self> {
-        let slow_starts: Vec<_> = before
+        let panic_threshold = settings.panic_threshold.min(100);
+        let slow_start = settings.slow_start.as_ref();
+        let earlier_starts: Vec<_> = before
             .into_iter()
             .flat_map(Self::all)
             .filter_map(LocalityPicker::slow_start)
             .collect();
-        let locality = |policy: &Policy, set: EndpointSet| {
-            LocalityPicker::build(
-                policy,
-                set,
-                seed,
-                settings.slow_start.as_ref(),
-                &slow_starts,
-            )
-        };
-        let panic_threshold = settings.panic_threshold.min(100);
+
         if settings.zone.is_none() && settings.zone_policies.is_empty() {
-            let first = locality(&settings.policy, candidates)?;
+            let policy = &settings.policy;
             return Some(Self {
-                first,
+                first: LocalityPicker::build(
+                    policy,
+                    candidates,
+                    seed,
+                    slow_start,
+                    &earlier_starts,
+                )?,
                 others: Box::default(),
                 zones: None,
                 panic_threshold,
             });
         }
-        let snapshot = Arc::clone(candidates.snapshot());
+
+        // The local zone comes first, unless it has no endpoint.
         let parts = split_by_zone(settings, &candidates);
-        let own = parts
-            .first()
-            .filter(|part| part.is_own)
-            .map(|part| part.set.at(0));
-        let mut built = parts
-            .into_iter()
-            .filter_map(|part| locality(part.policy, part.set));
-        let first = built.next()?;
-        let others = built.collect::<Box<[_]>>();
-        let (zone_of, zones_len) = number_zones(&snapshot);
-        let relief = before
-            .and_then(|before| before.zones.as_ref())
-            .map_or(1.0, ZoneShares::relief);
-        let zones = (!others.is_empty()).then(|| ZoneShares {
-            spillover: settings.spill.clone(),
-            own: own.and_then(|position| zone_of.get(position)).copied(),
-            zone_of,
-            zones_len,
-            ends: others.iter().map(|_| AtomicU32::new(u32::MAX)).collect(),
-            relief: AtomicU64::new(relief.to_bits()),
+        let local_endpoint = match parts.first() {
+            Some(part) if part.is_local => Some(part.set.at(0)),
+            _ => None,
+        };
+        let mut pickers = parts.into_iter().filter_map(|part| {
+            LocalityPicker::build(part.policy, part.set, seed, slow_start, &earlier_starts)
         });
+        let first = pickers.next()?;
+        let others: Box<[_]> = pickers.collect();
+
+        // A single locality gets all calls, and needs no shares.
+        let zones = (!others.is_empty()).then(|| {
+            let (zone_of, zones_len) = number_zones(candidates.snapshot());
+            let earlier_zones = before.and_then(|before| before.zones.as_ref());
+            let relief = earlier_zones.map_or(1.0, ZoneShares::relief);
+            ZoneShares {
+                spillover: settings.spill.clone(),
+                local_zone: local_endpoint.and_then(|at| zone_of.get(at)).copied(),
+                zone_of,
+                zones_len,
+                ends: others.iter().map(|_| AtomicU32::new(u32::MAX)).collect(),
+                relief: AtomicU64::new(relief.to_bits()),
+            }
+        });
+
         let localities = Self {
             first,
             others,
             zones,
             panic_threshold,
         };
-        localities.update_shares(false);
+        localities.update_shares(ShareBasis::Health);
         Some(localities)
     }
 
     /// Returns all endpoints that calls may go to.
     pub(super) fn set(&self) -> EndpointSet {
-        match self.others.is_empty() {
-            true => self.first.set().clone(),
-            false => EndpointSet::whole(Arc::clone(self.first.set().snapshot())),
+        if self.others.is_empty() {
+            self.first.set().clone()
+        } else {
+            EndpointSet::whole(Arc::clone(self.first.set().snapshot()))
         }
     }
 
@@ -126,24 +150,27 @@ impl Localities {
         let mut shares = Vec::new();
         let mut begin = 0.0;
         for (nth, set) in self.all().map(LocalityPicker::set).enumerate() {
-            let end = self
-                .zones
-                .as_ref()
-                .and_then(|zones| zones.ends.get(nth))
-                .map_or(1.0, |end| {
-                    f64::from(end.load(Relaxed)) / f64::from(u32::MAX)
-                });
-            let total: f64 = set.weighted().map(|(_, weight)| f64::from(weight)).sum();
-            let share = |weight: u32| (end - begin) * f64::from(weight) / total;
-            shares.extend(set.weighted().filter_map(|(position, weight)| {
-                Some((
-                    Arc::clone(set.snapshot().member(position as usize)?),
-                    share(weight),
-                ))
-            }));
+            let end = self.share_end(nth);
+            let locality_share = end - begin;
             begin = end;
+
+            let total: f64 = set.weighted().map(|(_, weight)| f64::from(weight)).sum();
+            for (position, weight) in set.weighted() {
+                if let Some(member) = set.snapshot().member(position as usize) {
+                    let share = locality_share * f64::from(weight) / total;
+                    shares.push((Arc::clone(member), share));
+                }
+            }
         }
         shares
+    }
+
+    /// Returns the share of calls, from 0 to 1, of the localities up to and including the `nth`.
+    fn share_end(&self, nth: usize) -> f64 {
+        match self.zones.as_ref().and_then(|zones| zones.ends.get(nth)) {
+            Some(end) => f64::from(end.load(Relaxed)) / f64::from(u32::MAX),
+            None => 1.0,
+        }
     }
 
     fn all(&self) -> impl Iterator<Item = &LocalityPicker> {
@@ -165,7 +192,7 @@ impl Localities {
     pub(super) fn serves(&self, newer: &Snapshot) -> bool {
         self.all().any(|locality| {
             let set = locality.set();
-            let snapshot = locality.set().snapshot();
+            let snapshot = set.snapshot();
             let mut members = (0..set.len()).filter_map(|nth| snapshot.member(set.at(nth)));
             members.any(|member| callable_in(newer, member).is_some())
         })
@@ -180,98 +207,125 @@ impl Localities {
         request: &PickRequest<'_>,
         counter: PickCounter<'_>,
     ) -> Option<&'a Arc<Member>> {
-        let first = self
-            .zones
-            .as_ref()
-            .map_or(0, |zones| zones.choose(request, counter));
-        let locality = self.get(first);
+        let preferred = match &self.zones {
+            Some(zones) => zones.choose(request, counter),
+            None => 0,
+        };
+        let locality = self.get(preferred);
+
         let is_newest = Arc::ptr_eq(newest, locality.set().snapshot());
-        if is_newest
+        let allows_every_endpoint = is_newest
             && request.tried().is_empty()
             && !newest.ejections().any_avoided()
-            && !locality.is_in_slow_start()
-        {
+            && !locality.is_in_slow_start();
+        if allows_every_endpoint {
             return locality.pick(request, counter);
         }
-        self.pick_filtered(first, (!is_newest).then_some(newest), request, counter)
+
+        let newer = (!is_newest).then_some(&**newest);
+        self.pick_filtered(preferred, newer, request, counter)
     }
 
+    /// Picks where not every endpoint is allowed. If that leaves none, the rules of ejection are
+    /// relaxed step by step, because calling an avoided endpoint is better than calling none.
+    ///
+    /// `newer` is the current snapshot, if the pickers were built for an earlier one.
     #[cold]
     fn pick_filtered<'a>(
         &'a self,
-        first: usize,
-        newest: Option<&'a Arc<Snapshot>>,
+        preferred: usize,
+        newer: Option<&'a Snapshot>,
         request: &PickRequest<'_>,
         counter: PickCounter<'_>,
     ) -> Option<&'a Arc<Member>> {
-        let snapshot = newest.unwrap_or_else(|| self.first.set().snapshot());
+        let snapshot = newer.unwrap_or(self.first.set().snapshot());
         let ejections = snapshot.ejections();
-        let search = |rule, counter: PickCounter<'_>| {
-            let now = ejections.clock().coarse();
-            let filter = Filter::new(rule, now, newest.map(|newest| &**newest), request, counter);
-            let others = (0..=self.others.len()).filter(|nth| *nth != first);
-            let mut order = std::iter::once(first)
-                .chain(others)
-                .map(|nth| self.get(nth));
-            order.find_map(|locality| locality.pick_filtered(filter, request, counter))
-        };
+
         let eligible = u64::from(snapshot.eligible_len());
         let healthy = eligible.saturating_sub(ejections.marked().into());
         let is_panic = healthy * 100 < eligible * u64::from(self.panic_threshold);
-        let usual = if is_panic || ejections.is_overloaded() {
+        let rule = if is_panic || ejections.is_overloaded() {
             EjectionRule::IgnoreSoft
         } else {
             EjectionRule::Respect
         };
-        search(usual, counter).or_else(|| {
-            if !ejections.any_avoided() {
-                return None;
-            }
-            // The search took the same number of turns as the last one did, so the next turn would
-            // meet the same few endpoints again and again: go on from a random place.
-            let anywhere = AtomicU64::new(hash::mix(counter.peek()));
-            let anywhere = PickCounter::exclusive(&anywhere);
-            let rules = [
-                EjectionRule::IgnoreWeights,
-                EjectionRule::IgnoreSoft,
-                EjectionRule::IgnoreAll,
-            ];
-            rules.into_iter().find_map(|rule| search(rule, anywhere))
+
+        let filter = Filter::new(rule, ejections.clock().coarse(), newer, request, counter);
+        if let Some(member) = self.search(preferred, filter, request, counter) {
+            return Some(member);
+        }
+        if !ejections.any_avoided() {
+            return None;
+        }
+
+        // A failed search takes the same number of turns each time, so the next turn would meet the
+        // same few endpoints again and again: go on from a random place.
+        let random_turn = AtomicU64::new(hash::mix(counter.peek()));
+        let counter = PickCounter::exclusive(&random_turn);
+        let relaxed_rules = [
+            EjectionRule::IgnoreWeights,
+            EjectionRule::IgnoreSoft,
+            EjectionRule::IgnoreAll,
+        ];
+        relaxed_rules.into_iter().find_map(|rule| {
+            let filter = Filter::new(rule, ejections.clock().coarse(), newer, request, counter);
+            self.search(preferred, filter, request, counter)
         })
     }
 
-    /// Updates the shares of the zones by the endpoints that are healthy now and, if `by_load`, by
-    /// the load that servers report. Visits every endpoint.
-    pub(super) fn update_shares(&self, by_load: bool) {
+    /// Picks an endpoint that the filter allows: in the preferred locality, else in the others.
+    fn search<'a>(
+        &'a self,
+        preferred: usize,
+        filter: Filter<'a>,
+        request: &PickRequest<'_>,
+        counter: PickCounter<'_>,
+    ) -> Option<&'a Arc<Member>> {
+        let others = (0..=self.others.len()).filter(|nth| *nth != preferred);
+        std::iter::once(preferred)
+            .chain(others)
+            .find_map(|nth| self.get(nth).pick_filtered(filter, request, counter))
+    }
+
+    /// Updates the shares of the zones by the endpoints that are in use now. Visits every endpoint.
+    pub(super) fn update_shares(&self, basis: ShareBasis) {
         let Some(zones) = &self.zones else { return };
+
+        // One locality may hold several zones. The share that stays local follows from the weights
+        // of the zones, and the rest is split by the weights of the localities.
         let mut zone_weights = vec![0.0; zones.zones_len];
-        let mut weights = Vec::new();
-        let mut loads = Vec::new();
+        let mut locality_weights = Vec::new();
+        let mut locality_loads = Vec::new();
         for set in self.all().map(LocalityPicker::set) {
-            let now = set.snapshot().ejections().clock().coarse();
-            let mut weight = 0.0;
+            let now_ms = set.snapshot().ejections().clock().coarse();
+            let mut locality_weight = 0.0;
             let mut load = ZoneLoad::default();
-            for (position, own) in set.weighted() {
-                let position = position as usize;
-                let Some(endpoint) = set.stats(position).filter(|stats| !stats.is_avoided(now))
-                else {
+            for (position, weight) in set.weighted() {
+                let Some(stats) = set.stats(position as usize) else {
                     continue;
                 };
-                weight += f64::from(own);
-                if let Some(zone) = zones.zone_of.get(position) {
-                    zone_weights[*zone as usize] += f64::from(own);
+                if stats.is_avoided(now_ms) {
+                    continue;
                 }
-                if let Some(report) = endpoint
-                    .report(now)
-                    .filter(|report| report.age <= REPORT_AGE_MAX)
+
+                locality_weight += f64::from(weight);
+                if let Some(zone) = zones.zone_of.get(position as usize) {
+                    zone_weights[*zone as usize] += f64::from(weight);
+                }
+                if let Some(report) = stats.report(now_ms)
+                    && report.age <= REPORT_AGE_MAX_MS
                 {
-                    load.add(report.load.in_flight, own);
+                    load.add(report.load.in_flight, weight);
                 }
             }
-            weights.push(weight);
-            loads.push(load);
+            locality_weights.push(locality_weight);
+            locality_loads.push(load);
         }
-        zones.update(&weights, zone_weights, by_load.then_some(&loads));
+
+        if basis == ShareBasis::HealthAndLoad {
+            zones.update_relief(&locality_loads);
+        }
+        zones.update_ends(&locality_weights, zone_weights);
     }
 }
 
@@ -306,45 +360,57 @@ impl ZoneShares {
         // Peek at the next turn without taking it: the round robin within a zone must not lose
         // turns.
         let word = request.hashed().unwrap_or_else(|| counter.peek());
-        let mut place = (hash::mix(word ^ ZONE_SALT) >> 32) as u32;
-        if self.own.is_some() && request.prefers_other_zone() {
+        let mut draw = (hash::mix(word ^ ZONE_SALT) >> 32) as u32;
+
+        if self.local_zone.is_some() && request.prefers_other_zone() {
             // Scale the draw to the share of the other zones.
-            let own = u64::from(self.ends.first().map_or(0, |end| end.load(Relaxed)));
-            place = (own + ((u64::from(place) * ((1 << 32) - own)) >> 32)) as u32;
+            let local_end = u64::from(self.ends.first().map_or(0, |end| end.load(Relaxed)));
+            let beyond_local = u64::from(draw) * (ALL_CALLS - local_end) / ALL_CALLS;
+            draw = (local_end + beyond_local) as u32;
         }
+
         self.ends
             .iter()
-            .position(|end| place < end.load(Relaxed))
+            .position(|end| draw < end.load(Relaxed))
             .unwrap_or(self.ends.len())
     }
 
-    fn update(&self, weights: &[f64], mut zone_weights: Vec<f64>, loads: Option<&Vec<ZoneLoad>>) {
-        let own = self.own.map(|zone| {
-            let own = zone_weights.swap_remove(zone as usize);
-            let mut relief = self.relief();
-            if let Some(loads) = loads {
-                relief = zone::relief(
-                    relief,
-                    ZoneLoad::per_weight(&loads[..1]).zip(ZoneLoad::per_weight(&loads[1..])),
-                );
-                self.relief.store(relief.to_bits(), Relaxed);
+    /// Moves calls away from the local zone, or back to it, by one step. `loads` has the load of
+    /// each locality.
+    fn update_relief(&self, loads: &[ZoneLoad]) {
+        if self.local_zone.is_none() {
+            return;
+        }
+
+        let local = ZoneLoad::per_weight(&loads[..1]);
+        let others = ZoneLoad::per_weight(&loads[1..]);
+        let relief = zone::relief(self.relief(), local.zip(others));
+        self.relief.store(relief.to_bits(), Relaxed);
+    }
+
+    /// Divides the calls among the localities, given the weight in use in each locality and in
+    /// each zone.
+    fn update_ends(&self, locality_weights: &[f64], mut zone_weights: Vec<f64>) {
+        let shares = match self.local_zone {
+            Some(local_zone) => {
+                let local_weight = zone_weights.swap_remove(local_zone as usize);
+                let stays = zone::stays(&self.spillover, local_weight, &zone_weights);
+                zone::split(Some(stays * self.relief()), &locality_weights[1..])
             }
-            zone::stays(&self.spillover, own, &zone_weights) * relief
-        });
-        let mut end = 0.0;
-        for (end_at, share) in self.ends.iter().zip(zone::split(
-            own,
-            &weights[usize::from(self.own.is_some())..],
-        )) {
-            end += share;
-            end_at.store((end * 4_294_967_296.0) as u32, Relaxed);
+            None => zone::split(None, locality_weights),
+        };
+
+        let mut sum = 0.0;
+        for (end, share) in self.ends.iter().zip(shares) {
+            sum += share;
+            end.store((sum * ALL_CALLS as f64) as u32, Relaxed);
         }
     }
 }
 
 /// The endpoints of one zone, or of all zones that the settings do not name, with their policy.
 struct ZonePart<'a> {
-    is_own: bool,
+    is_local: bool,
     policy: &'a Policy,
     set: EndpointSet,
 }
@@ -352,49 +418,55 @@ struct ZonePart<'a> {
 /// Splits a set: the local zone, each zone with a policy of its own, and all others. Empty parts
 /// are left out.
 fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<ZonePart<'a>> {
-    let own = settings.zone.as_deref();
-    let mut zones: Vec<(Option<&str>, &Policy)> = settings
-        .zone_policies
-        .iter()
-        .map(|(zone, policy)| (Some(zone.as_str()), policy))
-        .collect();
-    let own_policy = zones
-        .iter()
-        .position(|(zone, _)| *zone == own)
-        .map(|at| zones.remove(at).1);
-    if own.is_some() {
-        zones.insert(0, (own, own_policy.unwrap_or(&settings.policy)));
-    }
-    let mut chosen: Vec<Vec<(u32, u32)>> = vec![Vec::new(); zones.len() + 1];
+    let named = named_zones(settings);
+
+    // One list for each named zone, and a last one for all other endpoints.
+    let mut lists: Vec<Vec<(u32, u32)>> = vec![Vec::new(); named.len() + 1];
     for (position, weight) in set.weighted() {
-        let zone = set
-            .snapshot()
-            .member(position as usize)
-            .and_then(|member| member.endpoint().zone());
-        let part = zones
-            .iter()
-            .position(|(name, _)| zone.is_some() && *name == zone)
-            .unwrap_or(zones.len());
-        chosen[part].push((position, weight));
+        let member = set.snapshot().member(position as usize);
+        let zone = member.and_then(|member| member.endpoint().zone());
+        let index = named.iter().position(|(name, _)| Some(*name) == zone);
+        lists[index.unwrap_or(named.len())].push((position, weight));
     }
-    zones
-        .into_iter()
-        .chain([(None, &settings.policy)])
-        .zip(chosen)
-        .filter(|(_, chosen)| !chosen.is_empty())
-        .map(|((zone, policy), chosen)| {
-            let set = EndpointSet::part(Arc::clone(set.snapshot()), chosen);
-            ZonePart {
-                is_own: zone.is_some() && zone == own,
-                policy,
-                set,
-            }
-        })
-        .collect()
+
+    let mut parts = Vec::new();
+    for (index, endpoints) in lists.into_iter().enumerate() {
+        if endpoints.is_empty() {
+            continue;
+        }
+        let (is_local, policy) = match named.get(index) {
+            Some((name, policy)) => (settings.zone.as_deref() == Some(name), *policy),
+            None => (false, &settings.policy),
+        };
+        parts.push(ZonePart {
+            is_local,
+            policy,
+            set: EndpointSet::part(Arc::clone(set.snapshot()), endpoints),
+        });
+    }
+    parts
 }
 
-/// Numbers the zones of a snapshot, by position; endpoints without a zone share the number of the
-/// empty name.
+/// Returns the zones that the settings name, each with its policy. The local zone comes first.
+fn named_zones(settings: &BalancerSettings) -> Vec<(&str, &Policy)> {
+    let mut zones: Vec<(&str, &Policy)> = settings
+        .zone_policies
+        .iter()
+        .map(|(zone, policy)| (zone.as_str(), policy))
+        .collect();
+
+    if let Some(local) = settings.zone.as_deref() {
+        let local_with_policy = match zones.iter().position(|(zone, _)| *zone == local) {
+            Some(index) => zones.remove(index),
+            None => (local, &settings.policy),
+        };
+        zones.insert(0, local_with_policy);
+    }
+    zones
+}
+
+/// Numbers the zones of a snapshot. Returns the number of each endpoint's zone by position, and how
+/// many zones there are. Endpoints without a zone count as one zone.
 fn number_zones(snapshot: &Snapshot) -> (Box<[u32]>, usize) {
     let mut numbers: HashMap<&str, u32> = HashMap::new();
     let zone_of = (0..snapshot.weights().len())

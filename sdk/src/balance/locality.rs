@@ -88,13 +88,22 @@ impl LocalityPicker {
         request: &PickRequest<'_>,
         counter: PickCounter<'_>,
     ) -> Option<&'a Arc<Member>> {
-        let slow_start = self.slow_start.as_ref().filter(|_| self.is_in_slow_start());
-        slow_start
-            .and_then(|state| self.claim(filter.with_slow_start(state), request, counter))
-            .or_else(|| self.claim(filter, request, counter))
+        if let Some(slow_start) = &self.slow_start
+            && self.is_in_slow_start()
+        {
+            let picked = self.pick_and_claim(filter.with_slow_start(slow_start), request, counter);
+            if picked.is_some() {
+                return picked;
+            }
+        }
+
+        // Slow start holds an endpoint back only while another one can take the call.
+        self.pick_and_claim(filter, request, counter)
     }
 
-    fn claim<'a>(
+    /// Picks an endpoint, and claims its trial request if its ejection has just ended. Picks again
+    /// if another call has claimed that request first.
+    fn pick_and_claim<'a>(
         &'a self,
         filter: Filter<'a>,
         request: &PickRequest<'_>,
@@ -107,8 +116,12 @@ impl LocalityPicker {
                 // A custom picker may not have checked that the endpoint is still listed.
                 position = context.first_allowed(&self.set, request, 0)?;
             }
+
             let member = filter.find(&self.set, position)?;
-            if filter.ignores_ejection(&self.set, position) || member.stats().claim() {
+            if filter.ignores_ejection(&self.set, position) {
+                return Some(member);
+            }
+            if member.stats().claim() {
                 return Some(member);
             }
         }

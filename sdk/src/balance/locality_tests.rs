@@ -68,7 +68,9 @@ fn a_critical_endpoint_whose_calls_fail_stays_out_in_panic_mode() {
     let (_clock, snapshot) = snapshot(known);
     let balancer = Balancer::with_seed(panicking(Policy::RoundRobin), Arc::clone(&snapshot), 1);
     let stats = |n: usize| snapshot.find(row(n).id(), "").unwrap().stats();
-    (0..5).for_each(|_| stats(0).record(Outcome::Failed));
+    for _ in 0..5 {
+        stats(0).record(Outcome::Failed);
+    }
     stats(1).record(Outcome::ConnectFailed);
     let left: Vec<String> = counts(&balancer, 100).into_keys().collect();
     assert_eq!(left, [row(2).id(), row(3).id()]);
@@ -80,8 +82,14 @@ fn panic_mode_ignores_soft_ejections_but_not_refused_connections() {
         let (_clock, snapshot) = snapshot(rows(10));
         let balancer = Balancer::with_seed(panicking(policy.clone()), Arc::clone(&snapshot), 1);
         let stats = |n: usize| snapshot.find(row(n).id(), "").unwrap().stats();
-        (0..3).for_each(|n| (0..5).for_each(|_| stats(n).record(Outcome::Failed)));
-        (3..5).for_each(|n| stats(n).record(Outcome::ConnectFailed));
+        for n in 0..3 {
+            for _ in 0..5 {
+                stats(n).record(Outcome::Failed);
+            }
+        }
+        for n in 3..5 {
+            stats(n).record(Outcome::ConnectFailed);
+        }
         assert_eq!(counts(&balancer, 1000).len(), 5, "{policy:?}");
         stats(5).record(Outcome::ConnectFailed);
         let left = counts(&balancer, 1000);
@@ -280,9 +288,13 @@ fn a_busier_zone_gives_calls_away_and_takes_them_back() {
     let first = report(50, 5);
     assert!((0.88..1.0).contains(&first), "a step is small: {first}");
     let mut own = first;
-    (0..5).for_each(|_| own = report(50, 5));
+    for _ in 0..5 {
+        own = report(50, 5);
+    }
     assert!((0.4..0.7).contains(&own), "{own}");
-    (0..20).for_each(|_| own = report(5, 5));
+    for _ in 0..20 {
+        own = report(5, 5);
+    }
     assert_eq!(own, 1.0);
 }
 
@@ -371,8 +383,9 @@ fn a_client_keeps_to_its_subset_and_clients_spread_evenly() {
         });
         let own = counts(&balancer, 100);
         assert_eq!(own.len(), 5);
-        own.into_keys()
-            .for_each(|id| *connections.entry(id).or_default() += 1);
+        for id in own.into_keys() {
+            *connections.entry(id).or_default() += 1;
+        }
     }
     assert!(
         connections.len() == 20 && connections.values().all(|count| *count == 10),
@@ -455,7 +468,9 @@ proptest! {
             settings.subset = subset;
             let balancer = Balancer::with_seed(settings, Arc::clone(&snapshot), seed);
             let members: Vec<_> = snapshot.members().iter().collect();
-            aside.iter().for_each(|index| index.get(&members).stats().record(Outcome::ConnectFailed));
+            for index in &aside {
+                index.get(&members).stats().record(Outcome::ConnectFailed);
+            }
             let tried: Vec<_> = tried.iter().map(|index| index.get(&members).stats().key()).collect();
             for number in 0..20u64 {
                 match balancer.pick(&PickRequest::hash(hash::mix(number)).without(&tried)) {

@@ -63,7 +63,7 @@ pub use balancer::Balancer;
 pub use counter::PickCounter;
 pub use endpoint_set::EndpointSet;
 pub use guard::{NoEndpoint, PickGuard};
-#[allow(deprecated)]
+#[allow(deprecated, reason = "re-exports a type of earlier releases")]
 pub use picker::Follower;
 pub use picker::{PickContext, Picker};
 pub use policy::{BuildPicker, Policy};
@@ -77,5 +77,5 @@ pub use subset::Ordinal;
 pub use zone::ZoneSpillover;
 
 #[doc(hidden)]
-#[allow(deprecated)]
+#[allow(deprecated, reason = "re-exports the names of earlier releases")]
 pub use crate::deprecated::balance::*;

@@ -31,6 +31,7 @@ pub trait Picker: Send + Sync {
     /// does not choose among these endpoints. Asked after a pick, so that the call can tell the
     /// server.
     fn bound(&self, position: usize) -> Option<u32> {
+        // Unused, but named for the documentation.
         let _ = position;
         None
     }
@@ -51,8 +52,9 @@ pub trait Picker: Send + Sync {
     /// Not called. Each change builds a new picker off the request path.
     #[doc(hidden)]
     #[deprecated(since = "0.3.1", note = "a picker is built for every change")]
-    #[allow(deprecated)]
+    #[allow(deprecated, reason = "its result is deprecated with it")]
     fn follow(&self, before: &EndpointSet, now: &EndpointSet) -> Option<Follower> {
+        // Unused, but named for implementors.
         let _ = (before, now);
         None
     }
@@ -63,7 +65,7 @@ pub trait Picker: Send + Sync {
 #[deprecated(since = "0.3.1", note = "a picker is built for every change")]
 pub struct Follower(());
 
-#[allow(deprecated)]
+#[allow(deprecated, reason = "the methods of a deprecated type")]
 impl Follower {
     /// Discards the picker; exists so that programs written for earlier releases compile.
     #[must_use]
@@ -93,9 +95,9 @@ impl<'a> PickContext<'a> {
         let counter = PickCounter::shared(turns);
         let ejections = set.snapshot().ejections();
         let is_filtered = !request.tried().is_empty() || ejections.any_avoided();
-        let now = ejections.clock().coarse();
+        let now_ms = ejections.clock().coarse();
         let filter =
-            is_filtered.then(|| Filter::new(EjectionRule::Respect, now, None, request, counter));
+            is_filtered.then(|| Filter::new(EjectionRule::Respect, now_ms, None, request, counter));
         Self { counter, filter }
     }
 

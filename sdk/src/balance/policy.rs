@@ -225,44 +225,54 @@ impl Policy {
     /// round in different orders; hash policies ignore the seed, since all clients must agree.
     #[must_use]
     pub fn build(&self, set: &EndpointSet, seed: u64) -> Option<Box<dyn Picker>> {
-        fn boxed(picker: impl Picker + 'static) -> Box<dyn Picker> {
-            Box::new(picker)
-        }
         if set.is_empty() {
             return None;
         }
-        match self {
-            Self::RoundRobin => round_robin::round_robin(set, seed).map(boxed),
+
+        Some(match self {
+            Self::RoundRobin => Box::new(round_robin::round_robin(set, seed)?),
             Self::SmoothWeighted => {
-                weighted_round_robin::weighted_round_robin(set, seed).map(boxed)
+                Box::new(weighted_round_robin::weighted_round_robin(set, seed)?)
             }
-            Self::Random => Some(boxed(Draw::Uniform)),
-            Self::WeightedRandom => Some(boxed(Draw::weighted(set))),
+            Self::Random => Box::new(Draw::Uniform),
+            Self::WeightedRandom => Box::new(Draw::weighted(set)),
+
+            // Policies that look at the load.
             Self::LeastRequest { scan_max } => {
-                Some(boxed(least_request::LeastRequest::new(set, *scan_max)))
+                Box::new(least_request::LeastRequest::new(set, *scan_max))
             }
-            Self::PeakEwma => Some(boxed(peak_ewma::PeakEwma::new(set))),
-            Self::DxHash => match dx_hash::DxHash::new(set) {
-                Some(slots) => Some(boxed(slots)),
-                None if set.len() <= RENDEZVOUS_MAX => {
-                    Some(boxed(rendezvous::Rendezvous::new(set)))
-                }
-                None => envoy_ring::ring_by_id(set).map(boxed),
-            },
-            Self::Rendezvous => Some(boxed(rendezvous::Rendezvous::new(set))),
-            Self::Maglev => Some(boxed(maglev::Maglev::new(set))),
+            Self::PeakEwma => Box::new(peak_ewma::PeakEwma::new(set)),
+            Self::Prequal { .. } => Box::new(prequal::Prequal::new(set, seed)?),
+
+            // Policies that hash the key.
+            Self::DxHash => dx_hash_or_fallback(set)?,
+            Self::Rendezvous => Box::new(rendezvous::Rendezvous::new(set)),
+            Self::Maglev => Box::new(maglev::Maglev::new(set)),
+            Self::RingHash { points } => Box::new(ketama::ketama(set, *points)?),
             Self::EnvoyRing {
                 points_min,
                 points_max,
-            } => envoy_ring::envoy_ring(set, *points_min, *points_max).map(boxed),
-            Self::Bounded { hash, factor } => hash
-                .build(set, seed)
-                .map(|picker| boxed(bounded::Bounded::new(set, picker, *factor))),
-            Self::RingHash { points } => ketama::ketama(set, *points).map(boxed),
-            Self::Prequal { .. } => prequal::Prequal::new(set, seed).map(boxed),
-            Self::Custom { build, .. } => Some(build(set)),
-        }
+            } => Box::new(envoy_ring::envoy_ring(set, *points_min, *points_max)?),
+            Self::Bounded { hash, factor } => {
+                let unbounded = hash.build(set, seed)?;
+                Box::new(bounded::Bounded::new(set, unbounded, *factor))
+            }
+
+            Self::Custom { build, .. } => build(set),
+        })
     }
+}
+
+/// Builds the picker of [`Policy::DxHash`]. Unless each endpoint has a slot of its own, it hashes
+/// the identities of the endpoints instead.
+fn dx_hash_or_fallback(set: &EndpointSet) -> Option<Box<dyn Picker>> {
+    if let Some(by_slot) = dx_hash::DxHash::new(set) {
+        return Some(Box::new(by_slot));
+    }
+    if set.len() <= RENDEZVOUS_MAX {
+        return Some(Box::new(rendezvous::Rendezvous::new(set)));
+    }
+    Some(Box::new(envoy_ring::ring_by_id(set)?))
 }
 
 impl Default for Policy {

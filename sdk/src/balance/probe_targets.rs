@@ -24,12 +24,8 @@ impl ProbeTargets {
     #[must_use]
     pub fn draw(&self, random: u64) -> Option<(usize, u16)> {
         let position = self.draw.draw(&self.set, random);
-        self.set
-            .snapshot()
-            .probe_ports()
-            .get(position)
-            .filter(|port| **port != 0)
-            .map(|port| (position, *port))
+        let port = *self.snapshot().probe_ports().get(position)?;
+        (port != 0).then_some((position, port))
     }
 
     /// Returns the snapshot whose positions are drawn.
@@ -60,13 +56,16 @@ impl Balancer {
     pub fn note_load(&self, picked: &PickGuard, load: Load) {
         let endpoint = picked.endpoint();
         let stats = picked.stats();
-        let now = stats.clock().exact();
+        let now_ms = stats.clock().exact();
         let snapshot = &self.shared.current.load().snapshot;
+
+        // The report serves as a probe result too, unless the endpoint has left since the pick.
         let is_probed =
             matches!(self.policy(), Policy::Prequal { .. }) && endpoint.probe_port().is_some();
-        match snapshot.position_of(endpoint).filter(|_| is_probed) {
-            Some(position) => snapshot.probe_pool().note(position, stats, load, now),
-            None => stats.note_report(load, now),
+        if is_probed && let Some(position) = snapshot.position_of(endpoint) {
+            snapshot.probe_pool().note(position, stats, load, now_ms);
+        } else {
+            stats.note_report(load, now_ms);
         }
     }
 }

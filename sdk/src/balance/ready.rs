@@ -38,6 +38,7 @@ impl Balancer {
 
     /// Sets the source of snapshots for this balancer; only the first call counts.
     pub(crate) fn set_source(&self, source: Weak<dyn SnapshotSource>) {
+        // An error only says that a source is set already.
         let _ = self.shared.source.set(source);
     }
 
@@ -60,10 +61,14 @@ impl Balancer {
                 None => "no registry was asked for the service".into(),
             });
         }
-        match (snapshot.members().len(), snapshot.eligible_len()) {
-            (0, _) => Some("the registry lists no instance of the service".into()),
-            (known, 0) => Some(format!("none of its {known} instances is passing").into()),
-            _ => None,
+
+        let listed = snapshot.members().len();
+        if listed == 0 {
+            return Some("the registry lists no instance of the service".into());
         }
+        if snapshot.eligible_len() == 0 {
+            return Some(format!("none of its {listed} instances is passing").into());
+        }
+        None
     }
 }

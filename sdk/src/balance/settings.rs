@@ -70,10 +70,9 @@ impl EndpointFilter {
     #[must_use]
     pub fn tag(tag: &str) -> Self {
         let tag = tag.to_owned();
-        Self::new(&format!("tag {tag}"), move |it| {
-            it.tags()
-                .iter()
-                .any(|given| given.eq_ignore_ascii_case(&tag))
+        Self::new(&format!("tag {tag}"), move |endpoint| {
+            let mut tags = endpoint.tags().iter();
+            tags.any(|candidate| candidate.eq_ignore_ascii_case(&tag))
         })
     }
 
@@ -116,10 +115,10 @@ impl BalancerSettings {
     pub(crate) fn narrowed(mut self, other: EndpointFilter) -> Self {
         self.only = Some(match self.only {
             None => other,
-            Some(own) => {
-                let name = format!("{} and {}", own.name(), other.name());
+            Some(first) => {
+                let name = format!("{} and {}", first.name(), other.name());
                 EndpointFilter::new(&name, move |endpoint| {
-                    own.meets(endpoint) && other.meets(endpoint)
+                    first.meets(endpoint) && other.meets(endpoint)
                 })
             }
         });
@@ -138,7 +137,7 @@ impl BalancerSettings {
     #[must_use]
     pub fn zone_policy(mut self, zone: impl Into<String>, policy: Policy) -> Self {
         let zone = zone.into();
-        self.zone_policies.retain(|(known, _)| *known != zone);
+        self.zone_policies.retain(|(name, _)| *name != zone);
         self.zone_policies.push((zone, policy));
         self
     }
@@ -197,46 +196,54 @@ impl BalancerSettings {
     /// [`Error::Config`], which names the first field that cannot be used, and what would be
     /// accepted.
     pub fn check(&self) -> Result<(), Error> {
-        let wrong = |setting, reason: &str| {
-            Err(Error::Config {
-                setting,
-                reason: reason.to_owned(),
-            })
-        };
         if self.panic_threshold > 100 {
-            return wrong("panic_threshold", "is a percentage: at most 100");
+            return Err(invalid("panic_threshold", "is a percentage: at most 100"));
         }
         if self.subset == Some(0) {
-            return wrong("subset", "must be at least 1 endpoint");
+            return Err(invalid("subset", "must be at least 1 endpoint"));
         }
-        if !(1.0..=100.0).contains(&self.spill.overprovision) {
-            return wrong("spill.overprovision", "must be in 1..=100");
-        }
-        if self
-            .spill
-            .demand
-            .is_some_and(|share| !(share > 0.0 && share <= 1.0))
-        {
-            return wrong("spill.demand", "must be above 0 and at most 1");
-        }
-        let Some(SlowStart {
-            window,
-            aggression,
-            share_min,
-        }) = &self.slow_start
-        else {
-            return Ok(());
-        };
-        if window.is_zero() || *window > Duration::from_secs(86_400) {
-            return wrong("slow_start.window", "must be more than 0 and at most a day");
-        }
-        if !(0.01..=100.0).contains(aggression) {
-            return wrong("slow_start.aggression", "must be in 0.01..=100");
-        }
-        if !(1..=100).contains(share_min) {
-            return wrong("slow_start.share_min", "is a percentage: 1 to 100");
+
+        check_spillover(&self.spill)?;
+        if let Some(slow_start) = &self.slow_start {
+            check_slow_start(slow_start)?;
         }
         Ok(())
+    }
+}
+
+fn check_spillover(spill: &ZoneSpillover) -> Result<(), Error> {
+    if !(1.0..=100.0).contains(&spill.overprovision) {
+        return Err(invalid("spill.overprovision", "must be in 1..=100"));
+    }
+    if let Some(share) = spill.demand {
+        let is_valid = share > 0.0 && share <= 1.0;
+        if !is_valid {
+            return Err(invalid("spill.demand", "must be above 0 and at most 1"));
+        }
+    }
+    Ok(())
+}
+
+fn check_slow_start(slow_start: &SlowStart) -> Result<(), Error> {
+    const DAY: Duration = Duration::from_secs(86_400);
+
+    if slow_start.window.is_zero() || slow_start.window > DAY {
+        let reason = "must be more than 0 and at most a day";
+        return Err(invalid("slow_start.window", reason));
+    }
+    if !(0.01..=100.0).contains(&slow_start.aggression) {
+        return Err(invalid("slow_start.aggression", "must be in 0.01..=100"));
+    }
+    if !(1..=100).contains(&slow_start.share_min) {
+        return Err(invalid("slow_start.share_min", "is a percentage: 1 to 100"));
+    }
+    Ok(())
+}
+
+fn invalid(setting: &'static str, reason: &str) -> Error {
+    Error::Config {
+        setting,
+        reason: reason.to_owned(),
     }
 }
 

@@ -40,23 +40,25 @@ impl Default for SlowStart {
 }
 
 impl SlowStart {
-    /// Returns the share of its usual calls, in 0..=1, that an endpoint gets `age` milliseconds
+    /// Returns the share of its usual calls, in 0..=1, that an endpoint gets `age_ms` milliseconds
     /// after its start.
     #[must_use]
-    pub fn share(&self, age: u64) -> f64 {
-        let window = self.window.as_millis() as f64;
-        let least = f64::from(self.share_min.min(100)) / 100.0;
-        if age as f64 >= window {
+    pub fn share(&self, age_ms: u64) -> f64 {
+        let window_ms = self.window.as_millis() as f64;
+        if age_ms as f64 >= window_ms {
             return 1.0;
         }
-        let passed = age as f64 / window;
+
+        let progress = age_ms as f64 / window_ms;
         // A straight line needs no power.
-        let risen = if self.aggression == 1.0 {
-            passed
+        let share = if self.aggression == 1.0 {
+            progress
         } else {
-            passed.powf(1.0 / self.aggression.max(0.01))
+            progress.powf(1.0 / self.aggression.max(0.01))
         };
-        risen.clamp(least, 1.0)
+
+        let share_min = f64::from(self.share_min.min(100)) / 100.0;
+        share.clamp(share_min, 1.0)
     }
 }
 
@@ -65,12 +67,12 @@ impl SlowStart {
 struct NewEndpoint {
     position: u32,
     key: EndpointKey,
-    /// A hash of the identity, equal for all clients.
-    name: u64,
-    started: u64,
-    /// When its slow start began, in milliseconds of the service's clock; may precede the start of
-    /// that clock.
-    began: i64,
+    /// Equal for all clients.
+    identity_hash: u64,
+    /// When its process started, in seconds since 1970 on the server's clock.
+    started_s: u64,
+    /// When its slow start began, on the service's clock; may precede the start of that clock.
+    began_ms: i64,
 }
 
 /// Holds the endpoints of one set that are in slow start.
@@ -78,11 +80,11 @@ struct NewEndpoint {
 pub(super) struct SlowStartState {
     rule: SlowStart,
     /// The endpoints in slow start, sorted by position.
-    new: Box<[NewEndpoint]>,
+    endpoints: Box<[NewEndpoint]>,
     /// When the oldest endpoint began, if all endpoints are in slow start.
-    oldest: Option<i64>,
-    /// When the last slow start ends, in milliseconds of the clock.
-    ends: u64,
+    oldest_began_ms: Option<i64>,
+    /// When the last slow start ends.
+    ends_ms: u64,
     /// How often the policy considers an idle endpoint, relative to its share.
     offers: f64,
 }
@@ -97,56 +99,28 @@ impl SlowStartState {
         set: &EndpointSet,
         before: &[&Self],
     ) -> Option<Self> {
-        let clock = set.snapshot().ejections().clock();
-        let now = clock.exact() as i64;
-        let wall = clock.wall() as i64;
-        let window = rule.window.as_millis() as i64;
-        let seen: HashMap<EndpointKey, (u64, i64)> = before
-            .iter()
-            .flat_map(|state| &state.new)
-            .map(|one| (one.key, (one.started, one.began)))
-            .collect();
-        let mut new = Vec::new();
-        for (position, _) in set.weighted() {
-            let Some(member) = set.snapshot().member(position as usize) else {
-                continue;
-            };
-            let Some(started) = member.endpoint().started() else {
-                continue;
-            };
-            let key = member.stats().key();
-            let began = match seen.get(&key) {
-                // Keep the start computed earlier, so that steps of the wall clock have no effect.
-                Some((same, began)) if *same == started => *began,
-                _ => now - (wall - (started as i64).saturating_mul(1000)).max(0),
-            };
-            if now - began < window {
-                let (id, node) = member.endpoint().identity();
-                let name =
-                    hash::mix(hash::key(id.as_bytes()) ^ hash::mix(hash::key(node.as_bytes())));
-                new.push(NewEndpoint {
-                    position,
-                    key,
-                    name,
-                    started,
-                    began,
-                });
-            }
-        }
-        let youngest = new.iter().map(|one| one.began).max()?;
-        let oldest = new
-            .iter()
-            .map(|one| one.began)
-            .min()
-            .filter(|_| new.len() == set.len() as usize);
-        new.sort_unstable_by_key(|one| one.position);
-        let ends = (youngest + window).max(0) as u64;
-        clock.keep_until(ends);
+        let window_ms = rule.window.as_millis() as i64;
+        let mut endpoints = new_endpoints(set, window_ms, before);
+        endpoints.sort_unstable_by_key(|endpoint| endpoint.position);
+
+        // Picks see the end of the last slow start on the coarse clock.
+        let youngest_began_ms = endpoints.iter().map(|endpoint| endpoint.began_ms).max()?;
+        let ends_ms = (youngest_began_ms + window_ms).max(0) as u64;
+        set.snapshot().ejections().clock().keep_until(ends_ms);
+
+        // Without an old endpoint to take the calls, the oldest new one gets its full share.
+        let are_all_new = endpoints.len() == set.len() as usize;
+        let oldest_began_ms = if are_all_new {
+            endpoints.iter().map(|endpoint| endpoint.began_ms).min()
+        } else {
+            None
+        };
+
         Some(Self {
             rule: rule.clone(),
-            new: new.into(),
-            oldest,
-            ends,
+            endpoints: endpoints.into(),
+            oldest_began_ms,
+            ends_ms,
             offers,
         })
     }
@@ -154,25 +128,88 @@ impl SlowStartState {
     /// Reports whether an endpoint is still in slow start.
     #[inline]
     pub(super) fn is_active(&self, clock: &Clock) -> bool {
-        clock.coarse() < self.ends
+        clock.coarse() < self.ends_ms
     }
 
     /// Reports whether a call may go to a position; `salt` is the call's hash or a random word.
-    pub(super) fn accepts(&self, position: usize, salt: u64, now: u64) -> bool {
-        let Ok(at) = self
-            .new
-            .binary_search_by_key(&position, |one| one.position as usize)
-        else {
+    pub(super) fn accepts(&self, position: usize, salt: u64, now_ms: u64) -> bool {
+        let found = self
+            .endpoints
+            .binary_search_by_key(&position, |endpoint| endpoint.position as usize);
+        let Ok(index) = found else {
             return true;
         };
-        let endpoint = &self.new[at];
-        let share = |began: i64| self.rule.share((now as i64 - began).max(0) as u64);
-        let own = share(endpoint.began);
-        let full = self.oldest.map_or(1.0, share);
-        let chance = own / full / self.offers;
-        own >= full
-            || f64::from((hash::mix(salt ^ endpoint.name) >> 32) as u32) < chance * 4_294_967_296.0
+        let endpoint = &self.endpoints[index];
+
+        let share = self.share_since(endpoint.began_ms, now_ms);
+        let full_share = match self.oldest_began_ms {
+            Some(began_ms) => self.share_since(began_ms, now_ms),
+            None => 1.0,
+        };
+        if share >= full_share {
+            return true;
+        }
+
+        // A key always draws the same number for an endpoint, so it stays once it is accepted.
+        let chance = share / full_share / self.offers;
+        let draw = (hash::mix(salt ^ endpoint.identity_hash) >> 32) as u32;
+        f64::from(draw) < chance * (1u64 << 32) as f64
     }
+
+    fn share_since(&self, began_ms: i64, now_ms: u64) -> f64 {
+        let age_ms = (now_ms as i64 - began_ms).max(0);
+        self.rule.share(age_ms as u64)
+    }
+}
+
+/// Returns the endpoints of a set whose slow start began less than `window_ms` ago.
+fn new_endpoints(
+    set: &EndpointSet,
+    window_ms: i64,
+    before: &[&SlowStartState],
+) -> Vec<NewEndpoint> {
+    let clock = set.snapshot().ejections().clock();
+    let now_ms = clock.exact() as i64;
+    let wall_ms = clock.wall() as i64;
+    let earlier: HashMap<EndpointKey, &NewEndpoint> = before
+        .iter()
+        .flat_map(|state| &state.endpoints)
+        .map(|endpoint| (endpoint.key, endpoint))
+        .collect();
+
+    let mut endpoints = Vec::new();
+    for (position, _) in set.weighted() {
+        let Some(member) = set.snapshot().member(position as usize) else {
+            continue;
+        };
+        // An endpoint without a start time counts as old.
+        let Some(started_s) = member.endpoint().started() else {
+            continue;
+        };
+
+        let key = member.stats().key();
+        let began_ms = match earlier.get(&key) {
+            // Keep the start computed earlier, so that steps of the wall clock have no effect.
+            Some(earlier) if earlier.started_s == started_s => earlier.began_ms,
+            _ => {
+                // A start in the future counts as now: the server's clock is ahead.
+                let age_ms = wall_ms - (started_s as i64).saturating_mul(1000);
+                now_ms - age_ms.max(0)
+            }
+        };
+
+        if now_ms - began_ms < window_ms {
+            let (id, node) = member.endpoint().identity();
+            endpoints.push(NewEndpoint {
+                position,
+                key,
+                identity_hash: hash::identity(id, node),
+                started_s,
+                began_ms,
+            });
+        }
+    }
+    endpoints
 }
 
 #[cfg(test)]

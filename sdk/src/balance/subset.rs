@@ -3,7 +3,15 @@
 //! Servers are placed on a circle, ordered by the slot that the registry assigned, with its bits
 //! reversed, else by a hash of the identity. Client c of C takes k servers in a row, from rank
 //! `c·N/C + F` on: evenly spaced starts cover every server equally often, to one connection,
-//! whatever C, N and k are (numbers are fixed point; see the tests).
+//! whatever C, N and k are (numbers are fixed point; see the tests). F is the *rotation* of the
+//! circle. With N = 6 servers, C = 3 clients, k = 4 and F = 0:
+//!
+//! ```text
+//! rank       0  1  2  3  4  5
+//! client 0   x  x  x  x
+//! client 1         x  x  x  x
+//! client 2   x  x        x  x
+//! ```
 //!
 //! When the server of rank r leaves, N becomes N−1 and every start moves by less than one rank,
 //! some forward and some backward. A client loses one connection and no second one as long as those
@@ -46,112 +54,147 @@ impl Ordinal {
 pub(super) struct ServerPlace {
     at: u32,
     /// Distinguishes servers at one place; a hash of the identity.
-    name: u64,
+    identity_hash: u64,
 }
 
 impl ServerPlace {
     /// Finds the place of a server. Reversed bits (van der Corput) spread dense slots evenly.
     pub(super) fn of(id: &str, node: &str, slot: Option<u32>) -> Self {
-        let name = hash::mix(hash::key(id.as_bytes()) ^ hash::mix(hash::key(node.as_bytes())));
-        let at = slot.map_or((name >> 32) as u32, u32::reverse_bits);
-        Self { at, name }
+        let identity_hash = hash::identity(id, node);
+        let at = match slot {
+            Some(slot) => slot.reverse_bits(),
+            None => (identity_hash >> 32) as u32,
+        };
+        Self { at, identity_hash }
     }
 }
 
 /// Holds the known servers and the rotation of the circle.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subset {
+    /// Sorted, so that the index of a server is its rank.
     places: Vec<ServerPlace>,
+    /// The number of servers for each client: k.
     size: usize,
-    turn: i128,
+    /// F, in fixed point.
+    rotation: i128,
 }
 
 impl Subset {
-    /// Moves on to another set of servers, one step at a time: first those that left, then those
-    /// that joined.
+    /// Returns the subset for another set of servers that moves as few connections as possible. It
+    /// takes one server at a time: first those that left, then those that joined.
     pub(super) fn follow(&self, mut places: Vec<ServerPlace>, size: usize) -> Self {
         places.sort_unstable();
         places.dedup();
         let size = size.max(1);
-        let fresh = Self {
-            turn: canonical(&places, size),
+        let without_history = Self {
+            rotation: canonical_rotation(&places, size),
             places,
             size,
         };
         if self.places.is_empty() || self.size != size {
-            return fresh;
+            return without_history;
         }
-        let mut own = self.clone();
-        let gone: Vec<ServerPlace> = own
-            .places
-            .iter()
-            .filter(|place| fresh.places.binary_search(place).is_err())
-            .copied()
-            .collect();
-        let come: Vec<ServerPlace> = fresh
-            .places
-            .iter()
-            .filter(|place| own.places.binary_search(place).is_err())
-            .copied()
-            .collect();
-        if gone.len() + come.len() > own.places.len() {
+
+        let left = difference(&self.places, &without_history.places);
+        let joined = difference(&without_history.places, &self.places);
+        if left.len() + joined.len() > self.places.len() {
             // Almost no server stayed, so there are no connections to keep.
-            return fresh;
+            return without_history;
         }
-        gone.into_iter().for_each(|place| own.step(place, false));
-        come.into_iter().for_each(|place| own.step(place, true));
-        own
+
+        let mut next = self.clone();
+        for place in left {
+            next.remove(place);
+        }
+        for place in joined {
+            next.insert(place);
+        }
+        next
     }
 
-    fn step(&mut self, place: ServerPlace, comes: bool) {
-        let (rank, more) = match self.places.binary_search(&place) {
-            Ok(rank) if !comes => (rank, self.places.len()),
-            Err(rank) if comes => (rank, self.places.len() + 1),
-            _ => return,
-        };
-        if comes {
-            self.places.insert(rank, place);
-        } else {
-            self.places.remove(rank);
-        }
-        let wanted = canonical(&self.places, self.size);
-        let n = more as i128;
-        let k = self.size as i128;
-        let r = rank as i128;
-        if k >= n - 1 {
-            // One of the two subsets is the whole set, so there is nothing to keep.
-            self.turn = wanted;
+    /// Removes a server, and moves the rotation as near to the canonical one as it may go.
+    fn remove(&mut self, place: ServerPlace) {
+        let Ok(rank) = self.places.binary_search(&place) else {
             return;
-        }
-        let least = (r + 1 - n) * ONE / n + MARGIN;
-        let most = (r + 1 - k) * ONE / n - MARGIN;
-        self.turn = if comes {
-            // Solved for the turn of the larger set: F = (F' − E)·N/(N−1).
-            wanted.clamp(
-                (self.turn - most) * n / (n - 1) + MARGIN,
-                (self.turn - least) * n / (n - 1) - MARGIN,
-            )
-        } else {
-            let kept = self.turn - self.turn.div_euclid(n);
-            wanted.clamp(kept + least, kept + most)
         };
+        let n = self.places.len() as i128;
+        self.places.remove(rank);
+
+        let canonical = canonical_rotation(&self.places, self.size);
+        let Some((e_min, e_max)) = self.allowed_shift(rank, n) else {
+            self.rotation = canonical;
+            return;
+        };
+
+        // Solved for the rotation of the smaller set: F' = F − F/N + E.
+        let scaled = self.rotation - self.rotation.div_euclid(n);
+        self.rotation = canonical.clamp(scaled + e_min, scaled + e_max);
+    }
+
+    /// Adds a server, which is a removal in reverse.
+    fn insert(&mut self, place: ServerPlace) {
+        let Err(rank) = self.places.binary_search(&place) else {
+            return;
+        };
+        self.places.insert(rank, place);
+        let n = self.places.len() as i128;
+
+        let canonical = canonical_rotation(&self.places, self.size);
+        let Some((e_min, e_max)) = self.allowed_shift(rank, n) else {
+            self.rotation = canonical;
+            return;
+        };
+
+        // Solved for the rotation of the larger set: F = (F' − E)·N/(N−1).
+        let lowest = (self.rotation - e_max) * n / (n - 1) + MARGIN;
+        let highest = (self.rotation - e_min) * n / (n - 1) - MARGIN;
+        self.rotation = canonical.clamp(lowest, highest);
+    }
+
+    /// Returns the lowest and the highest E (see the top of the file) with which no client moves a
+    /// second connection when the server at `rank` of `n` leaves.
+    ///
+    /// `None` if any rotation will do, because each client has all servers of the smaller set.
+    fn allowed_shift(&self, rank: usize, n: i128) -> Option<(i128, i128)> {
+        let k = self.size as i128;
+        if k >= n - 1 {
+            return None;
+        }
+
+        let r = rank as i128;
+        let e_min = (r + 1 - n) * ONE / n + MARGIN;
+        let e_max = (r + 1 - k) * ONE / n - MARGIN;
+        Some((e_min, e_max))
     }
 
     /// Returns the servers of a client; all of them when the size is not below their number.
     pub(super) fn chosen(&self, client: Ordinal) -> impl Iterator<Item = ServerPlace> {
-        let len = self.places.len();
+        let servers = self.places.len();
         let clients = client.clients.max(client.ordinal.saturating_add(1)).max(1);
-        let start =
-            i128::from(client.ordinal) * len as i128 * ONE / i128::from(clients) + self.turn;
-        let start = start.div_euclid(ONE).rem_euclid(len.max(1) as i128) as usize;
-        (0..self.size.min(len)).map(move |nth| self.places[(start + nth) % len])
+
+        // c·N/C + F, rounded down to a rank on the circle.
+        let offset = i128::from(client.ordinal) * servers as i128 * ONE / i128::from(clients);
+        let start = (offset + self.rotation).div_euclid(ONE);
+        let start = start.rem_euclid(servers.max(1) as i128) as usize;
+
+        (0..self.size.min(servers)).map(move |nth| self.places[(start + nth) % servers])
     }
 }
 
-/// Returns the rotation of a set without history, in ranks.
-fn canonical(places: &[ServerPlace], size: usize) -> i128 {
+/// Returns the rotation of a set without history: F = −Σh − k/2.
+fn canonical_rotation(places: &[ServerPlace], size: usize) -> i128 {
     let sum: i128 = places.iter().map(|place| i128::from(place.at)).sum();
     -sum - size as i128 * ONE / 2
+}
+
+/// Returns the places that are not among `others`, which are sorted.
+fn difference(places: &[ServerPlace], others: &[ServerPlace]) -> Vec<ServerPlace> {
+    places
+        .iter()
+        .filter(|place| others.binary_search(place).is_err())
+        .copied()
+        .collect()
 }
 
 #[cfg(test)]
@@ -180,10 +223,9 @@ mod tests {
 
     fn most(connections: &Connections) -> usize {
         let mut counts: BTreeMap<ServerPlace, usize> = BTreeMap::new();
-        connections
-            .iter()
-            .flatten()
-            .for_each(|place| *counts.entry(*place).or_default() += 1);
+        for place in connections.iter().flatten() {
+            *counts.entry(*place).or_default() += 1;
+        }
         counts.values().copied().max().unwrap_or(0)
     }
 
@@ -295,7 +337,7 @@ mod tests {
                 // A different quarter of the servers is absent each time.
                 let known: Vec<ServerPlace> = all.iter().enumerate().filter(|(n, _)| !hash::mix(left ^ *n as u64).is_multiple_of(4)).map(|(_, place)| *place).collect();
                 subset = subset.follow(known.clone(), size);
-                prop_assert_eq!(subset.turn, Subset::default().follow(known, size).turn);
+                prop_assert_eq!(subset.rotation, Subset::default().follow(known, size).rotation);
             }
         }
     }

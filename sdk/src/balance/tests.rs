@@ -442,7 +442,11 @@ fn every_thread_walks_whole_rounds() {
     // all.
     thread::scope(|scope| {
         for _ in 0..4 {
-            scope.spawn(|| (0..7_000).for_each(|_| drop(balancer.pick(&PickRequest::any()))));
+            scope.spawn(|| {
+                for _ in 0..7_000 {
+                    drop(balancer.pick(&PickRequest::any()));
+                }
+            });
         }
     });
     let calls = |m: &Arc<Member>| m.stats().calls();

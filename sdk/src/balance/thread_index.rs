@@ -31,6 +31,18 @@ struct Numbers {
     free: BinaryHeap<Reverse<usize>>,
 }
 
+impl Numbers {
+    /// Takes the lowest unused number.
+    fn take(&mut self) -> usize {
+        if let Some(Reverse(index)) = self.free.pop() {
+            return index;
+        }
+        let index = self.next;
+        self.next += 1;
+        index
+    }
+}
+
 /// Returns the number of this thread, which no other living thread has. Threads that are ending
 /// share `usize::MAX - 1`.
 #[inline]
@@ -45,22 +57,13 @@ fn assign() -> usize {
     // destructors have run.
     let index = match RELEASE.try_with(|_| ()) {
         Err(_) => ENDING,
-        Ok(()) => {
-            let mut numbers = NUMBERS.lock();
-            let next = numbers.next;
-            numbers.free.pop().map_or_else(
-                || {
-                    numbers.next += 1;
-                    next
-                },
-                |Reverse(index)| index,
-            )
-        }
+        Ok(()) => NUMBERS.lock().take(),
     };
     INDEX.set(index);
     index
 }
 
+/// Gives the number of a thread back when the thread ends.
 struct Release;
 
 impl Drop for Release {

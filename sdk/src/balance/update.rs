@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use super::balancer::{Balancer, Current, Newest};
+use super::balancer::{Balancer, Current, Newest, Shared};
 use super::candidates::candidates;
 use super::localities::Localities;
 use super::subset::Ordinal;
@@ -26,16 +26,18 @@ impl Balancer {
         taken
     }
 
-    /// Publishes a newer snapshot for which [`Self::build_picker`] builds the picker.
+    /// Publishes a newer snapshot, and leaves its picker to [`Self::build_picker`]. An older
+    /// snapshot is ignored; returns whether it was taken.
     pub(crate) fn update(&self, snapshot: Arc<Snapshot>) -> bool {
         let mut newest = self.shared.newest.lock();
         if snapshot.generation() < newest.snapshot.generation() {
             return false;
         }
+
         newest.snapshot = snapshot;
         newest.is_built = false;
         let localities = self.shared.current.load().localities.clone();
-        self.shared.replace(&newest, localities);
+        self.shared.publish_with_old_pickers(&newest, localities);
         self.confirm();
         true
     }
@@ -46,10 +48,12 @@ impl Balancer {
         let shared = &self.shared;
         let mut subset = shared.building.lock();
         loop {
+            // The inputs are copied, so that updates need not wait for the build.
             let target = shared.newest.lock().clone();
             if target.is_built {
                 return;
             }
+
             let candidates = candidates(
                 &shared.settings,
                 &target.snapshot,
@@ -64,6 +68,8 @@ impl Balancer {
                 before.localities.as_deref(),
             )
             .map(Arc::new);
+
+            // If the inputs have changed meanwhile, these pickers serve until the next round.
             let mut newest = shared.newest.lock();
             newest.is_built =
                 Arc::ptr_eq(&newest.snapshot, &target.snapshot) && newest.client == target.client;
@@ -73,7 +79,7 @@ impl Balancer {
                     localities,
                 }));
             } else {
-                shared.replace(&newest, localities);
+                shared.publish_with_old_pickers(&newest, localities);
             }
         }
     }
@@ -85,27 +91,30 @@ impl Balancer {
         let mut newest = self.shared.newest.lock();
         if newest.client != client {
             newest.client = client;
-            newest.is_built = self.shared.settings.subset.is_none() && newest.is_built;
+            // Only a subset depends on the ordinal.
+            if self.shared.settings.subset.is_some() {
+                newest.is_built = false;
+            }
         }
         drop(newest);
+
         self.build_picker();
     }
 }
 
-impl super::balancer::Shared {
-    /// Publishes the newest snapshot with pickers of an earlier one, if these have an endpoint that
-    /// may still be called.
-    fn replace(&self, newest: &Newest, localities: Option<Arc<Localities>>) -> bool {
-        let serves = localities
-            .as_ref()
-            .is_some_and(|localities| localities.serves(&newest.snapshot));
-        if serves {
+impl Shared {
+    /// Publishes the newest snapshot with the pickers of an earlier one. If these have no endpoint
+    /// left that may be called, the snapshot waits for its own pickers instead.
+    fn publish_with_old_pickers(&self, newest: &Newest, localities: Option<Arc<Localities>>) {
+        let Some(localities) = localities else {
+            return;
+        };
+        if localities.serves(&newest.snapshot) {
             self.current.store(Arc::new(Current {
                 snapshot: Arc::clone(&newest.snapshot),
-                localities,
+                localities: Some(localities),
             }));
         }
-        serves
     }
 }
 
@@ -169,7 +178,9 @@ mod tests {
                         Event::Critical => before.changed([row(*n).with_health(Health::Critical)], &[], 2),
                         Event::Move => before.changed([moved], &[], 2),
                         Event::RefuseConnections => {
-                            before.find(&id, "").into_iter().for_each(|one| one.stats().record(Outcome::ConnectFailed));
+                            if let Some(member) = before.find(&id, "") {
+                                member.stats().record(Outcome::ConnectFailed);
+                            }
                             before.changed([], &[], 2)
                         }
                     };

@@ -24,8 +24,9 @@ const BUSY: f64 = 1.25;
 /// The ratio below which calls return. Between the two nothing changes, so that traffic does not
 /// oscillate.
 const CALM: f64 = 1.1;
-/// The maximum change in one step, and the minimum share that stays local.
+/// The maximum change of the factor of [`relief`] in one step.
 const STEP: f64 = 0.1;
+/// The minimum of that factor.
 const LEAST: f64 = 0.1;
 
 /// Holds the settings of the calls that go from the local zone to others.
@@ -47,51 +48,54 @@ impl Default for ZoneSpillover {
     }
 }
 
-/// Returns the part of calls that stays in the local zone of weight `own`, beside zones of the
+/// Returns f, the part of calls that stays in the local zone of weight `local`, beside zones of the
 /// weights `others`.
-pub(super) fn stays(rule: &ZoneSpillover, own: f64, others: &[f64]) -> f64 {
-    let all = own + others.iter().sum::<f64>();
-    if own <= 0.0 || all <= own {
-        return f64::from(own > 0.0);
+pub(super) fn stays(rule: &ZoneSpillover, local: f64, others: &[f64]) -> f64 {
+    if local <= 0.0 {
+        return 0.0;
     }
-    let squares = own * own + others.iter().map(|weight| weight * weight).sum::<f64>();
-    let demand = rule.demand.unwrap_or(squares / (all * all));
-    (rule.overprovision.max(0.0) * (own / all) / demand.max(f64::MIN_POSITIVE)).min(1.0)
+    let total = local + others.iter().sum::<f64>();
+    if total <= local {
+        return 1.0;
+    }
+
+    let squares = local * local + others.iter().map(|weight| weight * weight).sum::<f64>();
+    let demand = rule.demand.unwrap_or(squares / (total * total));
+    let capacity = rule.overprovision.max(0.0) * (local / total);
+    (capacity / demand.max(f64::MIN_POSITIVE)).min(1.0)
 }
 
 /// Returns the next factor on the part that stays, given the current one and the load per weight in
 /// the local zone and in the others. Where a load is unknown, calls return.
 pub(super) fn relief(factor: f64, loads: Option<(f64, f64)>) -> f64 {
-    let (own, others) = loads.unwrap_or((0.0, 1.0));
-    if own > others * BUSY {
+    // Unknown loads count as an idle local zone.
+    let (local, others) = loads.unwrap_or((0.0, 1.0));
+
+    if local > others * BUSY {
         // Step in proportion to the surplus, so that the factor converges.
-        let surplus = 1.0 - others * BUSY / own;
-        return (factor - STEP * surplus).max(LEAST);
-    }
-    if own < others * CALM {
+        let surplus = 1.0 - others * BUSY / local;
+        (factor - STEP * surplus).max(LEAST)
+    } else if local < others * CALM {
         (factor + STEP / 2.0).min(1.0)
     } else {
         factor
     }
 }
 
-/// Splits calls among the local zone, if there is one, and zones of the given weights; the shares
-/// add up to 1.
-pub(super) fn split(own: Option<f64>, weights: &[f64]) -> Vec<f64> {
+/// Splits calls among the local zone, if there is one, and zones of the given weights. Returns the
+/// shares in that order; they add up to 1 if there is any zone to call.
+pub(super) fn split(local_share: Option<f64>, weights: &[f64]) -> Vec<f64> {
+    // If the other zones have no weight, all calls stay.
     let total: f64 = weights.iter().sum();
-    let rest = if total > 0.0 {
-        1.0 - own.unwrap_or(0.0)
-    } else {
-        0.0
-    };
-    let others = weights.iter().map(|weight| {
-        if total > 0.0 {
-            rest * weight / total
-        } else {
-            0.0
-        }
-    });
-    own.map(|_| 1.0 - rest).into_iter().chain(others).collect()
+    if total <= 0.0 {
+        let local = local_share.map(|_| 1.0);
+        return local.into_iter().chain(vec![0.0; weights.len()]).collect();
+    }
+
+    let spilled = 1.0 - local_share.unwrap_or(0.0);
+    let local = local_share.map(|_| 1.0 - spilled);
+    let others = weights.iter().map(|weight| spilled * weight / total);
+    local.into_iter().chain(others).collect()
 }
 
 #[cfg(test)]

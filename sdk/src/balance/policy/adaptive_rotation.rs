@@ -19,25 +19,42 @@ const PEERS: usize = 3;
 /// The maximum number of turns per pick; after that, the call goes to the peer that beat the last
 /// candidate.
 const TURNS_MAX: u32 = 4;
-/// Added to both response times before they are compared, in microseconds: smaller differences are
-/// noise.
-const LATENCY_NOISE: f32 = 500.0;
+/// Added to both response times before they are compared: smaller differences are noise.
+const LATENCY_NOISE_US: f32 = 500.0;
 /// The latency ratio up to which an endpoint counts as equal to a peer.
 const SLOWER_MIN: f32 = 2.0;
 /// The cap on the latency ratio, which bounds the time until the endpoint is tried again.
 const SLOWER_MAX: f32 = 6.0;
-/// An endpoint that is this many times quicker than another usually is takes none of its calls.
+/// How steeply the chance to keep a turn falls with the latency ratio: to 9 % at a ratio of 3, and
+/// to 1.6 % at 4.
+const SLOWER_EXPONENT: i32 = 6;
+/// An endpoint takes no calls from a busier one whose usual time is this many times its own.
 const QUICKER_MAX: f32 = 8.0;
 /// The number of calls that show the usual time of an endpoint.
 const CALLS_MIN: u64 = 8;
-/// The half-life of the ratio while the endpoint gets no call, in microseconds.
-const HALF_LIFE: f32 = 7_500_000.0;
+/// The half-life of the ratio while the endpoint gets no call.
+const HALF_LIFE_US: f32 = 7_500_000.0;
 /// An endpoint counts as equally busy up to this factor times a peer's calls in flight, plus one.
 const BUSIER_MIN: f32 = 1.5;
 
 /// Picks by turns, response times and calls in flight.
 #[derive(Debug)]
 pub(super) struct AdaptiveRotation(Rotation);
+
+/// An endpoint with which another one is compared. Peers sort by their response time.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Peer {
+    /// 0 before its first good response.
+    expected_us: u32,
+    position: usize,
+}
+
+/// The calls in flight at the endpoint at a position.
+#[derive(Clone, Copy)]
+pub(super) struct InFlight {
+    pub(super) position: usize,
+    pub(super) calls: u64,
+}
 
 impl AdaptiveRotation {
     /// Builds the picker; `None` for an empty set.
@@ -47,29 +64,38 @@ impl AdaptiveRotation {
 }
 
 impl Picker for AdaptiveRotation {
+    /// Takes turns until an endpoint keeps its turn against a random sample of its peers.
     fn pick(
         &self,
         set: &EndpointSet,
         request: &PickRequest<'_>,
         context: &mut PickContext<'_>,
     ) -> Option<usize> {
-        let now = set.snapshot().ejections().clock().micros();
+        let now_us = set.snapshot().ejections().clock().micros();
+
         let mut better = None;
         for _ in 0..TURNS_MAX {
             let position = self.0.pick(set, request, context)?;
+
             // Peek, because taking a turn would make the rotation skip an endpoint.
             let random = context.peek_random();
-            let peers = set.around(hash::below(random as u32, set.len()));
-            let peers =
-                peers.filter(|peer| *peer != position && context.allows(set, request, *peer));
-            let mut sample = [(0, 0); PEERS];
+            let allowed_peers = set
+                .around(hash::below(random as u32, set.len()))
+                .filter(|peer| *peer != position && context.allows(set, request, *peer));
+
+            let mut sample = [Peer::default(); PEERS];
             let mut len = 0;
-            for peer in peers.take(PEERS) {
-                sample[len] = (set.stats(peer)?.response_times().expected(now), peer);
+            for peer in allowed_peers.take(PEERS) {
+                sample[len] = Peer {
+                    expected_us: set.stats(peer)?.response_times().expected(now_us),
+                    position: peer,
+                };
                 len += 1;
             }
-            sample[..len].sort_unstable();
-            better = gives_way(set, position, &sample[..len], now, hash::fraction(random));
+            let peers = &mut sample[..len];
+            peers.sort_unstable();
+
+            better = better_peer(set, position, peers, now_us, hash::fraction(random));
             if better.is_none() {
                 return Some(position);
             }
@@ -78,81 +104,99 @@ impl Picker for AdaptiveRotation {
     }
 }
 
-/// Returns the peer to which an endpoint loses its turn. `peers` has their expected response times
-/// in order, with their positions; `luck` is random, from 0 to 1.
-fn gives_way(
+/// Returns the peer to which an endpoint loses its turn, for being slower or busier; `None` if it
+/// keeps the turn. `peers` are sorted, and `draw` is random, from 0 to 1.
+fn better_peer(
     set: &EndpointSet,
     position: usize,
-    peers: &[(u32, usize)],
-    now: u64,
-    luck: f32,
+    peers: &[Peer],
+    now_us: u64,
+    draw: f32,
 ) -> Option<usize> {
-    let own = set.stats(position)?;
-    let known = &peers[peers.partition_point(|(expected, _)| *expected == 0)..];
-    if let Some(&(quickest, peer)) = known.first() {
+    let stats = set.stats(position)?;
+
+    // Peers that have never responded sort first, and are no standard of speed.
+    let measured = &peers[peers.partition_point(|peer| peer.expected_us == 0)..];
+    if let Some(quickest) = measured.first() {
+        let median = measured[measured.len() / 2];
+        let median_us = set.stats(median.position)?.response_times().mean()?;
         // Where most endpoints have become slow, the median is no standard, but the endpoint's
         // usual time is.
-        let median = set
-            .stats(known[known.len() / 2].1)?
-            .response_times()
-            .mean()?;
-        let standard = Some(own.response_times().usual())
-            .filter(|usual| *usual > 0)
-            .unwrap_or(median);
-        if luck >= (SLOWER_MIN / slower(own, standard.min(median).max(quickest), now)).powi(6) {
-            return Some(peer);
+        let standard_us = match stats.response_times().usual() {
+            0 => median_us,
+            usual_us => usual_us.min(median_us),
+        };
+
+        // No peer can be expected to respond sooner than the quickest one.
+        let ratio = latency_ratio(stats, standard_us.max(quickest.expected_us), now_us);
+        let chance_to_keep_turn = (SLOWER_MIN / ratio).powi(SLOWER_EXPONENT);
+        if draw >= chance_to_keep_turn {
+            return Some(quickest.position);
         }
     }
-    peers.iter().map(|(_, peer)| *peer).find(|peer| {
-        set.stats(*peer).is_some_and(|other| {
-            is_busier(
-                set,
-                (position, own.in_flight()),
-                (*peer, other.in_flight()),
-                BUSIER_MIN,
-            ) && may_relieve(other, own, now)
-        })
-    })
+
+    for peer in peers {
+        let Some(peer_stats) = set.stats(peer.position) else {
+            continue;
+        };
+        let load = InFlight {
+            position,
+            calls: stats.in_flight(),
+        };
+        let peer_load = InFlight {
+            position: peer.position,
+            calls: peer_stats.in_flight(),
+        };
+        if is_busier(set, load, peer_load, BUSIER_MIN) && may_relieve(peer_stats, stats, now_us) {
+            return Some(peer.position);
+        }
+    }
+    None
 }
 
-/// Compares two positions with their calls in flight: whether the first has more per weight than
-/// `factor` times the second, plus one call of the lighter one.
-pub(super) fn is_busier(
-    set: &EndpointSet,
-    one: (usize, u64),
-    other: (usize, u64),
-    factor: f32,
-) -> bool {
-    let weight = set.weight_at(one.0) as f32;
-    let other_weight = set.weight_at(other.0) as f32;
-    one.1 as f32 * other_weight > factor * other.1 as f32 * weight + weight.max(other_weight)
+/// Reports whether an endpoint has more calls in flight per weight than `factor` times those of
+/// another, plus one call of the endpoint with the lower weight.
+pub(super) fn is_busier(set: &EndpointSet, load: InFlight, other: InFlight, factor: f32) -> bool {
+    let weight = set.weight_at(load.position) as f32;
+    let other_weight = set.weight_at(other.position) as f32;
+
+    // All terms are multiplied by both weights, which avoids the divisions.
+    let one_call = weight.max(other_weight);
+    load.calls as f32 * other_weight > factor * other.calls as f32 * weight + one_call
 }
 
-/// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it
-/// fails fast, is avoided for being slow, has never responded, or is too quick to be doing the same
-/// work.
-pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now: u64) -> bool {
-    let times = helper.response_times();
-    let other = busier.response_times();
-    let is_plausible = match times.expected(now) {
-        0 => times.at_least(now) as f32 <= LATENCY_NOISE,
-        expected => {
-            busier.calls() < CALLS_MIN
-                || (expected as f32 + LATENCY_NOISE) * QUICKER_MAX >= other.usual() as f32
+/// Reports whether `helper` may take calls from a busier endpoint. It may not if it is idle for a
+/// bad reason: it fails fast, is avoided for being slow, has never responded, or is too quick to be
+/// doing the same work.
+pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now_us: u64) -> bool {
+    let helper_times = helper.response_times();
+    let busier_times = busier.response_times();
+
+    let is_plausible = match helper_times.expected(now_us) {
+        // Without a good response so far, it must not have kept a call waiting.
+        0 => helper_times.at_least(now_us) as f32 <= LATENCY_NOISE_US,
+        expected_us => {
+            let usual_max_us = (expected_us as f32 + LATENCY_NOISE_US) * QUICKER_MAX;
+            busier.calls() < CALLS_MIN || usual_max_us >= busier_times.usual() as f32
         }
     };
+
     is_plausible
         && helper.failures_in_row() <= busier.failures_in_row()
-        && slower(helper, other.expected(now), now) <= SLOWER_MIN
+        && latency_ratio(helper, busier_times.expected(now_us), now_us) <= SLOWER_MIN
 }
 
-/// Returns how many times slower than `expected` an endpoint is at least; 1 if it is not slower, or
-/// that is unknown.
-fn slower(own: &EndpointStats, expected: u32, now: u64) -> f32 {
-    let own = own.response_times();
-    let ratio = (own.at_least(now) as f32 + LATENCY_NOISE) / (expected as f32 + LATENCY_NOISE);
-    if expected == 0 || ratio <= SLOWER_MIN {
+/// Returns how many times slower than `standard_us` an endpoint is at least; 1 if it is not clearly
+/// slower, or the standard is 0, which means unknown.
+fn latency_ratio(stats: &EndpointStats, standard_us: u32, now_us: u64) -> f32 {
+    let times = stats.response_times();
+    let at_least_us = times.at_least(now_us) as f32;
+    let ratio = (at_least_us + LATENCY_NOISE_US) / (standard_us as f32 + LATENCY_NOISE_US);
+    if standard_us == 0 || ratio <= SLOWER_MIN {
         return 1.0;
     }
-    (ratio.min(SLOWER_MAX) * (-(own.idle(now) as f32) / HALF_LIFE).exp2()).max(1.0)
+
+    // The ratio fades while the endpoint gets no call, so that it is tried again.
+    let fading = (-(times.idle(now_us) as f32) / HALF_LIFE_US).exp2();
+    (ratio.min(SLOWER_MAX) * fading).max(1.0)
 }

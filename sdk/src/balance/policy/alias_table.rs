@@ -1,4 +1,15 @@
 //! Weighted sampling with one memory read: Vose's alias method (1991).
+//!
+//! Each position has a column as high as its weight. Tall columns are cut to fill up short ones,
+//! until all are equally high and each holds at most two positions. A draw is a random column and a
+//! random height in it. For the weights a = 1, b = 4, c = 1:
+//!
+//! ```text
+//!    b
+//!    b
+//!    b       →    b  b  b
+//! a  b  c         a  b  c
+//! ```
 
 use super::super::hash;
 
@@ -15,41 +26,50 @@ pub(in crate::balance) struct AliasTable(Box<[Column]>);
 #[repr(align(8))]
 struct Column {
     threshold: u32,
-    other: u32,
+    alias: u32,
 }
 
 impl AliasTable {
     /// Builds columns of equal height, of at most two positions each: the excess of a tall column
     /// fills up a short one. Takes the weights by position, of which one at least is above 0.
     pub(super) fn new(weights: &[u32]) -> Self {
+        // The mean weight is a full column. Heights are rounded to 2^-32 of it, as thresholds are.
         let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
-        let mut columns: Vec<Column> = (0u32..)
-            .take(weights.len())
-            .map(|own| Column {
-                threshold: u32::MAX,
-                other: own,
-            })
-            .collect();
-        // Rounded to 2^-32 of a column, as thresholds are.
         let scale = FULL as f64 * weights.len() as f64 / total.max(1) as f64;
         let mut heights: Vec<u64> = weights
             .iter()
             .map(|weight| (f64::from(*weight) * scale + 0.5) as u64)
             .collect();
+
+        // Until it is filled up, a column selects its own position at any height.
+        let mut columns: Vec<Column> = (0..weights.len())
+            .map(|position| Column {
+                threshold: u32::MAX,
+                alias: position as u32,
+            })
+            .collect();
+
         let (mut short, mut tall): (Vec<usize>, Vec<usize>) = (0..heights.len())
             .filter(|at| heights[*at] != FULL)
             .partition(|at| heights[*at] < FULL);
-        while let (Some(low), Some(high)) = (short.pop(), tall.last().copied()) {
-            columns[low] = Column {
-                threshold: heights[low] as u32,
-                other: high as u32,
+        while let Some(receiver) = short.pop()
+            && let Some(&donor) = tall.last()
+        {
+            columns[receiver] = Column {
+                threshold: heights[receiver] as u32,
+                alias: donor as u32,
             };
-            heights[high] -= FULL - heights[low];
-            if heights[high] <= FULL {
+
+            // The donor may give more than its excess. Then it is filled up in its turn.
+            heights[donor] -= FULL - heights[receiver];
+            if heights[donor] <= FULL {
                 tall.pop();
-                short.extend((heights[high] < FULL).then_some(high));
+            }
+            if heights[donor] < FULL {
+                short.push(donor);
             }
         }
+
         // A remaining column is full except for rounding, and needs no alias.
         Self(columns.into())
     }
@@ -57,15 +77,15 @@ impl AliasTable {
     /// Draws a position.
     #[inline]
     pub(super) fn draw(&self, random: u64) -> usize {
-        let column = (random >> 32) as u32;
-        let coin = random as u32;
-        let own = hash::below(column, self.0.len() as u32);
-        let column = self.0[own as usize];
+        let position = hash::below((random >> 32) as u32, self.0.len() as u32);
+        let column = self.0[position as usize];
+        let height = random as u32;
+
         // Compiled without a branch, which the processor could not predict.
-        let chosen = if coin < column.threshold {
-            own
+        let chosen = if height < column.threshold {
+            position
         } else {
-            column.other
+            column.alias
         };
         chosen as usize
     }
@@ -81,13 +101,13 @@ mod tests {
     fn shares(table: &AliasTable, positions: usize) -> Vec<f64> {
         let mut shares = vec![0.0; positions];
         for (at, column) in table.0.iter().enumerate() {
-            let own = if at == column.other as usize {
+            let own = if at == column.alias as usize {
                 1.0
             } else {
                 f64::from(column.threshold) / 2f64.powi(32)
             };
             shares[at] += own / table.0.len() as f64;
-            shares[column.other as usize] += (1.0 - own) / table.0.len() as f64;
+            shares[column.alias as usize] += (1.0 - own) / table.0.len() as f64;
         }
         shares
     }

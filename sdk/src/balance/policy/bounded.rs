@@ -9,11 +9,14 @@
 //!
 //! An endpoint's load is this process's calls in flight, or the server's last report if that is
 //! higher and recent. With reports the bound applies to all clients together, without them to each
-//! client alone. The report of one server is soon out of date, and clients that follow old reports
-//! herd; the total of all changes slowly. So the pick is a guess, and [`Picker::bound`] tells the
-//! call the bound, which it passes on for the server to decide by its exact count
-//! (`crate::load::admits`). The totals are running sums: a pick corrects them by what changed at
-//! the endpoints it looks at, and at one more that it visits in turn, so no pick visits all.
+//! client alone.
+//!
+//! The report of one server is soon out of date, and clients that follow old reports herd; the
+//! total of all changes slowly. So the pick is a guess, and [`Picker::bound`] tells the call the
+//! bound, which it passes on for the server to decide by its exact count (`crate::load::admits`).
+//!
+//! The totals are running sums, so that no pick visits all endpoints. A pick corrects them by what
+//! changed at the endpoints it tries, and at one more that it visits in turn.
 
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
@@ -27,12 +30,12 @@ use crate::endpoint::EndpointLoad;
 /// The maximum number of endpoints tried for one key. At a factor of 125 % at least one in five has
 /// room, so 0.08 % of the searches find none; only very hot keys need that many tries.
 const TRIES_MAX: u64 = 32;
-/// The maximum age of a report that counts as its server's load, in milliseconds.
-const REPORT_AGE_MAX: u32 = 500;
-/// The maximum age of a report that counts in the total, where errors cancel out, in milliseconds.
-const TOTAL_AGE_MAX: u32 = 10_000;
+/// The maximum age of a report that counts as its server's load.
+const REPORT_AGE_MAX_MS: u32 = 500;
+/// The maximum age of a report that counts in the total, where errors cancel out.
+const TOTAL_AGE_MAX_MS: u32 = 10_000;
 /// Larger ages belong to reports newer than the coarse clock, whose ages wrapped.
-const REPORT_AGE_WRAPPED: u32 = 1 << 23;
+const REPORT_AGE_WRAPPED_MS: u32 = 1 << 23;
 
 /// Bounds the load that a hash policy puts on one endpoint.
 pub(super) struct Bounded {
@@ -42,10 +45,19 @@ pub(super) struct Bounded {
     counted: Box<[AtomicU32]>,
     /// The sums over `counted`, see [`LoadTotals`].
     reported: AtomicI64,
-    own: AtomicI64,
+    unreported: AtomicI64,
     reported_share: AtomicI64,
     all_shares: i64,
     shares: FairShares,
+}
+
+/// What this process knows of the calls in flight at one endpoint.
+#[derive(Clone, Copy)]
+struct LoadEstimate {
+    /// The calls that are compared with the bound.
+    in_flight: u32,
+    /// The calls that count in the totals, marked with `REPORTED` where the server reported them.
+    counted: u32,
 }
 
 impl Bounded {
@@ -53,20 +65,26 @@ impl Bounded {
     /// share, at least 100.
     pub(super) fn new(set: &EndpointSet, picker: Box<dyn Picker>, factor: u32) -> Self {
         let shares = FairShares::new(set, factor);
-        let now = set.snapshot().ejections().clock().coarse();
+        let now_ms = set.snapshot().ejections().clock().coarse();
+
+        // Only this first count visits all endpoints. From here on, picks correct the totals.
+        let positions = set.weights().len();
         let mut totals = LoadTotals::default();
-        let count = |position| {
-            let endpoint = set.load(position).filter(|_| set.weight_at(position) > 0);
-            let counted = endpoint.map_or(0, |endpoint| load(endpoint, now).1);
-            totals += LoadTotals::of(counted, shares.of(position));
-            AtomicU32::new(counted)
-        };
-        let counted = (0..set.weights().len()).map(count).collect();
+        let mut counted = Vec::with_capacity(positions);
+        for position in 0..positions {
+            let count = match set.load(position) {
+                Some(load) if set.weight_at(position) > 0 => estimate(load, now_ms).counted,
+                _ => 0,
+            };
+            totals += LoadTotals::of(count, shares.of(position));
+            counted.push(AtomicU32::new(count));
+        }
+
         Self {
             picker,
-            counted,
+            counted: counted.into(),
             reported: AtomicI64::new(totals.reported),
-            own: AtomicI64::new(totals.own),
+            unreported: AtomicI64::new(totals.unreported),
             reported_share: AtomicI64::new(totals.reported_share),
             all_shares: shares.sum(set),
             shares,
@@ -77,7 +95,7 @@ impl Bounded {
     fn totals(&self) -> LoadTotals {
         LoadTotals {
             reported: self.reported.load(Relaxed),
-            own: self.own.load(Relaxed),
+            unreported: self.unreported.load(Relaxed),
             reported_share: self.reported_share.load(Relaxed),
         }
     }
@@ -85,127 +103,151 @@ impl Bounded {
     /// Updates only the sums that changed. Usually that is one, and an atomic addition costs as
     /// much as the rest of a pick.
     #[inline]
-    fn correct(&self, by: LoadTotals) {
+    fn correct(&self, correction: LoadTotals) {
         let sums = [
-            (&self.reported, by.reported),
-            (&self.own, by.own),
-            (&self.reported_share, by.reported_share),
+            (&self.reported, correction.reported),
+            (&self.unreported, correction.unreported),
+            (&self.reported_share, correction.reported_share),
         ];
-        for (sum, by) in sums {
-            if by != 0 {
-                sum.fetch_add(by, Relaxed);
+        for (sum, change) in sums {
+            if change != 0 {
+                sum.fetch_add(change, Relaxed);
             }
         }
     }
 
-    /// Returns the load of an endpoint, and by how much it corrects the totals, if it does.
+    /// Counts the load of an endpoint again. Returns its calls in flight and, if its count has
+    /// changed, a correction that the caller must pass to [`Self::correct`].
     #[inline]
-    fn look(&self, set: &EndpointSet, position: usize, now: u64) -> (u64, Option<LoadTotals>) {
-        let (Some(endpoint), Some(counted)) = (set.load(position), self.counted.get(position))
-        else {
+    fn recount(
+        &self,
+        set: &EndpointSet,
+        position: usize,
+        now_ms: u64,
+    ) -> (u64, Option<LoadTotals>) {
+        let (Some(load), Some(counted)) = (set.load(position), self.counted.get(position)) else {
             return (0, None);
         };
-        let (load, count) = load(endpoint, now);
+        let estimate = estimate(load, now_ms);
+        let in_flight = u64::from(estimate.in_flight);
+
         // Read first, because the count of a quiet endpoint rarely changes.
-        if counted.load(Relaxed) == count {
-            return (u64::from(load), None);
+        if counted.load(Relaxed) == estimate.counted {
+            return (in_flight, None);
         }
+
         // Whatever other threads do in between, the differences add up to what is stored.
         let share = self.shares.of(position);
-        let before = LoadTotals::of(counted.swap(count, Relaxed), share);
-        let mut by = LoadTotals::of(count, share);
-        by += LoadTotals {
-            reported: -before.reported,
-            own: -before.own,
-            reported_share: -before.reported_share,
-        };
-        (u64::from(load), Some(by))
+        let before = counted.swap(estimate.counted, Relaxed);
+        let correction = LoadTotals::of(estimate.counted, share) - LoadTotals::of(before, share);
+        (in_flight, Some(correction))
     }
 
-    /// Returns how many calls the endpoint may have in flight, this one included.
+    /// Returns how many calls the endpoint may have in flight, this one included: its share of the
+    /// `total` and this call, rounded up.
     #[inline]
-    fn most(&self, position: usize, total: u64) -> u64 {
+    fn capacity(&self, position: usize, total: u64) -> u64 {
+        const ROUND_UP: u128 = (1 << SHARE_BITS) - 1;
         let share = u128::from(self.shares.of(position));
-        let bound = u128::from(total + 1) * share + u128::from((1u64 << SHARE_BITS) - 1);
-        (bound >> SHARE_BITS) as u64
+        ((u128::from(total + 1) * share + ROUND_UP) >> SHARE_BITS) as u64
     }
 }
 
-/// Returns the calls in flight at an endpoint as far as this process knows, and its contribution to
-/// the total.
+/// Combines the calls of this process with the server's last report, as far as that is recent.
 #[inline]
-fn load(endpoint: &EndpointLoad, now: u64) -> (u32, u32) {
-    let own = (endpoint.in_flight() as u32) & !REPORTED;
-    let Some(report) = endpoint.report(now) else {
-        return (own, own);
+fn estimate(load: &EndpointLoad, now_ms: u64) -> LoadEstimate {
+    let local = (load.in_flight() as u32) & !REPORTED;
+    let Some(report) = load.report(now_ms) else {
+        return LoadEstimate {
+            in_flight: local,
+            counted: local,
+        };
     };
-    let both = own.max(report.load.in_flight);
-    let counts = |age: u32| report.age <= age || report.age >= REPORT_AGE_WRAPPED;
-    (
-        if counts(REPORT_AGE_MAX) { both } else { own },
-        if counts(TOTAL_AGE_MAX) {
-            both | REPORTED
-        } else {
-            own
-        },
-    )
+
+    let of_all_clients = local.max(report.load.in_flight);
+    let is_ahead_of_clock = report.age >= REPORT_AGE_WRAPPED_MS;
+    let in_flight = if report.age <= REPORT_AGE_MAX_MS || is_ahead_of_clock {
+        of_all_clients
+    } else {
+        local
+    };
+    let counted = if report.age <= TOTAL_AGE_MAX_MS || is_ahead_of_clock {
+        of_all_clients | REPORTED
+    } else {
+        local
+    };
+    LoadEstimate { in_flight, counted }
+}
+
+/// Returns the hash for the `nth` try of a key. The first try goes to the key's own endpoint.
+#[inline]
+fn rehash(key: u64, nth: u64) -> u64 {
+    if nth == 0 {
+        return key;
+    }
+    hash::mix(key.wrapping_add(nth.wrapping_mul(hash::GOLDEN)))
 }
 
 impl Picker for Bounded {
+    /// Picks the first endpoint in the key's order that has room, else the least loaded of those
+    /// that were tried.
     fn pick(
         &self,
         set: &EndpointSet,
         request: &PickRequest<'_>,
         context: &mut PickContext<'_>,
     ) -> Option<usize> {
+        let golden_turn = context.turn().wrapping_mul(hash::GOLDEN);
+        let key = request.hashed().unwrap_or_else(|| hash::mix(golden_turn));
+        let now_ms = set.snapshot().ejections().clock().coarse();
+
+        // Recount one endpoint in turn, so that the totals also follow those that no key leads to.
         // Multiples of the golden ratio visit every endpoint within three rounds, whatever their
         // number (Steinhaus).
-        let place = context.turn().wrapping_mul(hash::GOLDEN);
-        let hash = request.hashed().unwrap_or_else(|| hash::mix(place));
-        let now = set.snapshot().ejections().clock().coarse();
-        let visited = set.at(hash::below((place >> 32) as u32, set.len()));
-        let mut correction = self.look(set, visited, now).1;
+        let in_turn = set.at(hash::below((golden_turn >> 32) as u32, set.len()));
+        let (_, mut pending_correction) = self.recount(set, in_turn, now_ms);
         let mut totals = self.totals();
-        totals += correction.unwrap_or_default();
-        let mut known = totals.known(self.all_shares);
-        let mut picked = None;
-        let mut least: Option<(u64, usize)> = None;
-        for number in 0..TRIES_MAX {
-            let next = if number == 0 {
-                hash
-            } else {
-                hash::mix(hash.wrapping_add(number.wrapping_mul(hash::GOLDEN)))
-            };
-            let Some(position) = self.picker.pick(set, &request.with_hash(next), context) else {
+        totals += pending_correction.unwrap_or_default();
+        let mut total = totals.in_flight(self.all_shares);
+
+        let mut with_room = None;
+        let mut least_loaded: Option<(u64, usize)> = None;
+        for nth in 0..TRIES_MAX {
+            let request = request.with_hash(rehash(key, nth));
+            let Some(position) = self.picker.pick(set, &request, context) else {
                 break;
             };
-            let (load, by) = self.look(set, position, now);
-            if let Some(by) = by {
-                *correction.get_or_insert_default() += by;
-                totals += by;
-                known = totals.known(self.all_shares);
+
+            let (in_flight, correction) = self.recount(set, position, now_ms);
+            if let Some(correction) = correction {
+                *pending_correction.get_or_insert_default() += correction;
+                totals += correction;
+                total = totals.in_flight(self.all_shares);
             }
-            if load < self.most(position, known) {
-                picked = Some(position);
+
+            if in_flight < self.capacity(position, total) {
+                with_room = Some(position);
                 break;
             }
-            if least.is_none_or(|(other, _)| load < other) {
-                least = Some((load, position));
+            if least_loaded.is_none_or(|(least, _)| in_flight < least) {
+                least_loaded = Some((in_flight, position));
             }
         }
-        if let Some(correction) = correction {
+
+        // The shared totals are written once for the whole pick.
+        if let Some(correction) = pending_correction {
             self.correct(correction);
         }
-        picked.or(least.map(|(_, position)| position))
+        with_room.or(least_loaded.map(|(_, position)| position))
     }
 
     fn bound(&self, position: usize) -> Option<u32> {
-        let share = self.shares.of(position);
-        let total = self
-            .totals()
-            .of_all_clients(self.all_shares)
-            .filter(|_| share > 0)?;
-        Some(u32::try_from(self.most(position, total)).unwrap_or(u32::MAX))
+        let is_in_set = self.shares.of(position) > 0;
+        if !is_in_set {
+            return None;
+        }
+        let total = self.totals().of_all_clients(self.all_shares)?;
+        Some(u32::try_from(self.capacity(position, total)).unwrap_or(u32::MAX))
     }
 }
 

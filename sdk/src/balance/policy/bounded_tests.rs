@@ -134,7 +134,9 @@ fn the_bound_follows_from_what_servers_report() {
     let (clock, balancer) = balancer(Policy::DX_HASH.bounded(125), weighted);
     let told = || {
         // Each pick visits one more endpoint.
-        (0..3 * 4).for_each(|n| drop(balancer.pick(&PickRequest::hash(hash::mix(n))).unwrap()));
+        for n in 0..3 * 4 {
+            drop(balancer.pick(&PickRequest::hash(hash::mix(n))).unwrap());
+        }
         let snapshot = balancer.snapshot();
         let members = snapshot.members().iter().cloned();
         members
@@ -238,20 +240,29 @@ proptest! {
         let build = || Bounded::new(&set, Box::new(super::super::random::Draw::Uniform), 125);
         let bounded = build();
         let look = |at: usize| {
-            let correction = bounded.look(&set, at, clock.coarse()).1.filter(|_| set.weight_at(at) > 0);
-            correction.into_iter().for_each(|by| bounded.correct(by));
+            let (_, correction) = bounded.recount(&set, at, clock.coarse());
+            if let Some(correction) = correction && set.weight_at(at) > 0 {
+                bounded.correct(correction);
+            }
         };
         for event in events {
             match event {
-                Event::Begin(at) => set.load(at).into_iter().for_each(EndpointLoad::begin),
+                Event::Begin(at) => {
+                    if let Some(load) = set.load(at) {
+                        load.begin();
+                    }
+                }
                 Event::Report(at, in_flight) => {
-                    let report = Load { in_flight, latency: 1000 };
-                    set.stats(at).into_iter().for_each(|stats| stats.note_report(report, clock.exact()));
+                    if let Some(stats) = set.stats(at) {
+                        stats.note_report(Load { in_flight, latency: 1000 }, clock.exact());
+                    }
                 }
                 Event::Look(at) => look(at),
             }
         }
-        (0..weights.len()).for_each(look);
+        for at in 0..weights.len() {
+            look(at);
+        }
         prop_assert_eq!(bounded.totals(), build().totals());
     }
 }

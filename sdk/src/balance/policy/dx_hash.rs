@@ -1,36 +1,61 @@
 //! Consistent hashing over the slots that the registry assigns: DxHash (Dong and Wang 2021), with
 //! nested arrays.
 //!
-//! A key walks its own sequence of slots until it meets a slot with an endpoint. Which endpoint
-//! that is depends on the slots in use only, not on history, the order of responses or other
-//! clients. An endpoint that leaves gives up its own keys and no others; one that joins takes its
-//! share of all keys and moves nothing else. This holds for all sizes of the array, because the
-//! sequences are nested: without the slots above some power of two, a sequence is the one of the
-//! smaller array. (With DxHash's own sequences half of all keys move whenever the array doubles.)
+//! # The idea
 //!
-//! Layout, equal in all processes and versions; `mix`, `GOLDEN` and `below` are those of
+//! A key walks its own random sequence of slots until it meets a slot with an endpoint. Which
+//! endpoint that is depends on the slots in use only, not on history, the order of responses or
+//! other clients. An endpoint that leaves gives up its own keys and no others; one that joins takes
+//! its share of all keys and moves nothing else.
+//!
+//! With DxHash's own sequences, half of all keys move whenever the array doubles. Here the
+//! sequences are nested: without the slots above some power of two, a sequence is the one of the
+//! smaller array. For this, the array is divided into *levels*, each as large as all below it:
+//!
+//! ```text
+//! slot    | 0 | 1 | 2 3 | 4 5 6 7 | 8 9 10 11 12 13 14 15 |
+//! level   | 0 | 1 |  2  |    3    |           4           |
+//! ```
+//!
+//! Each step of the walk starts at the highest level and tosses a coin: stop at a random slot of
+//! this level, or go down one level and toss again. So all slots are equally likely. Each level
+//! counts its own visits, and its n-th coin and slot depend on the key and n alone. A new level on
+//! top therefore only inserts steps:
+//!
+//! ```text
+//! a key's sequence with  8 slots:       5   2          7   0 …
+//! the same key's with   16 slots:   12  5   2   9  14  7   0 …
+//! ```
+//!
+//! # The layout
+//!
+//! It is equal in all processes and versions; `mix`, `GOLDEN` and `below` are those of
 //! [`super::super::hash`]:
-//! - Level 0 is slot 0; level l > 0 has the slots from 2^(l-1) to below 2^l: as many as all levels
-//!   below it together.
+//! - Level 0 is slot 0; level l > 0 has the slots from 2^(l-1) to below 2^l.
 //! - Word i of a key is `mix(key + (i + 1) × GOLDEN)`.
 //! - A step goes down from the highest level with an endpoint. At level l, visited for the i-th
 //!   time (from 0), bit l of word i says whether to stop; level 0 always stops. The place there is
-//!   `word i × STEPS[l]`, with STEPS[l] being `mix(l + 1) | 1`. The slot is the first of the level
-//!   plus `below(high half of the place, size of the level)`.
+//!   `word i × MULTIPLIERS[l]`, with `MULTIPLIERS[l]` being `mix(l + 1) | 1`. The slot is the first
+//!   of the level plus `below(high half of the place, size of the level)`.
 //! - A slot of weight w accepts if the leading b bits of `mix(place)` are below w, where 2^b is the
 //!   least power of two that is not below the highest weight. So doubling all weights changes
 //!   nothing, and a changed weight moves keys from or to its own endpoint; others move only where
 //!   the highest weight passes a power of two.
-//! - After [`STEPS_MAX`] steps without success, rendezvous hashing decides, over keys `mix(slot +
-//!   1)`. That happens where fewer than one in fifty slots is used; those keys move when the array
-//!   doubles.
+//! - After [`STEPS_MAX`] steps without success, rendezvous hashing decides, over keys
+//!   `mix(slot + 1)`. That happens where fewer than one in fifty slots is used; those keys move
+//!   when the array doubles.
+//!
+//! # The cost
 //!
 //! A step without success costs about 5 ns. There are on average (size of the array × highest
 //! weight) / (sum of weights) steps, both rounded up to powers of two: below 2 where slots have no
 //! gaps and weights are equal.
+//!
+//! [`DxHash::walk`] follows the layout literally. The first steps have a shortcut with the same
+//! result: one word holds a coin for every level, so the level that stops is its highest set bit.
 
 use super::super::endpoint_set::EndpointSet;
-use super::super::hash;
+use super::super::hash::{self, Score};
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 
@@ -43,20 +68,21 @@ const LEVELS: usize = 21;
 const STEPS_MAX: u8 = 250;
 /// Steps taken without going down level by level; one key in 50 takes more where slots have no
 /// gaps.
-const QUICK: usize = 4;
+const QUICK_STEPS: usize = 4;
 /// Marks a slot without an endpoint.
 const EMPTY: u32 = u32::MAX;
 
-const STEPS: [u64; LEVELS] = steps();
+/// An odd number for each level, so that one word gives unrelated places on different levels.
+const MULTIPLIERS: [u64; LEVELS] = multipliers();
 
-const fn steps() -> [u64; LEVELS] {
-    let mut steps = [0; LEVELS];
-    let mut at = 0;
-    while at < LEVELS {
-        steps[at] = hash::mix(at as u64 + 1) | 1;
-        at += 1;
+const fn multipliers() -> [u64; LEVELS] {
+    let mut multipliers = [0; LEVELS];
+    let mut level = 0;
+    while level < LEVELS {
+        multipliers[level] = hash::mix(level as u64 + 1) | 1;
+        level += 1;
     }
-    steps
+    multipliers
 }
 
 /// Looks keys up among slots.
@@ -66,139 +92,167 @@ pub(super) struct DxHash {
     slots: Box<[u32]>,
     /// Weights by slot; empty when all weights are 1.
     weights: Box<[u32]>,
-    /// The levels up to the highest one with an endpoint, as bits.
-    levels: u32,
-    /// By how much a word is shifted to be compared with a weight.
-    unit_shift: u32,
+    /// One bit for each level, up to the highest one with an endpoint.
+    level_mask: u32,
+    /// Shifts a random word down to the range of the weights.
+    weight_shift: u32,
 }
 
 impl DxHash {
     /// Builds the picker for a set in which each endpoint has a slot of its own; otherwise `None`.
     pub(super) fn new(set: &EndpointSet) -> Option<Self> {
         let snapshot = set.snapshot();
-        let mut highest = None;
-        let mut heaviest = 1;
-        for (position, weight) in set.weighted() {
-            highest = highest.max(Some(
-                snapshot
-                    .slot(position as usize)
-                    .filter(|slot| *slot < SLOTS_MAX)?,
-            ));
-            heaviest = heaviest.max(weight);
-        }
-        let size = highest? as usize + 1;
-        let mut slots = vec![EMPTY; size.next_power_of_two()];
-        let mut weights = if heaviest > 1 {
-            vec![0; slots.len()]
-        } else {
-            Vec::new()
-        };
+
+        let mut highest_slot = None;
+        let mut highest_weight = 1;
         for (position, weight) in set.weighted() {
             let slot = snapshot.slot(position as usize)?;
-            if std::mem::replace(&mut slots[slot as usize], position) != EMPTY {
+            if slot >= SLOTS_MAX {
                 return None;
             }
-            if let Some(own) = weights.get_mut(slot as usize) {
-                *own = weight;
+            highest_slot = highest_slot.max(Some(slot));
+            highest_weight = highest_weight.max(weight);
+        }
+        let highest_slot = highest_slot?;
+
+        // A step may stop at any slot of the highest level, so the array holds that whole level.
+        let size = (highest_slot as usize + 1).next_power_of_two();
+        let mut slots = vec![EMPTY; size];
+        let has_weights = highest_weight > 1;
+        let mut weights = vec![0; if has_weights { size } else { 0 }];
+        for (position, weight) in set.weighted() {
+            let slot = snapshot.slot(position as usize)? as usize;
+            let is_taken = slots[slot] != EMPTY;
+            if is_taken {
+                return None;
+            }
+            slots[slot] = position;
+            if has_weights {
+                weights[slot] = weight;
             }
         }
-        let levels = (2 << level(highest?)) - 1;
-        let unit_shift = 64 - level(heaviest - 1);
+
+        let highest_level = bit_width(highest_slot);
+        let weight_bits = bit_width(highest_weight - 1);
         Some(Self {
             slots: slots.into(),
             weights: weights.into(),
-            levels,
-            unit_shift,
+            level_mask: (1 << (highest_level + 1)) - 1,
+            weight_shift: u64::BITS - weight_bits,
         })
     }
 
     /// Returns the position of the first endpoint in the key's sequence that `allows` accepts.
     #[inline]
     fn owner(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        // The first step succeeds for most keys where slots have no gaps.
-        let first = word(key, 0);
-        let level = (first as u32 & self.levels | 1).ilog2();
-        if let Some(position) = self
-            .accepting(level, first)
-            .filter(|position| allows(*position))
+        // The first step succeeds for most keys where slots have no gaps. It is the first visit to
+        // every level, so all its coins are in word 0.
+        let first_word = word(key, 0);
+        let level = self.stopping_level(first_word as u32);
+        if let Some(position) = self.accepting_endpoint(level, first_word)
+            && allows(position)
         {
             return Some(position);
         }
+
         self.quick_steps(key, allows)
     }
 
+    /// As [`Self::walk`], but takes the first steps without going down level by level.
+    ///
+    /// From the second step on, the levels have had different numbers of visits, so their coins are
+    /// in different words. Masks with one bit for each level gather them into one word.
     #[inline(never)]
     fn quick_steps(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        // The first steps without going down level by level: the words of the key are combined, as
-        // bits, by how often each level was visited, and the highest level that stops is
-        // the highest bit.
-        let mut words = [0; QUICK];
+        let mut words = [0; QUICK_STEPS];
+        // The levels that have been visited at least once, twice and three times.
         let mut once = 0u32;
         let mut twice = 0u32;
         let mut thrice = 0u32;
-        for number in 0..QUICK {
-            words[number] = word(key, number as u8);
-            let [new, second, third, fourth] = words.map(|word| word as u32);
-            let coins =
-                new & !once | second & once & !twice | third & twice & !thrice | fourth & thrice;
-            let level = (coins & self.levels | 1).ilog2();
-            let visit = (once >> level & 1) + (twice >> level & 1) + (thrice >> level & 1);
-            if let Some(position) = self
-                .accepting(level, words[visit as usize])
-                .filter(|position| allows(*position))
+
+        for step in 0..QUICK_STEPS {
+            words[step] = word(key, step as u8);
+
+            // A level with n visits so far takes its coin from word n.
+            let coins = (words[0] as u32 & !once)
+                | (words[1] as u32 & once & !twice)
+                | (words[2] as u32 & twice & !thrice)
+                | (words[3] as u32 & thrice);
+            let level = self.stopping_level(coins);
+            let visits = ((once >> level) & 1) + ((twice >> level) & 1) + ((thrice >> level) & 1);
+            if let Some(position) = self.accepting_endpoint(level, words[visits as usize])
+                && allows(position)
             {
                 return Some(position);
             }
-            let passed = u32::MAX << level;
-            thrice |= twice & passed;
-            twice |= once & passed;
-            once |= passed;
+
+            // The step has visited the level at which it stopped, and all above it.
+            let visited = u32::MAX << level;
+            thrice |= twice & visited;
+            twice |= once & visited;
+            once |= visited;
         }
-        self.steps(key, allows)
+
+        self.walk(key, allows)
     }
 
-    /// Follows the sequence from the beginning, level by level.
+    /// Follows the key's sequence from the beginning, level by level.
     #[inline(never)]
-    fn steps(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+    fn walk(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+        let highest_level = self.level_mask.ilog2();
         let mut visits = [0; LEVELS];
         for _ in 0..STEPS_MAX {
-            let (level, word) = descend(self.levels, &mut visits, key);
-            if let Some(position) = self
-                .accepting(level, word)
-                .filter(|position| allows(*position))
+            let (level, word) = descend(highest_level, &mut visits, key);
+            if let Some(position) = self.accepting_endpoint(level, word)
+                && allows(position)
             {
                 return Some(position);
             }
         }
+
         self.rendezvous(key, allows)
     }
 
-    /// Returns the endpoint of the slot at which a word stops on a level, if the slot accepts.
+    /// Returns the level at which a step stops, given the coin of level l in bit l.
     #[inline]
-    fn accepting(&self, level: u32, word: u64) -> Option<usize> {
-        let place = place(level, word);
-        let slot = slot(level, place);
-        let position = self.slots[slot];
-        let heavy = || match self.weights.get(slot) {
-            Some(weight) => hash::mix(place) >> self.unit_shift < u64::from(*weight),
-            None => true,
-        };
-        (position != EMPTY && heavy()).then_some(position as usize)
+    fn stopping_level(&self, coins: u32) -> u32 {
+        const LEVEL_0_ALWAYS_STOPS: u32 = 1;
+        ((coins & self.level_mask) | LEVEL_0_ALWAYS_STOPS).ilog2()
     }
 
+    /// Returns the position of the endpoint at which a word stops on a level. `None` if that slot
+    /// is empty, or declines the key for its low weight.
+    #[inline]
+    fn accepting_endpoint(&self, level: u32, word: u64) -> Option<usize> {
+        let place = word.wrapping_mul(MULTIPLIERS[level as usize]);
+        let slot = slot_on(level, place);
+        let position = self.slots[slot];
+        if position == EMPTY {
+            return None;
+        }
+
+        let accepts = match self.weights.get(slot) {
+            Some(weight) => (hash::mix(place) >> self.weight_shift) < u64::from(*weight),
+            None => true,
+        };
+        accepts.then_some(position as usize)
+    }
+
+    /// Decides by rendezvous hashing, for a key whose walk met no endpoint. Visits all slots.
     fn rendezvous(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        let rows = self
-            .slots
-            .iter()
-            .enumerate()
-            .filter(|(_, position)| **position != EMPTY);
-        let mut best: Option<((u64, u32), u32)> = None;
-        for (slot, position) in rows {
-            let draw = hash::mix(key ^ hash::mix(slot as u64 + 1));
-            let own = (draw, self.weights.get(slot).copied().unwrap_or(1));
-            let wins = best.is_none_or(|(held, _)| hash::outdraws(own, held));
-            if wins && allows(*position as usize) {
-                best = Some((own, *position));
+        let mut best: Option<(Score, u32)> = None;
+        for (slot, &position) in self.slots.iter().enumerate() {
+            if position == EMPTY {
+                continue;
+            }
+
+            let score = Score {
+                draw: hash::mix(key ^ hash::mix(slot as u64 + 1)),
+                weight: self.weights.get(slot).copied().unwrap_or(1),
+            };
+            let is_better = best.is_none_or(|(best_score, _)| score.beats(best_score));
+            if is_better && allows(position as usize) {
+                best = Some((score, position));
             }
         }
         best.map(|(_, position)| position as usize)
@@ -218,44 +272,43 @@ impl Picker for DxHash {
     }
 }
 
-/// Goes down from the highest of the levels, given as bits, to the one that stops; returns that
-/// level and its word.
+/// Takes one step: goes down from the highest level until a coin says stop, and counts a visit to
+/// each level on the way. Returns the level that stops, and the word of that visit.
 #[inline]
-fn descend(levels: u32, visits: &mut [u8], seed: u64) -> (u32, u64) {
-    let mut level = levels.ilog2();
+fn descend(highest_level: u32, visits: &mut [u8], key: u64) -> (u32, u64) {
+    let mut level = highest_level;
     loop {
-        let visit = &mut visits[level as usize];
-        let word = word(seed, *visit);
-        *visit += 1;
-        if level == 0 || word >> level & 1 == 1 {
+        let word = word(key, visits[level as usize]);
+        visits[level as usize] += 1;
+
+        let coin = (word >> level) & 1;
+        if level == 0 || coin == 1 {
             return (level, word);
         }
         level -= 1;
     }
 }
 
+/// Returns the key's random word for a visit to a level. The first visit is number 0.
 #[inline]
-fn word(seed: u64, number: u8) -> u64 {
-    hash::mix(seed.wrapping_add((u64::from(number) + 1).wrapping_mul(hash::GOLDEN)))
+fn word(key: u64, visit: u8) -> u64 {
+    hash::mix(key.wrapping_add((u64::from(visit) + 1).wrapping_mul(hash::GOLDEN)))
 }
 
-/// Returns the place of a word on a level.
+/// Returns the slot of a place on a level.
+///
+/// In binary, the slots of level l are a one followed by l − 1 bits: level 3 is 100 to 111. So the
+/// slot is the leading l bits of a one followed by the place. For level 0 that leaves slot 0.
 #[inline]
-fn place(level: u32, word: u64) -> u64 {
-    word.wrapping_mul(STEPS[level as usize])
+fn slot_on(level: u32, place: u64) -> usize {
+    let one_and_32_bits = (1 << 32) | (place >> 32);
+    (one_and_32_bits >> (33 - level)) as usize
 }
 
-/// Returns the slot of a place: the first of the level plus `below(high half of the place, size of
-/// the level)`, where both are the same power of two, or 0 and 1.
+/// Returns the number of bits that a number needs. For a slot, this is its level.
 #[inline]
-fn slot(level: u32, place: u64) -> usize {
-    ((1 << 32 | place >> 32) >> (33 - level)) as usize
-}
-
-/// Returns the level of a slot.
-#[inline]
-fn level(number: u32) -> u32 {
-    32 - number.leading_zeros()
+fn bit_width(number: u32) -> u32 {
+    u32::BITS - number.leading_zeros()
 }
 
 #[cfg(test)]

@@ -119,9 +119,9 @@ fn shares_follow_weights() {
     ] {
         let keys = 100_000;
         let mut counts: BTreeMap<u32, u32> = BTreeMap::new();
-        owners(&rows, keys)
-            .into_iter()
-            .for_each(|slot| *counts.entry(slot).or_default() += 1);
+        for slot in owners(&rows, keys) {
+            *counts.entry(slot).or_default() += 1;
+        }
         let total: u32 = rows.values().sum();
         for (slot, weight) in &rows {
             let due = keys as f64 * f64::from(*weight) / f64::from(total);
@@ -145,7 +145,7 @@ fn the_first_steps_are_those_of_the_walk() {
         let set = set(&rows);
         let dx = DxHash::new(&set).unwrap();
         for key in (0..3000).map(hash::mix) {
-            let due = dx.steps(key, |_| true);
+            let due = dx.walk(key, |_| true);
             assert_eq!(dx.owner(key, |_| true), due);
         }
     }

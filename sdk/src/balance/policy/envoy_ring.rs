@@ -36,39 +36,50 @@ pub(super) fn ring_by_id(set: &EndpointSet) -> Option<Ring> {
     )
 }
 
+/// Builds a ring on which the points of an endpoint are hashes of its `name`.
 fn lay_out(
     set: &EndpointSet,
-    min: u64,
-    max: u64,
+    points_min: u64,
+    points_max: u64,
     name: impl Fn(&Endpoint) -> Vec<u8> + Sync,
 ) -> Option<Ring> {
-    let total: u64 = set.weights().iter().map(|weight| u64::from(*weight)).sum();
-    let share = |weight: u32| f64::from(weight) / total as f64;
-    let lightest = share(set.weighted().map(|(_, weight)| weight).min()?);
-    let scale = ((lightest * min as f64).ceil() / lightest).min(max as f64);
+    let total_weight = set.total_weight() as f64;
+    let lowest_weight = set.weighted().map(|(_, weight)| weight).min()?;
+    let lowest_share = f64::from(lowest_weight) / total_weight;
+
+    // The smallest ring on which the lightest endpoint has a whole number of points.
+    let lightest_points = (lowest_share * points_min as f64).ceil();
+    let ring_size = (lightest_points / lowest_share).min(points_max as f64);
+
     // Running sums of fractions in Envoy's order, so that both round alike.
-    let mut target = 0.0;
-    let mut placed = 0;
-    let owners = (0u32..)
-        .zip(set.ordered())
-        .map(|(rank, (_, weight, member))| {
-            target += scale * share(weight);
-            let before = placed;
-            placed = placed.max(f64::ceil(target) as usize);
-            ((rank, member.endpoint()), placed - before)
-        });
-    let points = parallel::points(owners.collect(), |(rank, endpoint), points| {
-        let mut text = name(endpoint);
-        text.push(b'_');
-        let len = text.len();
-        for (number, point) in (0..).zip(points) {
-            text.truncate(len);
-            push_digits(&mut text, number);
-            *point = (hash::xx64(&text), rank);
-        }
+    let mut owners = Vec::new();
+    let mut points_due = 0.0;
+    let mut points_placed = 0;
+    for (rank, (_, weight, member)) in (0u32..).zip(set.ordered()) {
+        points_due += ring_size * (f64::from(weight) / total_weight);
+        let count = (f64::ceil(points_due) as usize).saturating_sub(points_placed);
+        points_placed += count;
+        owners.push(((rank, member.endpoint()), count));
+    }
+
+    let points = parallel::points(owners, |(rank, endpoint), points| {
+        hash_points(name(endpoint), rank, points);
     });
     let positions: Vec<u32> = set.ordered().map(|(position, ..)| position).collect();
     Ring::wide(points, &positions)
+}
+
+/// Fills in the points of one endpoint: the hashes of `name_0`, `name_1` and so on, with its rank.
+fn hash_points(name: Vec<u8>, rank: u32, points: &mut [(u64, u32)]) {
+    let mut text = name;
+    text.push(b'_');
+    let prefix_len = text.len();
+
+    for (number, point) in (0..).zip(points) {
+        text.truncate(prefix_len);
+        push_digits(&mut text, number);
+        *point = (hash::xx64(&text), rank);
+    }
 }
 
 fn push_digits(text: &mut Vec<u8>, number: u32) {

@@ -11,7 +11,8 @@ use super::super::request::PickRequest;
 use super::two_choices::TwoChoices;
 use crate::endpoint::EndpointLoad;
 
-/// The load of a position without an endpoint.
+/// The load of a position without an endpoint: the most calls in flight that can be counted. It
+/// does not overflow when it is multiplied by a weight.
 const LOAD_MAX: u64 = u64::MAX >> 40;
 
 /// Picks by calls in flight.
@@ -34,15 +35,21 @@ impl LeastRequest {
     /// tie.
     #[inline]
     fn less_loaded(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
-        let mut one = load(set, first);
-        let mut other = load(set, second);
-        if let Some((factor, other_factor)) = self.choices.factors(set, first, second) {
-            one *= u64::from(factor);
-            other *= u64::from(other_factor);
+        let mut first_load = load(set, first);
+        let mut second_load = load(set, second);
+        if let Some((first_factor, second_factor)) = self.choices.factors(set, first, second) {
+            first_load *= u64::from(first_factor);
+            second_load *= u64::from(second_factor);
         }
-        if other < one { second } else { first }
+
+        if second_load < first_load {
+            second
+        } else {
+            first
+        }
     }
 
+    /// Compares all allowed endpoints. One that is drawn by weight wins ties.
     fn scan(
         &self,
         set: &EndpointSet,

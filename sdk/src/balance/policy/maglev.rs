@@ -1,12 +1,23 @@
 //! Maglev (Eisenbud et al. 2016): a table of 65,537 entries that endpoints fill in turns, bit for
 //! bit as Envoy does.
 //!
-//! Layout. Endpoints are sorted by the bytes of `host:port`. Each visits the entries from XXH64
-//! (seed 0) of those bytes modulo 65,537 on, in steps of XXH64 (seed 1) of them modulo 65,536, plus
-//! 1; at its turn it takes the first free entry. The heaviest endpoint has a turn in every round,
-//! one of a third of its weight in every third, in the arithmetic of Envoy: weights as shares of
-//! all in 64-bit floating numbers, `round × share < turns × largest` waits. A key belongs to the
-//! entry of its hash modulo 65,537.
+//! A key belongs to the entry of its hash modulo 65,537. Each endpoint prefers the entries in an
+//! order of its own. The endpoints take turns, and each takes the first entry in its order that is
+//! still free. With five entries:
+//!
+//! ```text
+//! a prefers 3 0 2 4 1      round 1: a takes 3, b takes 4      entry  0 1 2 3 4
+//! b prefers 3 4 0 1 2      round 2: a takes 0, b takes 1      owner  a b a a b
+//!                          round 3: a takes 2
+//! ```
+//!
+//! The layout is Envoy's:
+//! - Endpoints are sorted by the bytes of `host:port`.
+//! - An endpoint's order starts at XXH64 (seed 0) of those bytes modulo 65,537. Its step is XXH64
+//!   (seed 1) of them modulo 65,536, plus 1. The size is a prime, so any step visits all entries.
+//! - The heaviest endpoint has a turn in every round, one of a third of its weight in every third.
+//!   With weights as shares of all in 64-bit floats, an endpoint waits while
+//!   `round × share < turns × largest share`.
 //!
 //! The quickest look-up, with shares exact to 1 %. But when an endpoint leaves, some keys of others
 //! move too, and beyond about 600 endpoints shares are coarse.
@@ -44,46 +55,39 @@ struct Filler {
 impl Maglev {
     /// Fills the table of a set. Endpoints after the first 65,537 get no entry.
     pub(super) fn new(set: &EndpointSet) -> Self {
-        let total: u64 = set.weighted().map(|(_, weight)| u64::from(weight)).sum();
-        let mut endpoints: Vec<_> = set
-            .ordered()
-            .map(|(position, weight, member)| (member.endpoint().authority(), position, weight))
-            .collect();
-        endpoints.sort_by_key(|(authority, ..)| *authority);
-        let filler = |(authority, position, weight): (&str, u32, u32)| Filler {
-            share: f64::from(weight) / total as f64,
-            position,
-            entry: (hash::xx64(authority.as_bytes()) % u64::from(SIZE)) as u32,
-            skip: (hash::xx64_seeded(authority.as_bytes(), 1) % u64::from(SIZE - 1)) as u32 + 1,
-            target: 0.0,
-        };
+        let total_weight: u64 = set.weighted().map(|(_, weight)| u64::from(weight)).sum();
+        let mut endpoints: Vec<_> = set.ordered().collect();
+        endpoints.sort_by_key(|(_, _, member)| member.endpoint().authority());
+
+        let fillers = endpoints.into_iter().map(|(position, weight, member)| {
+            let share = f64::from(weight) / total_weight as f64;
+            Filler::new(member.endpoint().authority(), position, share)
+        });
         Self {
-            table: fill(endpoints.into_iter().map(filler).collect()),
+            table: fill(fillers.collect()),
         }
     }
 }
 
 /// Fills the table in rounds, in the order of the endpoints.
 fn fill(mut fillers: Vec<Filler>) -> Box<[u32]> {
-    let largest = fillers
+    let largest_share = fillers
         .iter()
         .map(|filler| filler.share)
         .fold(0.0, f64::max);
+
     let mut table = vec![FREE; SIZE as usize];
-    let mut free = if fillers.is_empty() { 0 } else { SIZE };
+    let mut unfilled = if fillers.is_empty() { 0 } else { SIZE };
     let mut round = 1.0;
-    while free > 0 {
+    while unfilled > 0 {
         for filler in &mut fillers {
-            if free == 0 || round * filler.share < filler.target {
-                continue;
+            // A lighter endpoint sits out some rounds, so that entries follow the weights.
+            let has_turn = round * filler.share >= filler.target;
+            if has_turn && unfilled > 0 {
+                filler.target += largest_share;
+                filler.take_entry(&mut table);
+                unfilled -= 1;
             }
-            filler.target += largest;
-            while table[filler.entry as usize] != FREE {
-                filler.step();
-            }
-            table[filler.entry as usize] = filler.position;
-            filler.step();
-            free -= 1;
         }
         round += 1.0;
     }
@@ -91,6 +95,27 @@ fn fill(mut fillers: Vec<Filler>) -> Box<[u32]> {
 }
 
 impl Filler {
+    fn new(authority: &str, position: u32, share: f64) -> Self {
+        let name = authority.as_bytes();
+        Self {
+            share,
+            position,
+            entry: (hash::xx64(name) % u64::from(SIZE)) as u32,
+            skip: (hash::xx64_seeded(name, 1) % u64::from(SIZE - 1)) as u32 + 1,
+            target: 0.0,
+        }
+    }
+
+    /// Takes the next free entry in the endpoint's order. The table must have one.
+    #[inline]
+    fn take_entry(&mut self, table: &mut [u32]) {
+        while table[self.entry as usize] != FREE {
+            self.step();
+        }
+        table[self.entry as usize] = self.position;
+        self.step();
+    }
+
     #[inline]
     fn step(&mut self) {
         self.entry += self.skip;
@@ -116,6 +141,7 @@ impl Picker for Maglev {
             }
             hash = hash::mix(hash);
         }
+
         context.first_allowed(set, request, hash::below(hash as u32, set.len()))
     }
 }

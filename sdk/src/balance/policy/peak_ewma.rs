@@ -4,9 +4,11 @@
 //! [`crate::endpoint::Latency`]) times the calls of this process in flight and this one, per
 //! weight. Of two idle endpoints with about the same average the first is picked, so that they get
 //! calls by their weights. A failure never lowers the average. An average fades while no call is
-//! made, so one peak does not exclude an endpoint for good. An endpoint without an average counts
-//! as half as slow as the one it is compared with: it is called soon, and with one call in flight
-//! it is as slow as the others. Counted as free, it would get every call until its first response.
+//! made, so one peak does not exclude an endpoint for good.
+//!
+//! An endpoint without an average counts as half as slow as the one it is compared with: it is
+//! called soon, and with one call in flight it is as slow as the others. Counted as free, it would
+//! get every call until its first response.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
@@ -15,9 +17,9 @@ use super::two_choices::TwoChoices;
 
 /// The latency of an endpoint without an average, as a share of the other one's.
 const UNKNOWN: f32 = 0.5;
-/// Averages are about the same up to this factor, after `NOISE` microseconds were added to both.
+/// Averages are about the same up to this factor, after [`NOISE_US`] was added to both.
 const SAME_MAX: f32 = 2.0;
-const NOISE: f32 = 500.0;
+const NOISE_US: f32 = 500.0;
 
 /// Picks by expected latency.
 #[derive(Debug)]
@@ -26,8 +28,8 @@ pub(super) struct PeakEwma(TwoChoices);
 /// The measurements of a candidate.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
-    /// In microseconds; 0 when unknown.
-    latency: f32,
+    /// 0 when unknown.
+    latency_us: f32,
     /// The calls in flight including this one, scaled by the other candidate's weight.
     calls: f32,
 }
@@ -40,17 +42,22 @@ impl PeakEwma {
     /// Returns which of two is expected to finish a call sooner; the first one on a tie.
     #[inline]
     fn faster(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
-        let now = set.snapshot().ejections().clock().coarse();
-        let mut one = Candidate::new(set, first, now);
-        let mut other = Candidate::new(set, second, now);
-        if one.calls + other.calls == 2.0 && !one.is_clearly_slower_than(other) {
+        let now_ms = set.snapshot().ejections().clock().coarse();
+        let mut one = Candidate::new(set, first, now_ms);
+        let mut other = Candidate::new(set, second, now_ms);
+
+        // Each candidate counts this call, so two idle ones add up to 2. The first was drawn by
+        // weight, and a small difference in latency must not override the weights.
+        let are_both_idle = one.calls + other.calls == 2.0;
+        if are_both_idle && !one.is_clearly_slower_than(other) {
             return first;
         }
+
         if let Some((factor, other_factor)) = self.0.factors(set, first, second) {
             one.calls *= factor as f32;
             other.calls *= other_factor as f32;
         }
-        if other.is_faster_than(one) {
+        if other.cost_beside(one) < one.cost_beside(other) {
             second
         } else {
             first
@@ -60,38 +67,37 @@ impl PeakEwma {
 
 impl Candidate {
     #[inline]
-    fn new(set: &EndpointSet, position: usize, now: u64) -> Self {
+    fn new(set: &EndpointSet, position: usize, now_ms: u64) -> Self {
         let Some(load) = set.load(position) else {
             return Self {
-                latency: f32::MAX,
+                latency_us: f32::MAX,
                 calls: f32::MAX,
             };
         };
+
         // As signed numbers of 32 bits, which the processor converts in one instruction; in flight
         // is below 2^24.
         let calls = (load.in_flight() as i32 + 1) as f32;
         Self {
-            latency: load.latency().faded(now),
+            latency_us: load.latency().faded(now_ms),
             calls,
         }
     }
 
     #[inline]
     fn is_clearly_slower_than(self, other: Self) -> bool {
-        self.latency + NOISE > SAME_MAX * (other.latency + NOISE)
+        self.latency_us + NOISE_US > SAME_MAX * (other.latency_us + NOISE_US)
     }
 
+    /// Returns latency times calls. An unknown latency is estimated from the other candidate's.
     #[inline]
-    fn is_faster_than(self, other: Self) -> bool {
-        let known = |own: f32, other: f32| {
-            if own > 0.0 {
-                own
-            } else {
-                (other * UNKNOWN).max(1.0)
-            }
+    fn cost_beside(self, other: Self) -> f32 {
+        let latency_us = if self.latency_us > 0.0 {
+            self.latency_us
+        } else {
+            (other.latency_us * UNKNOWN).max(1.0)
         };
-        known(self.latency, other.latency) * self.calls
-            < known(other.latency, self.latency) * other.calls
+        latency_us * self.calls
     }
 }
 

@@ -10,8 +10,8 @@
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
-use super::adaptive_rotation::{AdaptiveRotation, is_busier, may_relieve};
-use crate::endpoint::Offer;
+use super::adaptive_rotation::{AdaptiveRotation, InFlight, is_busier, may_relieve};
+use crate::endpoint::{Offer, ProbePool};
 
 /// Probe results among which the best is picked.
 pub(super) const PROBE_RESULTS: u32 = 16;
@@ -50,34 +50,64 @@ impl Picker for Prequal {
         if !answers_probes(set, proposed) {
             return Some(proposed);
         }
+
         let pool = set.snapshot().probe_pool();
-        let own = set.stats(proposed)?;
-        let now = own.clock().micros();
-        let weight = |position| {
-            let is_usable = position == proposed
+        let proposed_stats = set.stats(proposed)?;
+        let now_us = proposed_stats.clock().micros();
+        let now_ms = now_us / 1000;
+
+        // Good reports are not enough: an endpoint that hangs or fails reports little load too.
+        let best = pool.best(now_ms, |position| {
+            let may_take_call = position == proposed
                 || set
                     .stats(position)
-                    .is_some_and(|other| may_relieve(other, own, now));
-            if is_usable && context.allows(set, request, position) {
+                    .is_some_and(|helper| may_relieve(helper, proposed_stats, now_us));
+            if may_take_call && context.allows(set, request, position) {
                 set.weight_at(position)
             } else {
                 0
             }
-        };
-        let Some(best) = pool.best(now / 1000, weight) else {
+        });
+        let Some(best) = best else {
             return Some(proposed);
         };
-        let load = |offer: Offer| (offer.position(), offer.in_flight().into());
-        let chosen = match pool.offer_of(proposed) {
-            _ if pool.is_busy() && set.len() > PROBE_RESULTS => best,
-            Some(offer) if is_busier(set, load(offer), load(best), 1.0) => best,
-            Some(offer) if pool.is_busy() && offer.is_slower_than(best) => best,
-            Some(offer) => offer,
-            None if pool.is_busy() => best,
-            None => return Some(proposed),
+
+        let Some(chosen) = choose_result(set, pool, proposed, best) else {
+            return Some(proposed);
         };
-        pool.count(chosen, now / 1000);
+        pool.count(chosen, now_ms);
         Some(chosen.position())
+    }
+}
+
+/// Chooses between the result of the proposed endpoint and the best result. `None` if the proposed
+/// endpoint keeps the call without having a result.
+#[inline]
+fn choose_result(
+    set: &EndpointSet,
+    pool: &ProbePool,
+    proposed: usize,
+    best: Offer,
+) -> Option<Offer> {
+    // In a large service the results are a sample by weight, so they need no rotation beside them.
+    let is_busy = pool.is_busy();
+    if is_busy && set.len() > PROBE_RESULTS {
+        return Some(best);
+    }
+
+    let Some(offer) = pool.offer_of(proposed) else {
+        return is_busy.then_some(best);
+    };
+    let is_worse = is_busier(set, in_flight(offer), in_flight(best), 1.0)
+        || (is_busy && offer.is_slower_than(best));
+    Some(if is_worse { best } else { offer })
+}
+
+#[inline]
+fn in_flight(offer: Offer) -> InFlight {
+    InFlight {
+        position: offer.position(),
+        calls: offer.in_flight().into(),
     }
 }
 
@@ -137,9 +167,9 @@ mod tests {
         let (balancer, clock) = balancer(4, 0);
         let picks = |load: fn(usize) -> (u32, u32)| {
             let pick = |_| {
-                (0..4).for_each(|position| {
-                    note(&balancer, position, load(position).0, load(position).1)
-                });
+                for position in 0..4 {
+                    note(&balancer, position, load(position).0, load(position).1);
+                }
                 counts(&balancer, 1).into_keys()
             };
             (0..400).flat_map(pick).filter(|id| id == "web-02").count()
@@ -182,7 +212,9 @@ mod tests {
             let mut held = Vec::new();
             for _ in 0..3_000 {
                 let reported = |n: usize| snapshot.stats(n).unwrap().in_flight() as u32;
-                (0..5).for_each(|n| note(&balancer, n, reported(n), 1_000 + n as u32 * 50));
+                for n in 0..5 {
+                    note(&balancer, n, reported(n), 1_000 + n as u32 * 50);
+                }
                 held.push(balancer.pick(&PickRequest::any()).unwrap());
                 clock.advance(Duration::from_millis(1));
                 if held.len() > in_flight * 7 {
@@ -204,14 +236,10 @@ mod tests {
         let (balancer, clock) = balancer(3, 0);
         let mut hanging = Vec::new();
         for _ in 0..300 {
-            (0..3).for_each(|position| {
-                note(
-                    &balancer,
-                    position,
-                    if position == 0 { 0 } else { 3 },
-                    1_000,
-                )
-            });
+            for position in 0..3 {
+                let in_flight = if position == 0 { 0 } else { 3 };
+                note(&balancer, position, in_flight, 1_000);
+            }
             let picked = balancer.pick(&PickRequest::any()).unwrap();
             clock.advance(Duration::from_millis(10));
             match picked.endpoint().id() {
@@ -227,7 +255,9 @@ mod tests {
         let (balancer, _clock) = balancer(6, 2);
         let mut unprobed = 0;
         for _ in 0..1000 {
-            (0..6).for_each(|position| note(&balancer, position, 1, 1_000));
+            for position in 0..6 {
+                note(&balancer, position, 1, 1_000);
+            }
             let counts = counts(&balancer, 4);
             unprobed += counts
                 .iter()
@@ -248,7 +278,9 @@ mod tests {
         snapshot.stats(0).unwrap().record(Outcome::ConnectFailed);
         let tried = [snapshot.stats(1).unwrap().key()];
         for _ in 0..50 {
-            (0..4).for_each(|position| note(&balancer, position, 1, 100 * (1 + position as u32)));
+            for position in 0..4 {
+                note(&balancer, position, 1, 100 * (1 + position as u32));
+            }
             let picked = balancer.pick(&PickRequest::any().without(&tried)).unwrap();
             assert!(
                 ["web-02", "web-03"].contains(&picked.endpoint().id()),
@@ -260,14 +292,10 @@ mod tests {
     #[test]
     fn a_drained_endpoint_is_not_picked_by_its_last_result() {
         let (balancer, _clock) = balancer(3, 0);
-        (0..3).for_each(|position| {
-            note(
-                &balancer,
-                position,
-                1,
-                if position == 1 { 10 } else { 1_000 },
-            )
-        });
+        for position in 0..3 {
+            let latency = if position == 1 { 10 } else { 1_000 };
+            note(&balancer, position, 1, latency);
+        }
         let drained = Endpoint::new("web-01", "10.0.0.1", 80)
             .probed_on(4000)
             .weighted(0, 0);

@@ -51,6 +51,7 @@ impl Picker for Draw {
         if set.is_empty() {
             return None;
         }
+
         let mut random = context.random();
         for _ in 0..DRAWS_MAX {
             let position = self.draw(set, random);
@@ -59,6 +60,7 @@ impl Picker for Draw {
             }
             random = hash::mix(random);
         }
+
         context.first_allowed(set, request, hash::below(random as u32, set.len()))
     }
 }

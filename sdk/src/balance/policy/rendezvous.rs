@@ -16,7 +16,7 @@
 //!   On a tie the first by id, then node, wins.
 
 use super::super::endpoint_set::EndpointSet;
-use super::super::hash;
+use super::super::hash::{self, Score};
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use crate::endpoint::Endpoint;
@@ -30,7 +30,7 @@ pub(super) struct Rendezvous {
 
 #[derive(Clone, Copy, Debug)]
 struct Node {
-    own: u64,
+    identity_hash: u64,
     weight: u32,
     position: u32,
 }
@@ -38,13 +38,10 @@ struct Node {
 impl Rendezvous {
     /// Hashes the identities of a set.
     pub(super) fn new(set: &EndpointSet) -> Self {
-        let nodes = set.ordered().map(|(position, weight, member)| {
-            let own = identity_hash(member.endpoint());
-            Node {
-                own,
-                weight,
-                position,
-            }
+        let nodes = set.ordered().map(|(position, weight, member)| Node {
+            identity_hash: identity_hash(member.endpoint()),
+            weight,
+            position,
         });
         Self {
             nodes: nodes.collect(),
@@ -54,17 +51,18 @@ impl Rendezvous {
     /// Returns the position of the best endpoint that `allows` accepts.
     #[inline]
     fn best(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        let mut best: Option<(Node, u64)> = None;
+        let mut best: Option<(Score, u32)> = None;
         for node in &self.nodes {
-            let draw = hash::mix(key ^ node.own);
-            let wins = best.is_none_or(|(holder, held)| {
-                hash::outdraws((draw, node.weight), (held, holder.weight))
-            });
-            if wins && allows(node.position as usize) {
-                best = Some((*node, draw));
+            let score = Score {
+                draw: hash::mix(key ^ node.identity_hash),
+                weight: node.weight,
+            };
+            let is_better = best.is_none_or(|(best_score, _)| score.beats(best_score));
+            if is_better && allows(node.position as usize) {
+                best = Some((score, node.position));
             }
         }
-        best.map(|(node, _)| node.position as usize)
+        best.map(|(_, position)| position as usize)
     }
 }
 
@@ -133,7 +131,7 @@ mod tests {
             let mut draws: Vec<(u64, usize)> = nine
                 .nodes
                 .iter()
-                .map(|node| (hash::mix(key ^ node.own), node.position as usize))
+                .map(|node| (hash::mix(key ^ node.identity_hash), node.position as usize))
                 .collect();
             draws.sort_unstable_by(|a, b| b.cmp(a));
             for (_, due) in draws {

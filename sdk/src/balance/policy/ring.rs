@@ -1,13 +1,25 @@
 //! Consistent hashing on a ring: a key belongs to the first point at or above its hash, past the
 //! last point to the first.
 //!
-//! A look-up reads one cache line. The ring is cut into equal arcs, one line each. A line holds a
-//! word for each point of its arc (the place within the arc, above the number of its owner), then
-//! the owner of the first point after the arc. Where the bits left for places do not tell the key
-//! from a point, or an arc has more points than a line has words, the sorted points are searched.
-//! Where the points are is decided in `ketama` and `envoy_ring`.
+//! Where the points are is decided in `ketama` and `envoy_ring`. This file makes the look-up read
+//! one cache line, where a binary search would read many.
+//!
+//! The ring is cut into equal *arcs*, and each arc has one *line* of sixteen words. A word stands
+//! for one point: its *place* within the arc in the upper bits, and its owner in the lower ones.
+//! The unused words of a line have the highest place, and the owner of the first point after the
+//! arc:
+//!
+//! ```text
+//! ring   ──|───a─────c───────b──|────d───      a, b, c, d: points, named by their owners
+//!                 ↑ key, at place 30
+//! line     | 15,a | 45,c | 85,b | max,d | max,d | … |
+//! ```
+//!
+//! The number of words below the key's place, here 1, is the index of the word with its owner.
+//! The sorted points are searched instead in two rare cases: the bits left for places do not tell
+//! the key from a point, or an arc has more points than its line has room for.
 
-use std::array::from_fn;
+use std::ops::Range;
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -28,14 +40,16 @@ const WORD_BITS: u32 = 31;
 const OVERFULL: u32 = u32::MAX >> (u32::BITS - WORD_BITS);
 /// The maximum number of points visited after the key's own to find an allowed endpoint.
 const WALK_MAX: usize = 512;
+/// The bits of a narrow point that hold its hash.
+const NARROW_HASH: u64 = u64::MAX << 32;
 
 /// Picks by the hash of a key.
 #[derive(Debug)]
 pub(super) struct Ring {
     lines: Box<[Line]>,
     /// The bits of a word that hold the place within the arc; the others hold the owner.
-    place_bits: u32,
-    /// Whether two points at one place have the same hash.
+    place_mask: u32,
+    /// Whether a key at the place of a point always has the hash of that point.
     is_exact: bool,
     points: Points,
 }
@@ -72,7 +86,7 @@ impl Points {
             number - self.len()
         };
         match self {
-            Self::Narrow(words) => (words[number] >> 32 << 32, words[number] as u32),
+            Self::Narrow(words) => (words[number] & NARROW_HASH, words[number] as u32),
             Self::Wide(points) => points[number],
         }
     }
@@ -80,7 +94,7 @@ impl Points {
     /// Returns the number of the first point at or above a key; one past the last if there is none.
     fn first_from(&self, key: u64) -> usize {
         match self {
-            Self::Narrow(words) => words.partition_point(|word| *word >> 32 << 32 < key),
+            Self::Narrow(words) => words.partition_point(|word| (*word & NARROW_HASH) < key),
             Self::Wide(points) => points.partition_point(|(hash, _)| *hash < key),
         }
     }
@@ -91,41 +105,48 @@ impl Ring {
     /// owners by rank: of two points with one hash the lower rank comes first. `None` without
     /// points.
     pub(super) fn narrow(words: Vec<u64>, positions: &[u32]) -> Option<Self> {
-        let place = |word: &mut u64| {
-            *word = *word >> 32 << 32 | u64::from(positions[*word as u32 as usize])
-        };
-        Self::new(
-            Points::Narrow(sort::by_hash(words, |word| *word, place).into()),
-            positions,
-        )
+        // Ranks decide ties in the sort. After it, each is replaced by its position.
+        let sorted = sort::by_hash(
+            words,
+            |word| *word,
+            |word| {
+                let rank = *word as u32;
+                *word = (*word & NARROW_HASH) | u64::from(positions[rank as usize]);
+            },
+        );
+        Self::new(Points::Narrow(sorted.into()), positions)
     }
 
     /// Builds a ring of 64 bits from hashes with the owner's rank; otherwise as [`Self::narrow`].
     pub(super) fn wide(points: Vec<(u64, u32)>, positions: &[u32]) -> Option<Self> {
-        let place = |(_, rank): &mut (u64, u32)| *rank = positions[*rank as usize];
-        Self::new(
-            Points::Wide(sort::by_hash(points, |(hash, _)| *hash, place).into()),
-            positions,
-        )
+        let sorted = sort::by_hash(
+            points,
+            |(hash, _)| *hash,
+            |(_, owner)| *owner = positions[*owner as usize],
+        );
+        Self::new(Points::Wide(sorted.into()), positions)
     }
 
     fn new(points: Points, positions: &[u32]) -> Option<Self> {
         if points.len() == 0 {
             return None;
         }
+
+        // Owners get the bits that they need, and places all others. There is room for one more
+        // than the highest owner, so that no word equals `OVERFULL`.
         let highest_owner = positions.iter().max()?;
-        // One more than the highest owner, so that no word equals `OVERFULL`.
-        let place_bits = u32::MAX
-            .checked_shl(u32::BITS - (highest_owner + 1).leading_zeros())
-            .unwrap_or(0)
-            & OVERFULL;
-        let lines = lines(&points, place_bits);
-        // From one hash of 32 bits to the next, the place moves by the number of lines.
-        let step = !(place_bits << (u32::BITS - WORD_BITS)) as usize;
-        let is_exact = matches!(points, Points::Narrow(_)) && lines.len() > step;
+        let owner_bits = u32::BITS - (highest_owner + 1).leading_zeros();
+        let place_mask = u32::MAX.checked_shl(owner_bits).unwrap_or(0) & OVERFULL;
+        let lines = build_lines(&points, place_mask);
+
+        // From one hash of 32 bits to the next, the offset in the arc grows by the number of lines.
+        // If that is more than the bits that a place drops, no two hashes have the same place.
+        let dropped_offset_max = !(place_mask << (u32::BITS - WORD_BITS)) as usize;
+        let is_exact = matches!(points, Points::Narrow(_)) && lines.len() > dropped_offset_max;
+
         Some(Self {
             lines,
-            place_bits,
+            place_mask,
             is_exact,
             points,
         })
@@ -134,28 +155,37 @@ impl Ring {
     /// Returns the position of a key's owner; a ring of 32 bits has its keys in the upper half.
     #[inline]
     fn owner(&self, key: u64) -> usize {
-        let (line, within) = arc(key, self.lines.len());
-        let place = place(within, self.place_bits);
+        let (line, offset) = arc(key, self.lines.len());
+        let place = place(offset, self.place_mask);
         let Line(words) = &self.lines[line];
+
         // Counts by the sign of differences, which takes few instructions: instructions that wait
         // for a cache miss keep the CPU from fetching the next line.
-        let below = words
+        let words_below = words
             .iter()
             .map(|word| word.wrapping_sub(place) >> WORD_BITS)
             .sum::<u32>() as usize;
         // The last word is never below a place; the remainder lets the compiler drop the bounds
         // check.
-        let word = words[below % WORDS];
-        if word == OVERFULL || (!self.is_exact && word & self.place_bits == place) {
+        let word = words[words_below % WORDS];
+
+        // At the same place as a point, the key may lie just before it or just after it.
+        if word == OVERFULL || (!self.is_exact && word & self.place_mask == place) {
             return self.search(key);
         }
-        (word & !self.place_bits) as usize
+        (word & !self.place_mask) as usize
     }
 
     /// Returns the position of the owner of a call's hash.
     #[inline]
     pub(super) fn owner_of(&self, hash: u64) -> usize {
-        self.owner(if self.is_narrow() { hash << 32 } else { hash })
+        self.owner(self.key_of(hash))
+    }
+
+    /// Returns where a call's hash lies on the ring. A ring of 32 bits uses its low half.
+    #[inline]
+    fn key_of(&self, hash: u64) -> u64 {
+        if self.is_narrow() { hash << 32 } else { hash }
     }
 
     #[inline]
@@ -169,10 +199,12 @@ impl Ring {
         (0..self.points.len()).map(|number| self.points.at(number))
     }
 
+    /// As [`Self::owner`], by a binary search of all points.
     #[cold]
     #[inline(never)]
     fn search(&self, key: u64) -> usize {
-        self.points.at(self.points.first_from(key)).1 as usize
+        let (_, owner) = self.points.at(self.points.first_from(key));
+        owner as usize
     }
 }
 
@@ -192,59 +224,87 @@ impl Picker for Ring {
         if context.allows(set, request, owner) {
             return Some(owner);
         }
-        let first = self
-            .points
-            .first_from(if self.is_narrow() { hash << 32 } else { hash });
-        let mut onward = (first..first + WALK_MAX.min(self.points.len()))
-            .map(|number| self.points.at(number).1 as usize);
-        onward
-            .find(|position| context.allows(set, request, *position))
-            .or_else(|| context.first_allowed(set, request, hash::below(hash as u32, set.len())))
+
+        let first = self.points.first_from(self.key_of(hash));
+        for number in first..first + WALK_MAX.min(self.points.len()) {
+            let (_, owner) = self.points.at(number);
+            if context.allows(set, request, owner as usize) {
+                return Some(owner as usize);
+            }
+        }
+
+        context.first_allowed(set, request, hash::below(hash as u32, set.len()))
     }
 }
 
-fn lines(points: &Points, place_bits: u32) -> Box<[Line]> {
+/// Builds the line of every arc, on all cores for a large ring.
+fn build_lines(points: &Points, place_mask: u32) -> Box<[Line]> {
     /// Lines that one thread fills at a time.
     const PART: usize = 1 << 12;
-    let len = points.len().div_ceil(POINTS_PER_LINE);
-    let mut lines = vec![Line([0; WORDS]); len].into_boxed_slice();
+
+    let arcs = points.len().div_ceil(POINTS_PER_LINE);
+    let mut lines = vec![Line([0; WORDS]); arcs].into_boxed_slice();
+
     let parts = lines.chunks_mut(PART).enumerate().collect();
     parallel::for_each(parts, points.len(), |(part, lines)| {
-        let first = part * PART;
-        // The least hash in the first line of the part.
-        let mut next =
-            points.first_from((first as u64).wrapping_shl(32).div_ceil(len as u64) << 32);
-        for (line, words) in (first..).zip(lines) {
-            let start = next;
-            while next < points.len() && arc(points.at(next).0, len).0 == line {
-                next += 1;
-            }
-            let count = next - start;
-            let after = points.at(next).1;
-            *words = Line(from_fn(|nth| match start + nth {
-                _ if nth == WORDS - 1 && count >= WORDS => OVERFULL,
-                point if point < next => {
-                    let (hash, owner) = points.at(point);
-                    place(arc(hash, len).1, place_bits) | owner
+        // Only the first point of a part takes a search. Each further arc begins where the one
+        // before it ends.
+        let first_arc = part * PART;
+        let mut end = points.first_from(arc_start(first_arc, arcs));
+        for (this_arc, line) in (first_arc..).zip(lines) {
+            let start = end;
+            while end < points.len() {
+                let (hash, _) = points.at(end);
+                let (arc_of_point, _) = arc(hash, arcs);
+                if arc_of_point != this_arc {
+                    break;
                 }
-                _ => place_bits | after,
-            }));
+                end += 1;
+            }
+            *line = build_line(points, start..end, arcs, place_mask);
         }
     });
     lines
 }
 
-/// Returns the line of a hash, and how far into the arc it is, as a fraction of 32 bits.
+/// Builds the line of one arc, which has the points with the given numbers.
 #[inline]
-fn arc(hash: u64, lines: usize) -> (usize, u32) {
-    let scaled = (hash >> 32) * lines as u64;
+fn build_line(points: &Points, numbers: Range<usize>, arcs: usize, place_mask: u32) -> Line {
+    // A key beyond the last point of the arc belongs to the next point on the ring.
+    let (_, next_owner) = points.at(numbers.end);
+    let mut words = [place_mask | next_owner; WORDS];
+
+    let is_overfull = numbers.len() >= WORDS;
+    for (word, number) in words.iter_mut().zip(numbers) {
+        let (hash, owner) = points.at(number);
+        let (_, offset) = arc(hash, arcs);
+        *word = place(offset, place_mask) | owner;
+    }
+
+    if is_overfull {
+        words[WORDS - 1] = OVERFULL;
+    }
+    Line(words)
+}
+
+/// Returns the arc of a hash, and its offset in the arc as a fraction of 2^32.
+#[inline]
+fn arc(hash: u64, arcs: usize) -> (usize, u32) {
+    // The hash as a fraction of the ring, times the number of arcs: in fixed point, the whole part
+    // is the arc.
+    let scaled = (hash >> 32) * arcs as u64;
     ((scaled >> 32) as usize, scaled as u32)
 }
 
-/// Returns how far into an arc a hash is, as words hold it.
+/// Returns the least hash in an arc: the inverse of [`arc`].
+fn arc_start(number: usize, arcs: usize) -> u64 {
+    ((number as u64) << 32).div_ceil(arcs as u64) << 32
+}
+
+/// Shortens an offset in an arc to a place, as words hold it.
 #[inline]
-fn place(within: u32, place_bits: u32) -> u32 {
-    within >> (u32::BITS - WORD_BITS) & place_bits
+fn place(offset: u32, place_mask: u32) -> u32 {
+    (offset >> (u32::BITS - WORD_BITS)) & place_mask
 }
 
 #[cfg(test)]

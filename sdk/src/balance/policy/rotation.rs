@@ -29,8 +29,13 @@ impl Rotation {
     }
 
     /// Begins each round at another slot, by steps of the golden ratio. In a fixed order, a caller
-    /// whose requests repeat with the length of a round would send all its failing or heavy
-    /// ones to one endpoint.
+    /// whose requests repeat with the length of a round would send all its failing or heavy ones to
+    /// one endpoint.
+    ///
+    /// ```text
+    /// fixed start    a b c d | a b c d | a b c d | a b c d
+    /// moving start   a b c d | c d a b | a b c d | d a b c
+    /// ```
     pub(super) fn with_moving_start(self) -> Self {
         Self {
             shift: (hash::GOLDEN >> 32) as u32,
@@ -38,11 +43,16 @@ impl Rotation {
         }
     }
 
+    /// Returns the position of the endpoint that has a turn.
     #[inline]
     fn at(&self, turn: u32) -> usize {
         let len = self.slots.len() as u32;
-        let start = hash::below((turn / len).wrapping_mul(self.shift), len);
-        self.slots[((start + turn % len) % len) as usize] as usize
+        let round = turn / len;
+        let turn_in_round = turn % len;
+
+        // The product wraps, which leaves the fraction of a round at which this round starts.
+        let start = hash::below(round.wrapping_mul(self.shift), len);
+        self.slots[((start + turn_in_round) % len) as usize] as usize
     }
 }
 
@@ -62,6 +72,7 @@ impl Picker for Rotation {
                 return Some(position);
             }
         }
+
         context.first_allowed(set, request, turn % set.len().max(1))
     }
 }
@@ -69,17 +80,14 @@ impl Picker for Rotation {
 /// Returns positions and weights in this client's own order. The place of an endpoint follows from
 /// its key alone, so an update does not move endpoints that stay.
 pub(super) fn shuffled(set: &EndpointSet, seed: u64) -> impl Iterator<Item = (u32, u32)> + use<> {
-    let place = |(position, weight): (u32, u32)| {
-        let key = set
-            .stats(position as usize)
-            .map_or(0, |stats| stats.key().number());
-        (
-            hash::mix(seed ^ key.wrapping_mul(hash::GOLDEN)),
-            position,
-            weight,
-        )
-    };
-    let mut order: Vec<(u64, u32, u32)> = set.weighted().map(place).collect();
+    let mut order = Vec::with_capacity(set.len() as usize);
+    for (position, weight) in set.weighted() {
+        let stats = set.stats(position as usize);
+        let key = stats.map_or(0, |stats| stats.key().number());
+        let place = hash::mix(seed ^ key.wrapping_mul(hash::GOLDEN));
+        order.push((place, position, weight));
+    }
+
     order.sort_unstable();
     order
         .into_iter()

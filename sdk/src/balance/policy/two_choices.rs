@@ -32,23 +32,23 @@ impl TwoChoices {
         better: impl Fn(usize, usize) -> usize,
     ) -> Option<usize> {
         let random = context.random();
-        match set.len().checked_sub(1)? {
-            0 => {}
-            others if context.is_unfiltered() && self.are_weights_equal() => {
-                // Draw the second by its distance from the first: drawing until they differ is a
-                // branch that the processor cannot predict.
-                let first = hash::below((random >> 32) as u32, others + 1);
-                let second = first + 1 + hash::below(random as u32, others);
-                let second = if second > others {
-                    second - others - 1
-                } else {
-                    second
-                };
-                return Some(better(set.at(first), set.at(second)));
-            }
-            _ => {}
+        let last = set.len().checked_sub(1)?;
+
+        let is_any_pair_fine = last > 0 && context.is_unfiltered() && self.are_weights_equal();
+        if !is_any_pair_fine {
+            return self.search(set, request, context, random, better);
         }
-        self.search(set, request, context, random, better)
+
+        // Draw the second by its distance from the first: drawing until they differ is a branch
+        // that the processor cannot predict.
+        let first = hash::below((random >> 32) as u32, last + 1);
+        let second = first + 1 + hash::below(random as u32, last);
+        let second = if second > last {
+            second - last - 1
+        } else {
+            second
+        };
+        Some(better(set.at(first), set.at(second)))
     }
 
     /// Draws one allowed endpoint.
@@ -61,6 +61,8 @@ impl TwoChoices {
         self.0.pick(set, request, context)
     }
 
+    /// Draws until two different endpoints are allowed, and returns the better one. After
+    /// [`DRAWS_MAX`] draws, any allowed endpoint will do.
     fn search(
         &self,
         set: &EndpointSet,
@@ -81,6 +83,7 @@ impl TwoChoices {
                 None => first = Some(position),
             }
         }
+
         first.or_else(|| context.first_allowed(set, request, hash::below(random as u32, set.len())))
     }
 

@@ -3,7 +3,10 @@
 //! One slot of the round for each unit of an endpoint's share, spread as evenly as the shares
 //! allow.
 
+use std::cmp::Reverse;
+
 use super::super::endpoint_set::EndpointSet;
+use super::super::hash;
 use super::rotation::{Rotation, shuffled};
 
 /// Slots that a round may always have, which is the inverse of its precision.
@@ -25,23 +28,26 @@ pub(super) fn weighted_round_robin(set: &EndpointSet, seed: u64) -> Option<Rotat
     )
 }
 
-/// Gives each weight its number of slots by largest remainder, exact to less than one slot. Where
-/// it is short enough, the round is the exact one: weights divided by their common divisor.
+/// Returns the number of slots in a round for each weight, exact to less than one slot.
 fn shares(weights: &[u32]) -> Vec<u32> {
     let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
     let Some(lightest) = weights.iter().copied().filter(|weight| *weight > 0).min() else {
         return vec![0; weights.len()];
     };
-    let divisor = u64::from(weights.iter().copied().fold(0, gcd).max(1));
-    let usual = SLOTS_MIN.max(weights.len() as u64 * SLOTS_PER_ENDPOINT);
-    if total / divisor <= usual {
-        return weights
-            .iter()
-            .map(|w| (u64::from(*w) / divisor) as u32)
-            .collect();
+
+    // The exact round is the weights divided by their common divisor. It may be too long.
+    let divisor = weights.iter().copied().fold(0, gcd).max(1);
+    let usual_slots = SLOTS_MIN.max(weights.len() as u64 * SLOTS_PER_ENDPOINT);
+    if total / u64::from(divisor) <= usual_slots {
+        return weights.iter().map(|weight| weight / divisor).collect();
     }
-    let for_light = total.div_ceil(u64::from(lightest)).min(SLOTS_FOR_LIGHT);
-    let slots = usual.max(for_light);
+
+    let slots_for_lightest = total.div_ceil(u64::from(lightest)).min(SLOTS_FOR_LIGHT);
+    apportion(weights, total, usual_slots.max(slots_for_lightest))
+}
+
+/// Divides `slots` among weights that add up to `total`, by the method of the largest remainder.
+fn apportion(weights: &[u32], total: u64, slots: u64) -> Vec<u32> {
     let mut shares = Vec::with_capacity(weights.len());
     let mut claims = Vec::with_capacity(weights.len());
     for (rank, weight) in weights.iter().enumerate() {
@@ -49,35 +55,42 @@ fn shares(weights: &[u32]) -> Vec<u32> {
         let share = (exact / u128::from(total)) as u32;
         let remainder = (exact % u128::from(total)) as u64;
         shares.push(share);
+
         // Endpoints that would get no slot come before all remainders; the bound of one slot still
         // holds.
-        claims.push((
-            share != 0 || *weight == 0,
-            std::cmp::Reverse(remainder),
-            rank,
-        ));
+        let is_starved = share == 0 && *weight != 0;
+        claims.push((Reverse((is_starved, remainder)), rank));
     }
-    let left = slots - shares.iter().map(|share| u64::from(*share)).sum::<u64>();
+
+    // Rounding down has left some slots over. They go to the strongest claims.
+    let left_over = slots - shares.iter().map(|share| u64::from(*share)).sum::<u64>();
     claims.sort_unstable();
-    for (_, _, rank) in claims.into_iter().take(left as usize) {
+    for (_, rank) in claims.into_iter().take(left_over as usize) {
         shares[rank] += 1;
     }
     shares
 }
 
-/// Orders the slots: the j-th of k slots of an endpoint belongs at (j + phase) / k of the round.
-/// Phases step by the golden ratio, which keeps any number of them well apart, so that with weights
-/// 5, 1, 1 the two light endpoints are not neighbours.
+/// Orders the slots of a round, and returns the index in `shares` of each slot's endpoint.
+///
+/// The j-th of k slots of an endpoint belongs at (j + phase) / k of the round. Phases step by the
+/// golden ratio, which keeps any number of them well apart, so that with weights 5, 1, 1 the two
+/// light endpoints are not neighbours: `a b a a a c a`.
 fn interleave(shares: &[u32], seed: u32) -> Vec<u32> {
+    const PHASE_STEP: u32 = (hash::GOLDEN >> 32) as u32;
+
+    // Phases and places are fractions of 2^32. A slot is its place above its endpoint's rank, so
+    // that sorting the numbers sorts by place.
     let mut slots = Vec::with_capacity(shares.iter().map(|share| *share as usize).sum());
     for (rank, share) in (0u32..).zip(shares) {
-        let phase = u64::from(seed.wrapping_add(rank.wrapping_mul(0x9E37_79B9)));
+        let phase = u64::from(seed.wrapping_add(rank.wrapping_mul(PHASE_STEP)));
         for nth in 0..u64::from(*share) {
-            // Below 2^32 since nth < share: place in the upper half, rank in the lower.
+            // Below 2^32, since nth < share.
             let place = ((nth << 32) | phase) / u64::from(*share);
-            slots.push(place << 32 | u64::from(rank));
+            slots.push((place << 32) | u64::from(rank));
         }
     }
+
     slots.sort_unstable();
     slots.into_iter().map(|slot| slot as u32).collect()
 }
