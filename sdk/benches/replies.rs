@@ -7,7 +7,7 @@
 //! there are enough of them. "threads" is a pick by several threads at once, beside one atomic
 //! counter that they share. Medians of rounds, in CPU time of the thread.
 
-#![allow(clippy::print_stdout)]
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::hint::black_box;
 use std::sync::Arc;

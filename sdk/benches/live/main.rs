@@ -9,7 +9,15 @@
 //! one proxy, which therefore sees every call. Options: `--seconds N`, `--rate-percent N`,
 //! `--clients N`, `--envoy PATH` (default: the one that `cargo verify` installs).
 
-#![allow(clippy::print_stdout, clippy::print_stderr, clippy::unwrap_used)]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a benchmark prints its results"
+)]
+#![allow(
+    clippy::unwrap_used,
+    reason = "a benchmark that cannot be set up has nothing to measure"
+)]
 
 mod envoy;
 mod servers;

@@ -13,7 +13,7 @@
 //! `changes`, `bytes`, `bound`, `threads`, `updates`, `pingora`). pingora's part is a package of
 //! its own, compiled when it is first asked for.
 
-#![allow(clippy::print_stdout)]
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 mod changes;
 mod load;

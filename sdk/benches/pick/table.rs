@@ -291,7 +291,7 @@ pub(crate) fn bytes(sizes: &[usize]) {
         for (name, policy) in policies(*size) {
             let mut picker = None;
             let held = allocation_counter::measure(|| {
-                picker = policy.build(&EndpointSet::whole(Arc::clone(&snapshot)), 1)
+                picker = policy.build(&EndpointSet::whole(Arc::clone(&snapshot)), 1);
             });
             println!(
                 "{name:<20} {size:>8} {:>9.1}",
