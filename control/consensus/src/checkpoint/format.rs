@@ -96,8 +96,7 @@ pub(crate) fn write(
 pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
     let mut head = [0; 16];
     let mut from = from.take(len);
-    from.read_exact(&mut head)
-        .map_err(|_| damaged("it ends within its head"))?;
+    read_part(&mut from, &mut head, "it ends within its head")?;
     if &head[..8] != MAGIC {
         return Err(damaged("it does not begin like a checkpoint"));
     }
@@ -113,8 +112,7 @@ pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
     let mut hash = XxHash3_64::new();
     hash.write(&head);
     let mut meta = vec![0; meta_len as usize];
-    from.read_exact(&mut meta)
-        .map_err(|_| damaged("it ends within its head"))?;
+    read_part(&mut from, &mut meta, "it ends within its head")?;
     hash.write(&meta);
     let state_len = len - state_at - CHECKSUM_LEN;
     let mut left = state_len;
@@ -123,14 +121,12 @@ pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
         let n = buffer
             .len()
             .min(usize::try_from(left).unwrap_or(usize::MAX));
-        from.read_exact(&mut buffer[..n])
-            .map_err(|_| damaged("it is shorter than its length"))?;
+        read_part(&mut from, &mut buffer[..n], "it is shorter than its length")?;
         hash.write(&buffer[..n]);
         left -= n as u64;
     }
     let mut sum = [0; CHECKSUM_LEN as usize];
-    from.read_exact(&mut sum)
-        .map_err(|_| damaged("its checksum is missing"))?;
+    read_part(&mut from, &mut sum, "its checksum is missing")?;
     if u64::from_le_bytes(sum) != hash.finish() {
         return Err(damaged("its checksum does not match"));
     }
@@ -146,6 +142,15 @@ pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
         meta,
         state_at,
         state_len,
+    })
+}
+
+/// Fills `part` from a checkpoint. A checkpoint that cannot be read counts as damaged, and
+/// `if_short` describes one that ends too early.
+fn read_part(from: &mut impl Read, part: &mut [u8], if_short: &str) -> io::Result<()> {
+    from.read_exact(part).map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => damaged(if_short),
+        _ => damaged(&format!("reading it failed: {error}")),
     })
 }
 
@@ -179,6 +184,33 @@ mod tests {
             b"the state"
         );
         assert_eq!(layout.meta, Meta::default());
+    }
+
+    #[test]
+    fn a_failed_read_is_named_as_the_cause() {
+        struct BadSector;
+
+        impl Read for BadSector {
+            fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+                Err(io::Error::other("bad sector"))
+            }
+        }
+
+        let bytes = checkpoint(b"the state");
+        let len = bytes.len() as u64;
+
+        let unreadable = verify(&mut bytes[..8].chain(BadSector), len).unwrap_err();
+        assert_eq!(unreadable.kind(), io::ErrorKind::InvalidData);
+        assert!(
+            unreadable.to_string().ends_with("bad sector"),
+            "{unreadable}"
+        );
+
+        let short = verify(&mut &bytes[..8], len).unwrap_err();
+        assert!(
+            short.to_string().ends_with("it ends within its head"),
+            "{short}"
+        );
     }
 
     #[test]
