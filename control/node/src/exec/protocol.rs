@@ -345,8 +345,29 @@ mod tests {
         }
 
         #[test]
-        fn invalid_input_is_rejected_without_a_panic(bytes: Vec<u8>, key: String) {
-            let _ = (JobCall::read(&bytes), Job::read(&bytes), keys_of("p").read(&key));
+        fn arbitrary_input_is_rejected(bytes: Vec<u8>, key: String) {
+            prop_assert!(JobCall::read(&bytes).is_err());
+            prop_assert!(Job::read(&bytes).is_err());
+            prop_assert_eq!(keys_of("p").read(&key), None);
+        }
+
+        #[test]
+        fn a_cut_announcement_or_job_is_rejected(cut: prop::sample::Index) {
+            let call = br#"{"Prefix":"_rexec","Session":"s"}"#;
+            prop_assert!(JobCall::read(call).is_ok());
+            prop_assert!(JobCall::read(&call[..cut.index(call.len())]).is_err());
+
+            let job = br#"{"Command":"uptime","Wait":1000000000}"#;
+            prop_assert!(Job::read(job).is_ok());
+            prop_assert!(Job::read(&job[..cut.index(job.len())]).is_err());
+        }
+
+        #[test]
+        fn a_key_with_an_unknown_last_part_is_rejected(last in "[g-z][a-z]{4,8}") {
+            let keys = keys_of("p");
+            for key in [format!("p/s/n1/{last}"), format!("p/s/n1/out/{last}")] {
+                prop_assert_eq!(keys.read(&key), None);
+            }
         }
     }
 }
