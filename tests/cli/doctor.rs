@@ -70,6 +70,7 @@ fn register(node: &Node, service: &Value) {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     let node = Node::dev();
     let facade = Facade::of(node.http);

@@ -309,7 +309,9 @@ fn a_node_runs_at_most_16_remote_programs() {
         refused.stdout, "    n1: callboard: 16 remote commands are already running on this node\n",
         "{refused:?}"
     );
-    running.iter().for_each(|(client, _)| client.terminate());
+    for (client, _) in &running {
+        client.terminate();
+    }
     for (mut client, pid) in running {
         let _ = client.wait(LONG);
         until_ended(pid);

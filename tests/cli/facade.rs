@@ -71,10 +71,11 @@ fn answer(mut stream: TcpStream, node: Http, changes: &Mutex<Vec<Change>>) -> io
             Value::String(text) if *changed == "date" => date = Some(text.clone()),
             // Metrics are no JSON.
             Value::String(text) if *changed == path && path == "/metrics" => {
-                body = text.clone().into_bytes()
+                body = text.clone().into_bytes();
             }
             Value::Null if *changed == path && place.is_empty() => {
-                (status, body) = (404, Vec::new())
+                status = 404;
+                body = Vec::new();
             }
             value if *changed == path => {
                 let mut answer = serde_json::from_slice(&body).unwrap_or_default();

@@ -179,9 +179,9 @@ fn limits_follow_a_reload_and_an_incomplete_tree_is_reported() {
     );
     assert_eq!(at(&node, "kv get -keys big/").stdout.lines().count(), 7);
 
-    ["1", "2"]
-        .iter()
-        .for_each(|value| drop(node.put("/v1/kv/a", value.as_bytes())));
+    for value in &["1", "2"] {
+        drop(node.put("/v1/kv/a", value.as_bytes()));
+    }
     let versions = || {
         at(&node, "kv history -format name a")
             .stdout

@@ -15,6 +15,10 @@ const ANONYMOUS: &str = "/v1/acl/token/00000000-0000-0000-0000-000000000002";
 
 #[test]
 #[ignore = "needs Consul: cargo verify"]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn import_keeps_all_rights_and_lists_what_it_cannot_copy() {
     let acl = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MANAGEMENT}" }} }}"#

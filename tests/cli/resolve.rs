@@ -59,6 +59,10 @@ fn check(node: &Node, line: &str, expect: &[(&str, u64, &str)]) {
 }
 
 #[test]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn calls_are_divided_by_the_rules_of_the_registry() {
     let node = Node::dev();
     check_error(&node, "resolve web", 3, "there is no service \"web\"");

@@ -29,7 +29,10 @@ pub(crate) fn arguments(line: &str) -> Vec<String> {
     let mut begun = false;
     for letter in line.chars() {
         match letter {
-            '\'' => (quoted, begun) = (!quoted, true),
+            '\'' => {
+                quoted = !quoted;
+                begun = true;
+            }
             ' ' if !quoted => {
                 if begun {
                     words.push(std::mem::take(&mut word));

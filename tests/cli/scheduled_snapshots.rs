@@ -35,9 +35,9 @@ fn next(server: &Member, known: &[PathBuf]) -> PathBuf {
 fn retention_spares_the_snapshots_of_a_lost_cluster_which_restore_it() {
     let directory = tempfile::tempdir().unwrap();
     let lost = start("lost", directory.path(), "1s");
-    ["1", "2"]
-        .iter()
-        .for_each(|value| drop(lost.put("/v1/kv/a", value.as_bytes())));
+    for value in &["1", "2"] {
+        drop(lost.put("/v1/kv/a", value.as_bytes()));
+    }
     let mut files = Vec::new();
     (0..3).for_each(|_| files.push(next(&lost, &files)));
     drop(lost);
@@ -72,10 +72,12 @@ fn doctor_warns_of_an_old_snapshot_at_any_node() {
     server.restart();
     let others = [("agent", &[][..]), ("s2", &["-server"])]
         .map(|(name, flags)| Member::start(name, directory.path(), flags));
-    others.iter().for_each(|other| other.join(&server));
-    others
-        .iter()
-        .for_each(|other| until_printed(other, "doctor", &["the last snapshot on s1 is"]));
+    for other in &others {
+        other.join(&server);
+    }
+    for other in &others {
+        until_printed(other, "doctor", &["the last snapshot on s1 is"]);
+    }
     assert_eq!(
         next(&server, &[]),
         file,
@@ -85,13 +87,13 @@ fn doctor_warns_of_an_old_snapshot_at_any_node() {
         .unwrap()
         .set_modified(SystemTime::now() - Duration::from_secs(3 * 3600))
         .unwrap();
-    others.iter().for_each(|other| {
+    for other in &others {
         until_printed(
             other,
             "doctor",
             &["warn snapshots: the last snapshot on s1 is 3h"],
-        )
-    });
+        );
+    }
 }
 
 #[test]

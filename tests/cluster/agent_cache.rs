@@ -90,7 +90,7 @@ fn an_agent_without_servers_gives_nothing_that_is_refuted_or_too_old() {
     std::thread::scope(|scope| {
         for (token, key, header, status) in cases {
             scope.spawn(move || {
-                assert_eq!(read(token, key, header).status, status, "{key} {header}")
+                assert_eq!(read(token, key, header).status, status, "{key} {header}");
             });
         }
     });

@@ -12,6 +12,10 @@ use serde_json::{Value, json};
 use crate::readable_secrets::ask;
 
 #[test]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn writes_and_refusals_are_logged_without_secrets_and_values() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(format!("audit/{name}.json"));

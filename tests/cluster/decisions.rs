@@ -252,7 +252,9 @@ fn drain_under_load(site: &Site, token: &str) {
         let _end = End(&ended);
         scope.spawn(|| {
             while !ended.load(Ordering::Acquire) {
-                upstreams.iter().for_each(|upstream| drop(post(upstream)));
+                for upstream in &upstreams {
+                    drop(post(upstream));
+                }
                 rounds.fetch_add(1, Ordering::AcqRel);
             }
         });
@@ -392,7 +394,7 @@ fn decisions_end_the_stated_time_after_the_instance_is_gone() {
         drop(node.http.put_json(
             "/v1/agent/service/register",
             &json!({"Name": "web", "ID": id}),
-        ))
+        ));
     };
     let decided = || -> BTreeMap<String, Value> {
         let rows = node.http.get("/v1/decisions").ok().json();

@@ -130,7 +130,7 @@ fn no_write_deposes_the_leader() {
                     send(admin, token, "PUT", "/v1/config", body)
                         .text()
                         .contains(refusal)
-                )
+                );
             });
         }
     });

@@ -304,11 +304,13 @@ fn the_last_server_of_a_lost_majority_recovers_by_a_file() {
         .and_then(|rows| rows.iter().find(|row| row["Node"] == "s3"))
         .expect("s3")
         .clone();
-    servers.iter_mut().for_each(|server| server.process.kill());
+    for server in &mut servers {
+        server.process.kill();
+    }
     let folder = dir.path().join("s3/raft");
     std::fs::create_dir_all(&folder).expect("creating the directory succeeds");
     let write = |rows: &Value| {
-        std::fs::write(folder.join("peers.json"), rows.to_string()).expect("writing succeeds")
+        std::fs::write(folder.join("peers.json"), rows.to_string()).expect("writing succeeds");
     };
     write(&json!([{"id": "unknown", "address": "127.0.0.1:1"}]));
     let log = refused_start("s3", &dir.path().join("s3"), &["-server"]);

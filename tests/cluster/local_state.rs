@@ -92,6 +92,10 @@ fn call_until(ended: &AtomicBool, agent: Http) -> usize {
 }
 
 #[test]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     let outage =
         length::from_env(OUTAGE_VARIABLE, OUTAGE).unwrap_or_else(|error| panic!("{error}"));
@@ -184,7 +188,9 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
             rows.len() == SERVICES && rows.iter().all(|row| row["Node"]["Address"] == "127.0.0.9")
         });
 
-        servers.iter_mut().for_each(|server| server.process.kill());
+        for server in &mut servers {
+            server.process.kill();
+        }
         let down = Instant::now();
         register(&host, &web(SERVICES + 1));
         host.put("/v1/agent/service/deregister/web-1", b"");

@@ -56,7 +56,7 @@ fn the_log_checks_and_peers_go_on_while_clients_are_refused() {
                 .request("PUT", path, body)
                 .expect("the server responds")
                 .ok(),
-        )
+        );
     };
     put("/v1/kv/key", b"");
     let mut held = Vec::new();

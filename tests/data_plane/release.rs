@@ -116,9 +116,9 @@ impl Site {
         servers[1..]
             .iter()
             .for_each(|member| member.join(&servers[0]));
-        servers
-            .iter_mut()
-            .for_each(|member| member.http = member.http.with_token(MANAGEMENT));
+        for member in &mut servers {
+            member.http = member.http.with_token(MANAGEMENT);
+        }
         let agent = servers.pop().unwrap();
         wait_for_voters(&servers);
         wait_for_leader(&agent);

@@ -67,7 +67,7 @@ impl Site {
             match self.host(name).run(commands) {
                 Ok(printed) if shows(&printed, expected) => return,
                 _ if is_read && start.elapsed() < LIMIT => {
-                    std::thread::sleep(Duration::from_millis(300))
+                    std::thread::sleep(Duration::from_millis(300));
                 }
                 Ok(printed) | Err(printed) => {
                     panic!("on {name}:\n{commands}\nprinted:\n{printed}\nexpected:\n{expected}")

@@ -127,11 +127,15 @@ impl Calls {
 
 /// Instances that die, join and turn critical, weights and config entries. Returns the instances
 /// `a` and `b`.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn follows_instances_and_rules(http: &Http, calls: &mut Calls, ring: Ring) -> [Greeter; 2] {
     let [a, b, c, d] = ["a", "b", "c", "d"].map(Greeter::start);
-    [&a, &b, &c]
-        .iter()
-        .for_each(|one| one.register(http, "greeter", &json!({})));
+    for one in &[&a, &b, &c] {
+        one.register(http, "greeter", &json!({}));
+    }
     calls.until_only("all instances are called alike", &["a", "b", "c"]);
     // Envoy refuses calls until it has the first instance.
     calls.failed.clear();
@@ -227,9 +231,13 @@ fn follows_instances_and_rules(http: &Http, calls: &mut Calls, ring: Ring) -> [G
         "service-resolver",
         json!({"Failover": {"*": {"Service": "spare"}}}),
     );
-    [&a, &b, &d].iter().for_each(|one| one.turn(http, "fail"));
+    for one in &[&a, &b, &d] {
+        one.turn(http, "fail");
+    }
     calls.until_only("the failover is called", &["s"]);
-    [&a, &b].iter().for_each(|one| one.turn(http, "pass"));
+    for one in &[&a, &b] {
+        one.turn(http, "pass");
+    }
     a.register(http, "greeter", &json!({}));
     calls.until_only("and left again", &["a", "b"]);
     calls.allow_early_routes();
@@ -414,9 +422,9 @@ fn envoy_follows_the_rules_that_grpc_ignores() {
     let program = tools::ENVOY.program();
     let node = Node::dev_with(&["-grpc-port", &free_port().to_string()]);
     let instances = ["a", "b"].map(Greeter::start);
-    instances
-        .iter()
-        .for_each(|one| one.register(&node.http, "greeter", &json!({})));
+    for one in &instances {
+        one.register(&node.http, "greeter", &json!({}));
+    }
     let (_envoy, upstream) = envoy_for_greeter(&program, &node.http);
     let subsets = json!({"a": {"Filter": "Service.ID == a"}, "b": {"Filter": "Service.ID == b"}});
     let mut resolver = json!({"Kind": "service-resolver", "Name": "greeter", "Subsets": subsets, "DefaultSubset": "a"});
@@ -559,9 +567,9 @@ fn no_call_fails_when_rules_changed_while_the_client_had_no_node() {
     };
     let node = start();
     let instances = ["a", "b"].map(Greeter::start);
-    instances
-        .iter()
-        .for_each(|one| one.register(&node.http, "greeter", &json!({})));
+    for one in &instances {
+        one.register(&node.http, "greeter", &json!({}));
+    }
     let subsets = json!({"a": {"Filter": "Service.ID == a"}, "b": {"Filter": "Service.ID == b"}});
     node.http.put_json(
         "/v1/config",

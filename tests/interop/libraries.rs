@@ -76,9 +76,9 @@ fn long_a_pool_of_sqlx_follows_the_primary() {
         });
     }
     stop(&mut program, Signal::TERM);
-    servers
-        .into_iter()
-        .for_each(|(mut server, _data)| stop(&mut server, Signal::INT));
+    for (mut server, _data) in servers {
+        stop(&mut server, Signal::INT);
+    }
 }
 
 #[test]

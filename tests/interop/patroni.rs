@@ -30,6 +30,10 @@ const LEADER: &str = "/v1/kv/service/batman/leader";
 
 #[test]
 #[ignore = "needs Python packages and PostgreSQL: cargo verify long clients"]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn long_patroni_fails_over_when_its_leader_is_killed() {
     let environment = tools::PATRONI.file(".");
     let programs = needs::postgres();

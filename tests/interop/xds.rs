@@ -96,7 +96,9 @@ fn grpc_in_python_follows_instances_and_rules() {
         start(&python, "rules", &one, &[]),
         start(&python, "zones", &other, &["-zone", "x"]),
     ];
-    scripts.into_iter().for_each(|script| drop(finish(script)));
+    for script in scripts {
+        drop(finish(script));
+    }
     let mut client = Client::new("grpcio, by xDS").tried_with(&version_of(&python, "grpcio"));
     client.did(
         "weights, critical instances, the own zone first, and a service that is registered during \

@@ -177,9 +177,12 @@ fn envoy_routes_by_each_condition() {
         ),
         (header(json!({"Regex": "x+"})), "xx", "xy"),
     ];
-    let called = |request: &str| match request.starts_with('/') {
-        true => stage.called(request, &[]),
-        false => stage.called("/", &[("x-user", request)]),
+    let called = |request: &str| {
+        if request.starts_with('/') {
+            stage.called(request, &[])
+        } else {
+            stage.called("/", &[("x-user", request)])
+        }
     };
     for (condition, yes, no) in cases {
         let to = json!({"Service": "other", "ServiceSubset": "c"});

@@ -36,9 +36,9 @@ fn clients_follow_a_verdict_and_leave_an_empty_subset() {
     let node = node();
     let http = &node.http;
     let instances = ["a", "b"].map(Greeter::start);
-    instances
-        .iter()
-        .for_each(|instance| instance.register(http, "greeter", &json!({})));
+    for instance in &instances {
+        instance.register(http, "greeter", &json!({}));
+    }
     let (_proxy, upstream) = envoy_for_greeter(&program, http);
     let mut direct = Calls::start(&mut script(&python, "calls", http), http);
     let mut proxied = Calls::start(

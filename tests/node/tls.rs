@@ -44,9 +44,10 @@ fn ask(port: u16, trusted: &Path, arguments: &[&str], more: &[&str]) -> Result<S
     // Flags go first, because everything after a key is a value.
     let (command, words) = arguments.split_at(arguments.len().min(2));
     let output = run(trusted, &[command, &connection, more, words].concat());
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 

@@ -171,8 +171,9 @@ fn sections(text: &str) -> BTreeMap<String, String> {
         }
     }
     // Sections are separated by an empty line.
-    all.values_mut()
-        .for_each(|section| section.truncate(section.trim_end().len() + 1));
+    for section in all.values_mut() {
+        section.truncate(section.trim_end().len() + 1);
+    }
     all
 }
 

@@ -62,9 +62,9 @@ impl FailingService {
         let (running, dropped) = mpsc::channel();
         std::thread::spawn(move || {
             for status in [500, 200, 500, 200, 500].into_iter().cycle() {
-                backends
-                    .iter()
-                    .for_each(|backend| backend.set_status(status));
+                for backend in &backends {
+                    backend.set_status(status);
+                }
                 let called = api.request("GET", "/", b"");
                 if dropped.recv_timeout(PAUSE) != Err(RecvTimeoutError::Timeout) {
                     return;

@@ -317,9 +317,10 @@ impl Server {
         // The ports belong to the agent.
         let mut others = flags.iter();
         while let Some(flag) = others.next() {
-            match flag.ends_with("-port") {
-                true => drop(others.next()),
-                false => drop(command.arg(flag)),
+            if flag.ends_with("-port") {
+                others.next();
+            } else {
+                command.arg(flag);
             }
         }
         // Nothing but the port is needed from the server, whose tokens only the test knows.

@@ -17,9 +17,10 @@ pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, 
     let program = binaries::control();
     let flags = [&["-server", "-bootstrap-expect", "3"], flags].concat();
     let start = |name: &str, inside: bool| {
-        let (address, command) = match inside {
-            true => (&network.far, network.inside(&program)),
-            false => (&network.near, Command::new(&program)),
+        let (address, command) = if inside {
+            (&network.far, network.inside(&program))
+        } else {
+            (&network.near, Command::new(&program))
         };
         Member::at(
             address,

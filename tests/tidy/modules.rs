@@ -193,7 +193,7 @@ impl Reader {
         for token in tokens {
             match token {
                 TokenTree::Punct(punct) if punct.as_char() == ':' && !path.is_empty() => {
-                    colons += 1
+                    colons += 1;
                 }
                 TokenTree::Ident(ident) => {
                     if colons != 2 {

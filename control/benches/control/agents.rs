@@ -82,6 +82,10 @@ async fn load(pid: u32) -> Result<f64> {
     Ok((cpu(pid)? - before).as_secs_f64() / begun.elapsed().as_secs_f64() * 100.0)
 }
 
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 pub(crate) async fn measure(table: &mut Table) -> Result<()> {
     let dir = folder()?;
     let gossip = free_port().to_string();

@@ -85,9 +85,10 @@ impl fmt::Display for Table {
             let least = row.ours.iter().copied().fold(f64::INFINITY, f64::min);
             let most = row.ours.iter().copied().fold(f64::NEG_INFINITY, f64::max);
             let other = median(&row.beside);
-            let (beside, ratio) = match row.beside.is_empty() {
-                true => (String::new(), String::new()),
-                false => (figure(other), format!("{:.2}x", ours / other)),
+            let (beside, ratio) = if row.beside.is_empty() {
+                (String::new(), String::new())
+            } else {
+                (figure(other), format!("{:.2}x", ours / other))
             };
             let (aim, met) = match row.aim {
                 Aim::AtLeast(aim) => (format!(">={}", figure(aim)), Some(ours >= aim)),

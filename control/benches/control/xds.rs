@@ -87,9 +87,12 @@ impl Client {
 
     fn ask(&mut self, kind: &str, nonce: &str) -> Result<()> {
         let is_target = kind.ends_with("Cluster") || kind == ENDPOINTS;
-        let name = |service: &String| match is_target {
-            true => format!("{service}/{service}.default.default.dc1"),
-            false => service.clone(),
+        let name = |service: &String| {
+            if is_target {
+                format!("{service}/{service}.default.default.dc1")
+            } else {
+                service.clone()
+            }
         };
         let names = self.names.iter().map(name).collect();
         let ask = Ask {

@@ -154,18 +154,20 @@ async fn nodes(flags: Nodes) -> Result<(), Failure> {
                 text(row, "Datacenter"),
             ]
         };
-        match detailed {
-            true => [
+        if detailed {
+            [
                 begin(&id),
                 vec![pairs(&row["TaggedAddresses"]), pairs(&row[meta])],
             ]
-            .concat(),
-            false => begin(id.split('-').next().unwrap_or_default()),
+            .concat()
+        } else {
+            begin(id.split('-').next().unwrap_or_default())
         }
     };
-    let head = match detailed {
-        true => cells(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"]),
-        false => cells(["Node", "ID", "Address", "DC"]),
+    let head = if detailed {
+        cells(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"])
+    } else {
+        cells(["Node", "ID", "Address", "DC"])
     };
     write(table(&[vec![head], found.iter().map(line).collect()].concat()).as_bytes())
 }

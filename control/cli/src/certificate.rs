@@ -15,7 +15,7 @@ pub(crate) async fn presented(
     let handshake = settings.presented_certificates(server);
     let chain = tokio::time::timeout(std::time::Duration::from_secs(5), handshake).await;
     let chain = chain
-        .map_err(|_| "no response within 5s".to_owned())?
+        .map_err(|_elapsed| "no response within 5s".to_owned())?
         .map_err(|error| error.to_string())?;
     let own = chain.first().and_then(|der| Certificate::from_der(der));
     own.ok_or_else(|| "the server presents no readable certificate".to_owned())

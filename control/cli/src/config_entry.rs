@@ -248,9 +248,10 @@ async fn names(list: List) -> CommandResult {
     let target = Target::of("/v1/config/", &list.kind).maybe("filter", list.filter.as_deref());
     let found = rows(list.client.api()?.json(&doing, target).await?);
     let mut names = found.iter().map(|row| text(row, "Name"));
-    match list.shape.is_data() {
-        true => list.shape.print(&found, names)?,
-        false => names.try_for_each(print_line)?,
+    if list.shape.is_data() {
+        list.shape.print(&found, names)?;
+    } else {
+        names.try_for_each(print_line)?;
     }
     Ok(0)
 }

@@ -45,18 +45,24 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
     }) = &arguments.command;
     check_owner(folder)?;
     let result = match &arguments.command {
-        DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| match changed {
-            true => "Converted the log for Callboard 0.3.0",
-            false => "Nothing to convert: Callboard 0.3.0 can use this directory",
+        DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| {
+            if changed {
+                "Converted the log for Callboard 0.3.0"
+            } else {
+                "Nothing to convert: Callboard 0.3.0 can use this directory"
+            }
         }),
         DataDirCommand::Truncate { consent, .. } => {
             consent.require(&format!(
                 "Discard the log in {} from its first damage on?",
                 folder.display()
             ))?;
-            offline::truncate(folder).map(|changed| match changed {
-                true => "Removed the damaged part of the log",
-                false => "Found no damage in the log",
+            offline::truncate(folder).map(|changed| {
+                if changed {
+                    "Removed the damaged part of the log"
+                } else {
+                    "Found no damage in the log"
+                }
             })
         }
     };

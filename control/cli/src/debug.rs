@@ -102,15 +102,17 @@ pub(crate) async fn run(debug: Debug) -> CommandResult {
         (Capture::Host, "host.json", "/v1/agent/host"),
         (Capture::Members, "members.json", "/v1/agent/members"),
     ];
-    for (capture, name, target) in single.into_iter().filter(|(capture, ..)| wants(*capture)) {
-        let _ = capture;
-        capture_response(&api, name, target, &mut pieces, &mut missing).await?;
+    for (capture, name, target) in single {
+        if wants(capture) {
+            capture_response(&api, name, target, &mut pieces, &mut missing).await?;
+        }
     }
     print_note(format!("capturing for {duration:?}"));
     let logs = async {
-        match wants(Capture::Logs) {
-            true => log(&api, duration).await,
-            false => Ok(Vec::new()),
+        if wants(Capture::Logs) {
+            log(&api, duration).await
+        } else {
+            Ok(Vec::new())
         }
     };
     let numbers = async {

@@ -51,7 +51,7 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
                 Some(Some(false)) => {}
                 // `clap` reports the unknown flag.
                 Some(None) => {
-                    written.push(format!("--{text}", text = text.trim_start_matches('-')).into())
+                    written.push(format!("--{text}", text = text.trim_start_matches('-')).into());
                 }
             },
             // A boolean flag: its value follows `=` or is omitted.
@@ -75,7 +75,7 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
             },
             // A word that looks like a negative number is a value.
             None if words && text[1..].bytes().all(|byte| byte.is_ascii_digit()) => {
-                written.push(argument)
+                written.push(argument);
             }
             // Short flags, help, and unknown flags.
             _ if text.len() == 2 => written.push(argument),

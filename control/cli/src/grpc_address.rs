@@ -35,9 +35,10 @@ impl GrpcAddress {
 
     /// `HOST:PORT`.
     pub(crate) fn authority(&self) -> String {
-        match self.host.contains(':') {
-            true => format!("[{}]:{}", self.host, self.port),
-            false => format!("{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            format!("[{}]:{}", self.host, self.port)
+        } else {
+            format!("{}:{}", self.host, self.port)
         }
     }
 }
@@ -95,20 +96,21 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
                 "The token lacks agent:read; assuming the usual gRPC port. Set -grpc-addr for \
                  another one",
             );
-            match api
+            if api
                 .client
                 .servers()
                 .iter()
                 .any(callboard::http::Address::is_https)
             {
-                true => Ports {
+                Ports {
                     plain: None,
                     tls: Some(8503),
-                },
-                false => Ports {
+                }
+            } else {
+                Ports {
                     plain: Some(8502),
                     tls: None,
-                },
+                }
             }
         }
         ports => ports?,

@@ -54,10 +54,13 @@ pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
 /// Bounds the memory for a JSON document before it is parsed: the number of its rows, which lie
 /// within `depth` lists and objects, and the values of each row.
 pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
-    let check = |row: &str| match row.len() > CONTAINERS_MAX {
-        true => check_json_size(row)
-            .map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error)),
-        false => Ok(()),
+    let check = |row: &str| {
+        if row.len() > CONTAINERS_MAX {
+            check_json_size(row)
+                .map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error))
+        } else {
+            Ok(())
+        }
     };
     let mut level = 0_usize;
     let mut rows = 1;
@@ -73,7 +76,7 @@ pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
             b']' | b'}' => level = level.saturating_sub(1),
             b',' if level == depth => {
                 check(&text[start..at])?;
-                rows = rows + 1;
+                rows += 1;
                 start = at;
                 if rows > ROWS_MAX {
                     return Err(Failure::usage(format!(

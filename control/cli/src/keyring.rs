@@ -92,9 +92,10 @@ async fn list(api: &Api, target: Target, primary: bool) -> CommandResult {
     print_line("==> Gathering installed encryption keys...")?;
     let found = rows(api.json("error", target).await?);
     for pool in &found {
-        let name = match pool["WAN"] == true {
-            true => "WAN".to_owned(),
-            false => format!("{} (LAN)", text(pool, "Datacenter")),
+        let name = if pool["WAN"] == true {
+            "WAN".to_owned()
+        } else {
+            format!("{} (LAN)", text(pool, "Datacenter"))
         };
         print_line(format!("\n{name}:"))?;
         for (node, message) in pool["Messages"].as_object().into_iter().flatten() {

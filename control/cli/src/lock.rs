@@ -198,9 +198,10 @@ async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result
 
 /// Waits forever if the time is zero.
 async fn pause(time: Duration) {
-    match time.is_zero() {
-        true => std::future::pending().await,
-        false => tokio::time::sleep(time).await,
+    if time.is_zero() {
+        std::future::pending().await;
+    } else {
+        tokio::time::sleep(time).await;
     }
 }
 

@@ -66,9 +66,10 @@ pub(crate) async fn run(members: Members) -> CommandResult {
     }
     let detailed = members.detailed || members.shape.is_wide();
     let lines: Vec<Vec<String>> = found.iter().map(|member| line(member, detailed)).collect();
-    let head = match detailed {
-        true => cells(["Node", "Address", "Status", "Tags"]),
-        false => cells([
+    let head = if detailed {
+        cells(["Node", "Address", "Status", "Tags"])
+    } else {
+        cells([
             "Node",
             "Address",
             "Status",
@@ -78,7 +79,7 @@ pub(crate) async fn run(members: Members) -> CommandResult {
             "DC",
             "Partition",
             "Segment",
-        ]),
+        ])
     };
     write(table(&[vec![head], lines].concat()).as_bytes())?;
     Ok(0)

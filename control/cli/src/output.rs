@@ -54,9 +54,10 @@ pub fn print_line(line: impl AsRef<str>) -> Result<(), Failure> {
 /// # Errors
 /// As [`write`].
 pub(crate) fn write_value(bytes: &[u8]) -> Result<(), Failure> {
-    match io::stdout().is_terminal() {
-        true => write(printable::lines(&String::from_utf8_lossy(bytes)).as_bytes()),
-        false => write(bytes),
+    if io::stdout().is_terminal() {
+        write(printable::lines(&String::from_utf8_lossy(bytes)).as_bytes())
+    } else {
+        write(bytes)
     }
 }
 

@@ -132,11 +132,12 @@ async fn run_handler(program: &[String], by_shell: bool, found: &Found) -> Resul
         let _ = input.write_all(found.line().as_bytes()).await;
     }
     let status = child.wait().await.map_err(|error| failed(&error))?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(Failure::new(
+    if status.success() {
+        Ok(())
+    } else {
+        Err(Failure::new(
             Kind::Failed,
             format!("Error executing handler: {status}"),
-        )),
+        ))
     }
 }

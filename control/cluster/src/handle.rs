@@ -131,8 +131,8 @@ impl Cluster {
                 answer,
             })
             .await
-            .map_err(|_| Error::Stopping)?;
-        let outcome = outcome.await.map_err(|_| Error::Stopping)??;
+            .map_err(|_closed| Error::Stopping)?;
+        let outcome = outcome.await.map_err(|_closed| Error::Stopping)??;
         if self.is_leader() {
             self.shared.commit_timings.record(begun);
         }

@@ -115,9 +115,12 @@ impl Sender {
             .clone()
             .send_request(request)
             .await
-            .map_err(|error| match self.tasks.0.is_cancelled() {
-                true => "the server does not respond".into(),
-                false => error.into(),
+            .map_err(|error| {
+                if self.tasks.0.is_cancelled() {
+                    "the server does not respond".into()
+                } else {
+                    error.into()
+                }
             })
     }
 

@@ -173,7 +173,7 @@ mod tests {
         let write = |path: &Path| {
             own.iter()
                 .chain(&others)
-                .for_each(|name| fs::write(path.join(name), "").unwrap())
+                .for_each(|name| fs::write(path.join(name), "").unwrap());
         };
         let count = |path: &Path, names: &[&str]| {
             names.iter().filter(|name| path.join(name).exists()).count()

@@ -127,7 +127,7 @@ impl Raft {
         &self,
     ) -> Result<(MutexGuard<'_, ()>, openraft::Membership<u64, BasicNode>), Error> {
         let turn = tokio::time::timeout(CHANGE_WAIT_MAX, self.shared.changing.lock()).await;
-        let turn = turn.map_err(|_| Error::Membership {
+        let turn = turn.map_err(|_elapsed| Error::Membership {
             reason: "another change is under way".to_owned(),
         })?;
         let engine = self.engine();

@@ -543,6 +543,7 @@ impl Raft {
         }
         let checkpoints = Arc::clone(&self.shared.checkpoints);
         // Waits for a checkpoint that is being written.
+        // This fails only if the runtime is stopping too.
         let _ = unblock(checkpoints.folder(), move || checkpoints.close()).await;
         self.shared.log.close().await;
         let mut dir = self.shared.dir.lock();

@@ -115,28 +115,10 @@ pub(crate) fn run(
             append_max: options.election_max,
             log: log.clone(),
         };
-        let followed = log
-            .vote()
-            .is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
-        let lease = if followed || log.needs_repair {
-            options.election_max
-        } else {
-            Duration::ZERO
-        };
-        let abstention = Arc::new(Abstention::new(Instant::now() + lease, log.needs_repair));
+        let abstention = Arc::new(initial_abstention(&log, node_id, &options));
         let quiet = QuietUntil::new(abstention.lease_end());
         let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
-            Ok(()) => openraft::Raft::new(
-                node_id,
-                Arc::clone(&config),
-                network.clone(),
-                log.clone(),
-                state,
-            )
-            .await
-            .map_err(|fatal| Error::Fatal {
-                reason: fatal.to_string(),
-            }),
+            Ok(()) => start_engine(node_id, &config, &network, state).await,
             Err(error) => Err(error),
         };
         let engine: Engine = match begun {
@@ -211,6 +193,33 @@ pub(crate) fn run(
                 Err(error)
             }
         }
+    })
+}
+
+/// Returns how a starting node abstains from votes. The leader that it followed, or may have
+/// followed if its log is damaged, can still hold a lease that rests on this node.
+fn initial_abstention(log: &LogStore, node_id: u64, options: &Options) -> Abstention {
+    let followed = log
+        .vote()
+        .is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
+    let lease = if followed || log.needs_repair {
+        options.election_max
+    } else {
+        Duration::ZERO
+    };
+    Abstention::new(Instant::now() + lease, log.needs_repair)
+}
+
+async fn start_engine(
+    node_id: u64,
+    config: &Arc<Config>,
+    network: &Network,
+    state: State,
+) -> Result<Engine, Error> {
+    let log = network.log.clone();
+    let started = openraft::Raft::new(node_id, Arc::clone(config), network.clone(), log, state);
+    started.await.map_err(|fatal| Error::Fatal {
+        reason: fatal.to_string(),
     })
 }
 

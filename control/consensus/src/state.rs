@@ -159,16 +159,20 @@ impl State {
                 });
             }
         }
-        let apply = || match bytes > LONG_WORK_BYTES {
-            true => long_work(|| machine.apply(&proposals)),
-            false => machine.apply(&proposals),
+        let apply = || {
+            if bytes > LONG_WORK_BYTES {
+                long_work(|| machine.apply(&proposals))
+            } else {
+                machine.apply(&proposals)
+            }
         };
         // The engine would wait forever for a response from a task that panicked, so a panic
         // becomes an error, which stops it.
-        let mut answers = match proposals.is_empty() {
-            true => Vec::new(),
-            false => catch_unwind(AssertUnwindSafe(apply))
-                .unwrap_or_else(|_| Err(io::Error::other("the machine panicked while applying")))?,
+        let mut answers = if proposals.is_empty() {
+            Vec::new()
+        } else {
+            catch_unwind(AssertUnwindSafe(apply))
+                .unwrap_or_else(|_| Err(io::Error::other("the machine panicked while applying")))?
         };
         if answers.len() != proposals.len() {
             return Err(io::Error::other(format!(

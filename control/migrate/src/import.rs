@@ -70,10 +70,10 @@ impl Source {
                 match defaults::widening(&remote, target).await {
                     Ok(None) => {}
                     Ok(Some(setting)) => {
-                        contents.lose(format!("{setting} = deny: the target allows by default"))
+                        contents.lose(format!("{setting} = deny: the target allows by default"));
                     }
                     Err(error) if error.is_denial() => {
-                        contents.leave(format!("the default policy: {error}"))
+                        contents.leave(format!("the default policy: {error}"));
                     }
                     Err(error) => return Err(error),
                 }
@@ -170,10 +170,10 @@ impl<'a> Import<'a> {
             match self.target_keys.holder(name) {
                 _ if change == Change::Same => {}
                 Some(id) => {
-                    _ = self.refused.insert(
+                    self.refused.insert(
                         RowId::key(name),
                         format!("locked in the target by session {id}"),
-                    )
+                    );
                 }
                 None => self.keys_due.push((*name).clone()),
             }

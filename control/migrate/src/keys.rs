@@ -313,11 +313,12 @@ impl Keys {
                     .await?
             }
         };
-        match decode("writing", &response)? {
-            true => Ok(()),
-            false => Err(Error::Conflict(
+        if decode("writing", &response)? {
+            Ok(())
+        } else {
+            Err(Error::Conflict(
                 "another client has changed the key".to_owned(),
-            )),
+            ))
         }
     }
 }

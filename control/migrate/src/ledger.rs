@@ -129,11 +129,11 @@ impl Ledger {
         let page = self.pages.entry(name.clone()).or_default();
         if page.insert(id, entry) != Some(entry) {
             self.unsaved.insert(name.clone());
-            _ = if page.len() < PAGE {
-                self.with_room.insert(name.clone())
+            if page.len() < PAGE {
+                self.with_room.insert(name.clone());
             } else {
-                self.with_room.remove(name)
-            };
+                self.with_room.remove(name);
+            }
         }
     }
 

@@ -81,11 +81,9 @@ impl ConsulData {
     /// If a file cannot be read, or the local state cannot be written.
     pub async fn adopt(&self, local: &LocalState, runner: &Checks, node: &Node) -> io::Result<()> {
         let before: Adopted = serde_json::from_slice(&fs::read(self.folder.join(RECORD))?)?;
-        let (services, checks, states) = (
-            self.files("services")?,
-            self.files("checks")?,
-            self.files("checks/state")?,
-        );
+        let services = self.files("services")?;
+        let checks = self.files("checks")?;
+        let states = self.files("checks/state")?;
         let mut adopted = Adopted {
             digest: digest(&(&services, &checks, &states)).to_string(),
             ..Adopted::default()
@@ -93,38 +91,7 @@ impl ConsulData {
         if adopted.digest == before.digest {
             return Ok(());
         }
-        let check = |file: &Value| -> Result<NewCheck, Invalid> {
-            let new = check(file, &states, node)?;
-            runner.allows(&new.check)?;
-            Ok(new)
-        };
-        let belongs = |check: &Value, service: &Value| {
-            check["Check"]["ServiceID"] == service["Service"]["ID"]
-        };
-        // A service without one of its checks could pass while it is down, so it is adopted with
-        // all or not at all.
-        let whole = |file: &Value| -> Result<_, Invalid> {
-            let own = checks.iter().filter(|check| belongs(check, file));
-            Ok((
-                Some(instance(file)?),
-                own.map(check).collect::<Result<Vec<_>, _>>()?,
-            ))
-        };
-        let mut found: Vec<_> = services
-            .iter()
-            .map(|file| (file, &file["Service"]["ID"], whole(file)))
-            .collect();
-        for file in checks
-            .iter()
-            .filter(|check| !services.iter().any(|service| belongs(check, service)))
-        {
-            found.push((
-                file,
-                &file["Check"]["CheckID"],
-                check(file).map(|new| (None, vec![new])),
-            ));
-        }
-        for (file, id, rows) in found {
+        for Found { file, id, rows } in convert(&services, &checks, &states, runner, node) {
             let (instance, checks) = match rows {
                 Ok(rows) => rows,
                 Err(error) => {
@@ -209,7 +176,7 @@ impl ConsulData {
                         path = %path.display(),
                         %error,
                         "a file of Consul is damaged and not adopted"
-                    )
+                    );
                 }
             }
         }
@@ -247,6 +214,56 @@ fn removals(before: &Adopted, now: &Adopted, node: &Node) -> Vec<Command> {
         })
         .chain(services)
         .collect()
+}
+
+/// A service of Consul with its checks, or a check that belongs to none of its services.
+struct Found<'a> {
+    file: &'a Value,
+    id: &'a Value,
+    rows: Result<(Option<Instance>, Vec<NewCheck>), Invalid>,
+}
+
+/// Converts Consul's files into the rows to register.
+fn convert<'a>(
+    services: &'a [Value],
+    checks: &'a [Value],
+    states: &[Value],
+    runner: &Checks,
+    node: &Node,
+) -> Vec<Found<'a>> {
+    let allowed_check = |file: &Value| -> Result<NewCheck, Invalid> {
+        let new = check(file, states, node)?;
+        runner.allows(&new.check)?;
+        Ok(new)
+    };
+    let mut found = Vec::new();
+
+    // A service without one of its checks could pass while it is down, so it is adopted with all or
+    // not at all.
+    for file in services {
+        let rows = instance(file).and_then(|instance| {
+            let own = checks.iter().filter(|check| belongs(check, file));
+            Ok((
+                Some(instance),
+                own.map(allowed_check).collect::<Result<_, _>>()?,
+            ))
+        });
+        let id = &file["Service"]["ID"];
+        found.push(Found { file, id, rows });
+    }
+
+    for file in checks {
+        if !services.iter().any(|service| belongs(file, service)) {
+            let rows = allowed_check(file).map(|new| (None, vec![new]));
+            let id = &file["Check"]["CheckID"];
+            found.push(Found { file, id, rows });
+        }
+    }
+    found
+}
+
+fn belongs(check: &Value, service: &Value) -> bool {
+    check["Check"]["ServiceID"] == service["Service"]["ID"]
 }
 
 fn instance(file: &Value) -> Result<Instance, Invalid> {

@@ -60,7 +60,7 @@ impl Kubernetes {
     /// When it does not run in a pod.
     pub fn own() -> Result<Self, Error> {
         let host = std::env::var("KUBERNETES_SERVICE_HOST")
-            .map_err(|_| Error("this process is not in a pod".to_owned()))?;
+            .map_err(|_not_set| Error("this process is not in a pod".to_owned()))?;
         let port = std::env::var("KUBERNETES_SERVICE_PORT")
             .ok()
             .and_then(|port| port.parse().ok())

@@ -253,9 +253,9 @@ mod tests {
             "a-20261228T120000Z.snap.gz",
             "b-20261228T120000Z.snap",
         ];
-        names
-            .iter()
-            .for_each(|name| fs::write(directory.path().join(name), "").unwrap());
+        for name in &names {
+            fs::write(directory.path().join(name), "").unwrap();
+        }
         let series = Series {
             directory: directory.path().to_owned(),
             prefix: "a-".to_owned(),

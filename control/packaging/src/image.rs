@@ -68,7 +68,7 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
             ("USER", _) => config["User"] = rest.into(),
             ("VOLUME", _) => config["Volumes"][rest] = json!({}),
             ("EXPOSE", _) => {
-                config["ExposedPorts"] = words.iter().map(|word| (port(word), json!({}))).collect()
+                config["ExposedPorts"] = words.iter().map(|word| (port(word), json!({}))).collect();
             }
             ("ENTRYPOINT", _) => config["Entrypoint"] = serde_json::from_str(rest)?,
             ("CMD", _) => config["Cmd"] = serde_json::from_str(rest)?,

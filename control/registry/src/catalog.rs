@@ -43,7 +43,7 @@ impl Registry {
                 self.put_node(&key, node, change);
             }
             NodeUpdate::Ensure if !self.nodes.contains_key(&key) => {
-                self.put_node(&key, node, change)
+                self.put_node(&key, node, change);
             }
             NodeUpdate::Ensure | NodeUpdate::Skip => {}
         }

@@ -103,15 +103,18 @@ impl Registry {
                 .roots
                 .iter()
                 .filter(|known| known.id != root.id)
-                .map(|known| match known.active {
-                    true => Arc::new(CaRoot {
-                        active: false,
-                        private_key: Hidden::default(),
-                        kept_until,
-                        modified: at,
-                        ..(**known).clone()
-                    }),
-                    false => known.clone(),
+                .map(|known| {
+                    if known.active {
+                        Arc::new(CaRoot {
+                            active: false,
+                            private_key: Hidden::default(),
+                            kept_until,
+                            modified: at,
+                            ..(**known).clone()
+                        })
+                    } else {
+                        known.clone()
+                    }
                 });
             let mut roots: Vector<Arc<CaRoot>> = kept.collect();
             self.connect.serial = self.connect.serial.max(root.serial);

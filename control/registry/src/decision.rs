@@ -154,9 +154,10 @@ impl Registry {
             return;
         }
         change.touch_on(&place.0, Topic::Decisions);
-        match row.is_empty() {
-            true => drop(self.decisions.remove(&place)),
-            false => drop(self.decisions.insert(place, Arc::new(row))),
+        if row.is_empty() {
+            self.decisions.remove(&place);
+        } else {
+            self.decisions.insert(place, Arc::new(row));
         }
     }
 

@@ -132,12 +132,15 @@ impl Registry {
             .filter_map(|id| self.acl_policy(id).cloned())
             .collect();
         // The auth method of a login is of no use without the others, and its settings are secret.
-        let without_method = |token: &&Arc<TokenRow>| match token.auth_method.is_empty() {
-            true => Arc::clone(token),
-            false => Arc::new(TokenRow {
-                auth_method: Text::default(),
-                ..TokenRow::clone(token)
-            }),
+        let without_method = |token: &&Arc<TokenRow>| {
+            if token.auth_method.is_empty() {
+                Arc::clone(token)
+            } else {
+                Arc::new(TokenRow {
+                    auth_method: Text::default(),
+                    ..TokenRow::clone(token)
+                })
+            }
         };
         excerpt.tokens = tokens.values().map(without_method).collect();
         excerpt

@@ -201,7 +201,7 @@ impl Registry {
                     .insert(kind, change.touch(Topic::Config(kind)));
             }
             GlobalKey::Authority => {
-                self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change)
+                self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change);
             }
         }
         Ok(())

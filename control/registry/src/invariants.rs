@@ -8,14 +8,35 @@ use crate::size::key_size;
 use crate::state::Registry;
 use crate::table::{KvKey, folded};
 
+/// Fails with `text` unless an invariant holds.
+fn fact(holds: bool, text: &dyn Fn() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(text()) }
+}
+
 impl Registry {
     /// Checks all invariants.
     ///
     /// # Errors
     /// Names the broken invariant and the row.
     pub fn verify(&self) -> Result<(), String> {
-        let fact =
-            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
+        self.verify_table_indexes()?;
+        self.verify_nodes()?;
+        self.verify_instances()?;
+        self.verify_checks()?;
+        self.verify_keys()?;
+        self.verify_slots()?;
+        self.acl.verify(self.index)?;
+        self.verify_sessions()?;
+        self.verify_decisions()?;
+        self.verify_queries()?;
+        self.verify_coordinates()?;
+        self.verify_config()?;
+        self.verify_autopilot()?;
+        self.verify_mesh()?;
+        self.verify_connect()
+    }
+
+    fn verify_table_indexes(&self) -> Result<(), String> {
         let tables = self.table_indexes;
         for table in [
             tables.nodes,
@@ -29,6 +50,11 @@ impl Registry {
                 format!("a table is at {table}, past the index {}", self.index)
             })?;
         }
+        Ok(())
+    }
+
+    fn verify_nodes(&self) -> Result<(), String> {
+        let tables = self.table_indexes;
         for (key, node) in &self.nodes {
             fact(*key == node.name.folded(), &|| {
                 format!("node {} stands under {key}", node.name)
@@ -49,7 +75,11 @@ impl Registry {
             .count();
         fact(self.node_ids.len() == with_id, &|| {
             "an id is of no node".to_owned()
-        })?;
+        })
+    }
+
+    fn verify_instances(&self) -> Result<(), String> {
+        let tables = self.table_indexes;
         for ((node, id), instance) in &self.instances {
             fact(*id == instance.id, &|| {
                 format!("instance {} stands under {id}", instance.id)
@@ -97,6 +127,11 @@ impl Registry {
                 format!("service {} is past the index", row.name)
             })?;
         }
+        Ok(())
+    }
+
+    fn verify_checks(&self) -> Result<(), String> {
+        let tables = self.table_indexes;
         fact(self.checks.len() == self.check_owners.len(), &|| {
             "a check without its owner".to_owned()
         })?;
@@ -124,6 +159,11 @@ impl Registry {
                 format!("check {id} is newer than its table")
             })?;
         }
+        Ok(())
+    }
+
+    fn verify_keys(&self) -> Result<(), String> {
+        let tables = self.table_indexes;
         for (place, entry) in &self.kv {
             let key = &entry.key;
             fact(*place == KvKey::from(key), &|| {
@@ -143,20 +183,14 @@ impl Registry {
         let kv_bytes: u64 = self.kv.values().map(|entry| key_size(entry)).sum();
         fact(kv_bytes == self.kv_bytes, &|| {
             format!("keys have {kv_bytes} bytes, not {}", self.kv_bytes)
-        })?;
+        })
+    }
+
+    fn verify_slots(&self) -> Result<(), String> {
         self.slots.verify()?;
-        fact(self.slots.held() == members, &|| {
+        fact(self.slots.held() == self.instances.len(), &|| {
             "a slot has no instance".to_owned()
-        })?;
-        self.acl.verify(self.index)?;
-        self.verify_sessions()?;
-        self.verify_decisions()?;
-        self.verify_queries()?;
-        self.verify_coordinates()?;
-        self.verify_config()?;
-        self.verify_autopilot()?;
-        self.verify_mesh()?;
-        self.verify_connect()
+        })
     }
 
     /// Every entry has the right key, and the rules between entries hold.

@@ -30,9 +30,10 @@ pub fn matching_instances<'a>(registry: &'a Registry, wanted: &QueryService) -> 
     let Ok(name) = ServiceName::parse(&wanted.service) else {
         return Vec::new();
     };
-    let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match wanted.connect {
-        true => registry.mesh_service(&name).collect(),
-        false => registry.service(&name).collect(),
+    let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = if wanted.connect {
+        registry.mesh_service(&name).collect()
+    } else {
+        registry.service(&name).collect()
     };
     rows.into_iter()
         .filter(|(node, instance)| {

@@ -44,9 +44,10 @@ impl Registry {
         let known = self.queries.rows.get(&*definition.id);
         let refuse = |refusal| Outcome::Refused(refusal);
         if known.is_none() != is_new {
-            return refuse(match is_new {
-                true => Refusal::Query(format!("query ID {:?} exists already", definition.id)),
-                false => Refusal::UnknownQuery,
+            return refuse(if is_new {
+                Refusal::Query(format!("query ID {:?} exists already", definition.id))
+            } else {
+                Refusal::UnknownQuery
             });
         }
         if known.is_some_and(|known| known.body == row.body) {

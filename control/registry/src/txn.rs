@@ -182,10 +182,13 @@ impl Registry {
             }
             KvVerb::CheckNotExists if known.is_some() => return Err(format!("key {key:?} exists")),
             KvVerb::CheckNotExists => None,
-            KvVerb::Delete(cas) => match done(self.kv_delete(key, *cas, change))? {
-                true => None,
-                false => return Err(format!("failed to delete key {key:?}, index is stale")),
-            },
+            KvVerb::Delete(cas) => {
+                if done(self.kv_delete(key, *cas, change))? {
+                    None
+                } else {
+                    return Err(format!("failed to delete key {key:?}, index is stale"));
+                }
+            }
             KvVerb::DeleteTree => {
                 self.kv_delete_prefix(key, change);
                 None

@@ -188,9 +188,10 @@ fn bad_versions_are_aborted_and_equal_ones_promoted() {
             scenario.name,
             count(Aborted)
         );
-        match unguarded > 0.0 {
-            true => assert!(count(Aborted) == RUNS && bad < unguarded / 2.0),
-            false => assert!(count(Promoted) >= RUNS - RUNS / 100),
+        if unguarded > 0.0 {
+            assert!(count(Aborted) == RUNS && bad < unguarded / 2.0);
+        } else {
+            assert!(count(Promoted) >= RUNS - RUNS / 100);
         }
     }
 }

@@ -45,7 +45,9 @@ fn failing(new: f64, old: f64) -> Window {
 impl Web {
     fn with(versions: &[&str]) -> Self {
         let mut web = Self(Registry::default());
-        versions.iter().for_each(|version| web.deploy(version));
+        for version in versions {
+            web.deploy(version);
+        }
         web
     }
 
@@ -167,9 +169,9 @@ fn a_good_release_keeps_the_failover_and_leaves_nothing_behind() {
         (Some(own), "/release-old dc2/ dc2/release-old"),
     ] {
         let mut web = Web::with(&["1"]);
-        resolver
-            .into_iter()
-            .for_each(|entry| web.configure("resolver", entry));
+        for entry in resolver {
+            web.configure("resolver", entry);
+        }
         let before = web.0.global_rows();
         web.act(Action::Prepare(plan("2"))).unwrap();
         web.deploy("2");
@@ -300,7 +302,7 @@ fn another_writer_stops_the_release_and_keeps_its_change() {
                 .splitter
                 .splits
                 .iter_mut()
-                .for_each(|split| split.weight = 50.0)
+                .for_each(|split| split.weight = 50.0);
         },
         |rules| rules.splitter.splits.clear(),
         |rules| rules.resolver.connect_timeout = Duration::from_secs(3).into(),
@@ -367,9 +369,9 @@ fn what_cannot_work_is_refused_by_name() {
         ),
     ] {
         let mut web = Web::with(&["1", "2"]);
-        entries
-            .into_iter()
-            .for_each(|(kind, entry)| web.configure(kind, entry));
+        for (kind, entry) in entries {
+            web.configure(kind, entry);
+        }
         assert!(
             web.act(Action::Start(plan("2")))
                 .unwrap_err()

@@ -36,6 +36,7 @@ impl Clients {
         while !self.stop.is_cancelled() {
             if let Some(process) = node.process() {
                 let key = KEYS[fastrand::usize(..KEYS.len())];
+                // Requests are expected to fail under faults.
                 _ = if writes {
                     self.write(&process, key).await
                 } else {
@@ -122,10 +123,10 @@ impl Clients {
             };
             match at.answer(TTL / 2, at.sessions.renew(id)).await {
                 Some(Some(session)) => {
-                    _ = invariants
+                    invariants
                         .lock()
                         .leases
-                        .insert(id.clone(), (session.created, sent + TTL))
+                        .insert(id.clone(), (session.created, sent + TTL));
                 }
                 Some(None) => held = None,
                 None => {}

@@ -29,6 +29,10 @@ const EVENTS: usize = 16;
 const CHANGING: &str = "changing";
 
 /// Returns the number of entries that both datacenters have had.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>) -> usize {
     let network = Arc::<Network>::default();
     let sides = [1, 2].map(|number| {
@@ -71,6 +75,7 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
                 fastrand::choice(&saved[side])
                     .map(|state| restore(sides[side][0].clone(), state.clone())),
             ),
+            // This is expected to fail under faults.
             6 => _ = set_expelled(&sides[side][0], fastrand::bool()).await,
             0 => faults[0].separate(&sides[0], &sides[1]),
             1 => faults.iter().for_each(Faults::heal),

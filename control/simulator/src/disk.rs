@@ -241,7 +241,7 @@ impl File for OpenFile {
             0,
         );
         let written = io::Write::write_all(&mut now.get_mut(offset..).unwrap_or_default(), bytes);
-        written.map_err(|_| io::ErrorKind::StorageFull.into())
+        written.map_err(|_too_short| io::ErrorKind::StorageFull.into())
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {

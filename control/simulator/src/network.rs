@@ -130,7 +130,7 @@ impl Dialer for Interface {
             let (server, far) = duplex(WINDOW);
             accept
                 .send((Box::new(server), (ip, 0).into()))
-                .map_err(|_| io::ErrorKind::ConnectionRefused)?;
+                .map_err(|_closed| io::ErrorKind::ConnectionRefused)?;
             tokio::spawn(async move {
                 let near = split(near);
                 let far = split(far);

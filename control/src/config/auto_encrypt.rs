@@ -84,7 +84,7 @@ impl AutoEncryptSettings {
             let warn = |_: &_| {
                 warnings.push(format!(
                     "auto_encrypt.ip_san: {text:?} is not an IP address; left out"
-                ))
+                ));
             };
             text.parse::<IpAddr>().inspect_err(warn).ok()
         };

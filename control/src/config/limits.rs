@@ -189,9 +189,9 @@ impl HttpSettings {
         let headers = keys.response_headers.iter().map(|(name, value)| {
             let key = format!("http_config.response_headers.{name}");
             let field = HeaderName::try_from(name.as_str())
-                .map_err(|_| invalid(&key, "is not a valid header name"))?;
+                .map_err(|_invalid_name| invalid(&key, "is not a valid header name"))?;
             let value = HeaderValue::try_from(value.as_str())
-                .map_err(|_| invalid(&key, "a header value must be printable"))?;
+                .map_err(|_invalid_value| invalid(&key, "a header value must be printable"))?;
             Ok((field, value))
         });
         let networks = keys.allow_write_http_from.iter().map(|text| {
@@ -199,7 +199,7 @@ impl HttpSettings {
             network
                 .parse::<IpNet>()
                 .or_else(|_| network.parse::<std::net::IpAddr>().map(IpNet::from))
-                .map_err(|_| {
+                .map_err(|_not_an_address| {
                     let reason = format!(
                         "{network:?} is not a network; expected for example \"10.0.0.0/8\""
                     );

@@ -99,6 +99,37 @@ pub struct NetSettings {
     pub gossip_from: Vec<IpNet>,
 }
 
+fn bind_address(file: &FileConfig, dev: bool, host: &Host) -> Result<IpAddr, ConfigError> {
+    let default = if dev {
+        Ipv4Addr::LOCALHOST
+    } else {
+        Ipv4Addr::UNSPECIFIED
+    };
+    one("bind_addr", file.bind_addr.as_deref(), default.into(), host)
+}
+
+fn advertised_address(file: &FileConfig, bind: IpAddr, host: &Host) -> Result<IpAddr, ConfigError> {
+    let default = if bind.is_unspecified() {
+        host.outward
+    } else {
+        bind
+    };
+    let advertise = one(
+        "advertise_addr",
+        file.advertise_addr.as_deref(),
+        default,
+        host,
+    )?;
+
+    if advertise.is_unspecified() {
+        return Err(invalid(
+            "advertise_addr",
+            format!("{advertise} is a wildcard address; set an address that other nodes can reach"),
+        ));
+    }
+    Ok(advertise)
+}
+
 impl NetSettings {
     pub(super) fn resolve(
         file: &FileConfig,
@@ -106,36 +137,8 @@ impl NetSettings {
         host: &Host,
     ) -> Result<NetSettings, ConfigError> {
         let ports = &file.ports;
-        let bind_default = if dev {
-            Ipv4Addr::LOCALHOST
-        } else {
-            Ipv4Addr::UNSPECIFIED
-        };
-        let bind = one(
-            "bind_addr",
-            file.bind_addr.as_deref(),
-            bind_default.into(),
-            host,
-        )?;
-        let advertise_default = if bind.is_unspecified() {
-            host.outward
-        } else {
-            bind
-        };
-        let advertise = one(
-            "advertise_addr",
-            file.advertise_addr.as_deref(),
-            advertise_default,
-            host,
-        )?;
-        if advertise.is_unspecified() {
-            return Err(invalid(
-                "advertise_addr",
-                format!(
-                    "{advertise} is a wildcard address; set an address that other nodes can reach"
-                ),
-            ));
-        }
+        let bind = bind_address(file, dev, host)?;
+        let advertise = advertised_address(file, bind, host)?;
         let client = ips(
             "client_addr",
             file.client_addr.as_deref().unwrap_or("127.0.0.1"),
@@ -165,7 +168,7 @@ impl NetSettings {
         };
         let grpc = port("ports.grpc", ports.grpc, dev.then_some(8502))?;
         let network = |text: &String| {
-            text.trim().parse().map_err(|_| {
+            text.trim().parse().map_err(|_not_a_network| {
                 invalid(
                     "serf_lan_allowed_cidrs",
                     format!("{text:?} is not a network such as 10.0.0.0/8"),
@@ -321,7 +324,7 @@ fn port(key: &str, given: Option<i64>, default: Option<u16>) -> Result<Option<u1
         Some(..0) => Ok(None),
         Some(port) => u16::try_from(port)
             .map(Some)
-            .map_err(|_| invalid(key, format!("{port} is not -1 (off) or 0 to 65535"))),
+            .map_err(|_out_of_range| invalid(key, format!("{port} is not -1 (off) or 0 to 65535"))),
     }
 }
 
@@ -389,9 +392,9 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
                     .strip_prefix('[')
                     .and_then(|word| word.strip_suffix(']'))
                     .unwrap_or(word);
-                let ip = plain
-                    .parse()
-                    .map_err(|_| invalid(key, format!("{word:?} is not an IP address")))?;
+                let ip = plain.parse().map_err(|_not_an_address| {
+                    invalid(key, format!("{word:?} is not an IP address"))
+                })?;
                 Address::Ip(SocketAddr::new(ip, port))
             }
         };

@@ -3,6 +3,7 @@
 //! Pure except for reading files: the host and the environment are arguments.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use callboard_proto::api::session::{TTL_MAX, TTL_MIN};
@@ -84,58 +85,21 @@ pub(super) fn resolve(
     }
     let connect = ConnectSettings::resolve(&file)?;
     warnings.extend(connect.warning());
-    let data_dir = file
-        .data_dir
-        .clone()
-        .filter(|path| !path.as_os_str().is_empty());
+    let data_dir = unless_empty(file.data_dir.clone());
     if data_dir.is_none() && !dev {
         return Err(ConfigError::NoDataDir);
     }
     let node_name = file.node_name.clone().or_else(|| host.name.clone());
     let node_name =
         node_name.ok_or_else(|| invalid("node_name", "the host has no name; set -node"))?;
-    let datacenter = file
-        .datacenter
-        .clone()
-        .unwrap_or_else(|| "dc1".to_owned())
-        .to_lowercase();
-    let plain = |text: &str| {
-        text.bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
-    };
-    if datacenter.is_empty() || !plain(&datacenter) {
-        return Err(invalid(
-            "datacenter",
-            format!("{datacenter:?} must consist of letters, digits, - and _"),
-        ));
-    }
-    if let Some(primary) = file
-        .primary_datacenter
-        .as_ref()
-        .filter(|primary| !plain(primary))
-    {
-        return Err(invalid(
-            "primary_datacenter",
-            format!("{primary:?} must consist of letters, digits, - and _"),
-        ));
-    }
+    let datacenter = datacenter(&file)?;
     let scripts = file.enable_script_checks.unwrap_or(false);
     let scripts_local = scripts || file.enable_local_script_checks.unwrap_or(false);
     if let Some(reason) = definitions.contradiction(scripts_local) {
         return Err(invalid("services", reason));
     }
     let domain = file.domain.clone().unwrap_or_else(|| "consul".to_owned());
-    let domains = [Some(&domain), file.alt_domain.as_ref()]
-        .into_iter()
-        .flatten();
-    let domains = domains
-        .map(|domain| domain.trim_matches('.'))
-        .filter(|domain| !domain.is_empty());
-    let own_names: Vec<String> = host
-        .names()
-        .chain([node_name.clone()])
-        .chain(domains.map(|domain| format!("*.{domain}")))
-        .collect();
+    let own_names = own_names(host, &node_name, &domain, file.alt_domain.as_deref());
     let (unsupported, unneeded): (Vec<_>, Vec<_>) = unneeded
         .iter()
         .partition(|(key, _)| adjust::is_unsupported(key));
@@ -163,20 +127,10 @@ pub(super) fn resolve(
             .filter(|domain| !domain.is_empty()),
         net: NetSettings::resolve(&file, dev, host)?,
         data_dir,
-        pid_file: file
-            .pid_file
-            .clone()
-            .filter(|path| !path.as_os_str().is_empty()),
+        pid_file: unless_empty(file.pid_file.clone()),
         log: LogSettings::resolve(&file, dev, flags.as_consul, &mut warnings)?,
         recursors: adjust::recursors(&file.recursors, &mut warnings),
-        recursors_at_random: match file.dns_config.recursor_strategy.as_deref() {
-            None | Some("sequential" | "") => false,
-            Some("random") => true,
-            Some(other) => {
-                let reason = format!("{other:?} is invalid; accepted: sequential, random");
-                return Err(invalid("dns_config.recursor_strategy", reason));
-            }
-        },
+        recursors_at_random: recursors_at_random(&file)?,
         history: super::history::limits(&file.history)?,
         audits_heartbeats: file.audit_log.heartbeats.unwrap_or(false),
         audit_log: super::history::audit_log(&file.audit_log, &mut warnings),
@@ -188,22 +142,8 @@ pub(super) fn resolve(
         check_update_interval: file
             .check_update_interval
             .map_or(Duration::from_secs(300), GoDuration::to_std),
-        check_output_max: match (file.discard_check_output, file.check_output_max_size) {
-            (Some(true), _) => 0,
-            (_, None) => OUTPUT_MAX,
-            (_, Some(size)) => match usize::try_from(size) {
-                Ok(size @ 1..=OUTPUT_MAX) => size,
-                _ => {
-                    let reason = format!("is {size}; accepted: 1 to {OUTPUT_MAX} bytes");
-                    return Err(invalid("check_output_max_size", reason));
-                }
-            },
-        },
-        session_ttl_min: match file.session_ttl_min.unwrap_or_default().to_std() {
-            Duration::ZERO => TTL_MIN,
-            min if min <= TTL_MAX => min,
-            _ => return Err(invalid("session_ttl_min", "must be at most 24h")),
-        },
+        check_output_max: check_output_max(&file)?,
+        session_ttl_min: session_ttl_min(&file)?,
         definitions,
         watches,
         cluster: ClusterSettings::resolve(&file, dev)?,
@@ -221,6 +161,86 @@ pub(super) fn resolve(
         notes,
         warnings,
     })
+}
+
+/// Returns the name of this datacenter in lower case, and validates that of the primary too.
+fn datacenter(file: &FileConfig) -> Result<String, ConfigError> {
+    let datacenter = file.datacenter.as_deref().unwrap_or("dc1").to_lowercase();
+    if datacenter.is_empty() || !is_plain_name(&datacenter) {
+        return Err(invalid(
+            "datacenter",
+            format!("{datacenter:?} must consist of letters, digits, - and _"),
+        ));
+    }
+
+    if let Some(primary) = &file.primary_datacenter
+        && !is_plain_name(primary)
+    {
+        return Err(invalid(
+            "primary_datacenter",
+            format!("{primary:?} must consist of letters, digits, - and _"),
+        ));
+    }
+    Ok(datacenter)
+}
+
+fn unless_empty(path: Option<PathBuf>) -> Option<PathBuf> {
+    path.filter(|path| !path.as_os_str().is_empty())
+}
+
+fn is_plain_name(name: &str) -> bool {
+    name.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+}
+
+/// Returns the host names by which a request may address this node.
+fn own_names(host: &Host, node_name: &str, domain: &str, alt_domain: Option<&str>) -> Vec<String> {
+    let domains = [domain]
+        .into_iter()
+        .chain(alt_domain)
+        .map(|domain| domain.trim_matches('.'))
+        .filter(|domain| !domain.is_empty());
+
+    host.names()
+        .chain([node_name.to_owned()])
+        .chain(domains.map(|domain| format!("*.{domain}")))
+        .collect()
+}
+
+fn recursors_at_random(file: &FileConfig) -> Result<bool, ConfigError> {
+    match file.dns_config.recursor_strategy.as_deref() {
+        None | Some("sequential" | "") => Ok(false),
+        Some("random") => Ok(true),
+        Some(other) => {
+            let reason = format!("{other:?} is invalid; accepted: sequential, random");
+            Err(invalid("dns_config.recursor_strategy", reason))
+        }
+    }
+}
+
+fn check_output_max(file: &FileConfig) -> Result<usize, ConfigError> {
+    if file.discard_check_output == Some(true) {
+        return Ok(0);
+    }
+    let Some(size) = file.check_output_max_size else {
+        return Ok(OUTPUT_MAX);
+    };
+
+    match usize::try_from(size) {
+        Ok(size @ 1..=OUTPUT_MAX) => Ok(size),
+        _ => {
+            let reason = format!("is {size}; accepted: 1 to {OUTPUT_MAX} bytes");
+            Err(invalid("check_output_max_size", reason))
+        }
+    }
+}
+
+fn session_ttl_min(file: &FileConfig) -> Result<Duration, ConfigError> {
+    match file.session_ttl_min.unwrap_or_default().to_std() {
+        Duration::ZERO => Ok(TTL_MIN),
+        min if min <= TTL_MAX => Ok(min),
+        _ => Err(invalid("session_ttl_min", "must be at most 24h")),
+    }
 }
 
 /// Removes the join addresses that a cloud provider would have to be asked for, and returns a

@@ -196,7 +196,7 @@ fn source(words: &[Word], host: &Host) -> Result<Source, String> {
 
 fn number(text: &str) -> Result<usize, String> {
     text.parse()
-        .map_err(|_| format!("{text:?} is not a number"))
+        .map_err(|_not_a_number| format!("{text:?} is not a number"))
 }
 
 fn kind(ip: &IpAddr) -> &'static str {
@@ -231,13 +231,13 @@ fn selector(field: &str, value: &str) -> Test<Row> {
         "address" => each(&|text| {
             let wanted: IpAddr = text
                 .parse()
-                .map_err(|_| format!("{text:?} is not an IP address"))?;
+                .map_err(|_not_an_address| format!("{text:?} is not an IP address"))?;
             Ok(Box::new(move |ip| *ip == wanted))
         }),
         "network" => each(&|text| {
-            let network: IpNet = text
-                .parse()
-                .map_err(|_| format!("{text:?} is not a network such as 10.0.0.0/8"))?;
+            let network: IpNet = text.parse().map_err(|_not_a_network| {
+                format!("{text:?} is not a network such as 10.0.0.0/8")
+            })?;
             Ok(Box::new(move |ip| network.contains(ip)))
         }),
         "type" => each(&|text| match text.to_ascii_lowercase().as_str() {
@@ -249,8 +249,8 @@ fn selector(field: &str, value: &str) -> Test<Row> {
         "flag" | "flags" => each(&flag),
         "rfc" => each(&rfc),
         "name" => {
-            let pattern =
-                Regex::new(value).map_err(|_| format!("{value:?} is not a regular expression"))?;
+            let pattern = Regex::new(value)
+                .map_err(|_invalid_pattern| format!("{value:?} is not a regular expression"))?;
             Ok(Box::new(move |row| pattern.is_match(&row.0)))
         }
         _ => Err(format!("unknown field {field:?}; accepted: {FIELDS}")),

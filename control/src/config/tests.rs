@@ -76,6 +76,7 @@ fn an_unknown_key_is_rejected_with_a_suggestion() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn the_invalid_setting_is_named() {
     let check = |fragment: &str, part: &str| {
         let error = wrong(fragment);

@@ -207,7 +207,7 @@ fn strings(key: &str, value: &Value) -> Result<Vec<String>, String> {
         Value::Null => Ok(Vec::new()),
         Value::String(one) => Ok(vec![one.clone()]),
         list => serde_json::from_value(list.clone())
-            .map_err(|_| format!("{key}: expected a string or a list of strings")),
+            .map_err(|_wrong_type| format!("{key}: expected a string or a list of strings")),
     }
 }
 

@@ -210,7 +210,7 @@ fn listen_unix(path: &Path, rights: &SocketRights) -> io::Result<UnixListener> {
                 ));
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                std::fs::remove_file(path)?
+                std::fs::remove_file(path)?;
             }
             Err(error) => return Err(error),
         }

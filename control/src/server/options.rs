@@ -256,9 +256,10 @@ pub(super) fn dns_options(config: &Config) -> DnsOptions {
     options.recursor_timeout = dns
         .recursor_timeout
         .map_or(options.recursor_timeout, GoDuration::to_std);
-    options.recursor_strategy = match config.recursors_at_random {
-        true => RecursorStrategy::Random,
-        false => RecursorStrategy::Sequential,
+    options.recursor_strategy = if config.recursors_at_random {
+        RecursorStrategy::Random
+    } else {
+        RecursorStrategy::Sequential
     };
     options
 }

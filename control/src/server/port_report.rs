@@ -44,9 +44,10 @@ fn log_needs(
     } else {
         "nothing"
     };
-    let https_needs = match config.tls.https.verify_incoming {
-        true => format!("a certificate of tls.https.ca_file, and {token}"),
-        false => token.to_owned(),
+    let https_needs = if config.tls.https.verify_incoming {
+        format!("a certificate of tls.https.ca_file, and {token}")
+    } else {
+        token.to_owned()
     };
     let gossip = match (
         &config.cluster.encrypt,
@@ -96,12 +97,13 @@ fn node_port(tls: &TlsInterface, server: &str) -> String {
         (true, false) => "TLS without a certificate, because verify_incoming is false",
         (false, _) => "TLS without a certificate, because ca_file is not set",
     };
-    match tls.verify_server_hostname && has_authorities {
-        true => format!("{caller}; for consensus a certificate for {server}"),
-        false => format!(
+    if tls.verify_server_hostname && has_authorities {
+        format!("{caller}; for consensus a certificate for {server}")
+    } else {
+        format!(
             "{caller}; consensus is open to the same callers, because verify_server_hostname is \
-             not set"
-        ),
+         not set"
+        )
     }
 }
 

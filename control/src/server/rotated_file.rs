@@ -173,9 +173,9 @@ mod tests {
             "1700000000000000000.log.gz",
         ]
         .map(|end| folder.path().join(format!("callboard-{end}")));
-        others
-            .iter()
-            .for_each(|path| std::fs::write(path, "other").unwrap());
+        for path in &others {
+            std::fs::write(path, "other").unwrap();
+        }
         std::fs::create_dir(folder.path().join("callboard-1700000000000000000.log")).unwrap();
         let logs = [
             "callboard.jsonl",
@@ -194,9 +194,9 @@ mod tests {
             let mut file = RotatedFile::open(&settings, 0o600).unwrap();
             (0..5).for_each(|_| file.write_all(b"line\n").unwrap());
         }
-        others
-            .iter()
-            .for_each(|path| assert!(path.exists(), "{}", path.display()));
+        for path in &others {
+            assert!(path.exists(), "{}", path.display());
+        }
         assert_eq!(
             std::fs::read_dir(folder.path()).unwrap().count(),
             others.len() + 1 + 3 * logs.len()

@@ -97,6 +97,10 @@ impl Server {
     /// # Errors
     /// If the data directory or a socket cannot be used. Everything that was started is stopped
     /// again.
+    #[expect(
+        clippy::too_many_lines,
+        reason = "it builds the parts of a node in their order, and each needs several earlier ones"
+    )]
     pub async fn start(
         config: Config,
         listeners: Listeners,

@@ -331,9 +331,9 @@ fn add_inbound(
         Kind::Secret,
         Arc::new(tcp_callers(input.allowed_callers(), &roots(registry))),
     );
-    intention_filters(&input)
-        .into_iter()
-        .for_each(|filter| wanted.add(Kind::Filter, Arc::new(filter)));
+    for filter in intention_filters(&input) {
+        wanted.add(Kind::Filter, Arc::new(filter));
+    }
     listeners
         .into_iter()
         .chain([listener])

@@ -77,7 +77,8 @@ impl Triggers {
         target: &Target,
     ) -> Result<Option<CopyView>, &'static str> {
         let datacenter = target.datacenter.to_ascii_lowercase();
-        let service = ServiceName::parse(&target.service).map_err(|_| "its name is invalid")?;
+        let service =
+            ServiceName::parse(&target.service).map_err(|_invalid_name| "its name is invalid")?;
         let copy = match key.rights.get(&datacenter) {
             None => Err("its datacenter is unknown"),
             Some(None) => return Err("a local token is not valid in its datacenter"),

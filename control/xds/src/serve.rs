@@ -160,7 +160,7 @@ async fn connection(
     match tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => requests(xds, stream, from).await,
         Ok(Err(error)) => {
-            debug!(error = &error as &dyn std::error::Error, %from, "TLS handshake failed")
+            debug!(error = &error as &dyn std::error::Error, %from, "TLS handshake failed");
         }
         Err(_) => debug!(%from, "TLS handshake timed out"),
     }
@@ -178,9 +178,10 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         begins.cancel();
         let xds = xds.clone();
         async move {
-            let response = match xds.cluster.is_client_agent() {
-                true => crate::relay::relay(&xds, request).await,
-                false => answer(xds, request).await,
+            let response = if xds.cluster.is_client_agent() {
+                crate::relay::relay(&xds, request).await
+            } else {
+                answer(xds, request).await
             };
             Ok::<_, Infallible>(response)
         }

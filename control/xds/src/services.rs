@@ -28,22 +28,7 @@ pub(crate) fn view(
     names: &dyn Names,
     known: &mut BTreeSet<String>,
 ) -> Result<View, Status> {
-    // A listener's name may include the port from the application's target URL.
-    let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for name in names.of(Kind::Listener) {
-        services.entry(without_port(name)).or_default().insert(name);
-    }
-    for kind in [Kind::Cluster, Kind::Endpoints] {
-        let of_target = |name: &'_ str| name.rsplit_once('/').map(|(service, _)| service.len());
-        for name in names.of(kind) {
-            if let Some(length) = of_target(name) {
-                services.entry(&name[..length]).or_default();
-            }
-        }
-    }
-    for name in names.of(Kind::Routes) {
-        services.entry(name).or_default();
-    }
+    let mut services = subscribed_services(names);
     let registry = xds.cluster.registry();
     let access = xds
         .acl
@@ -52,23 +37,7 @@ pub(crate) fn view(
     let mut errors = Vec::new();
     let mut feeds = Vec::new();
     services.retain(|service, listeners| {
-        let refusal = match ServiceName::parse(service) {
-            Err(error) => Some((
-                Code::InvalidArgument,
-                format!("invalid service name: {error}"),
-            )),
-            Ok(_) => {
-                let permitted = access.permit(
-                    AclResource::Service,
-                    spill::split(ports::split(service).0).0,
-                    Level::Read,
-                );
-                permitted
-                    .err()
-                    .map(|denial| (Code::PermissionDenied, denial.to_string()))
-            }
-        };
-        let Some((code, message)) = refusal else {
+        let Some((code, message)) = refusal(&access, service) else {
             return true;
         };
         errors.extend(listeners.iter().map(|name| ResourceError {
@@ -119,7 +88,7 @@ pub(crate) fn view(
         for listener in listeners {
             match &built.listener {
                 Some(shared) if shared.name == *listener => {
-                    wanted.add(Kind::Listener, shared.clone())
+                    wanted.add(Kind::Listener, shared.clone());
                 }
                 _ => wanted.add(Kind::Listener, Arc::new(api_listener(listener, service))),
             }
@@ -152,6 +121,46 @@ pub(crate) fn view(
         subscription,
         ignored: None,
     })
+}
+
+/// Returns the services that a client subscribes to, each with the names of its listeners.
+fn subscribed_services(names: &dyn Names) -> BTreeMap<&str, BTreeSet<&str>> {
+    let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+
+    // A listener's name may include the port from the application's target URL.
+    for name in names.of(Kind::Listener) {
+        services.entry(without_port(name)).or_default().insert(name);
+    }
+
+    // Clusters and endpoints are named `SERVICE/TARGET`.
+    for kind in [Kind::Cluster, Kind::Endpoints] {
+        for name in names.of(kind) {
+            if let Some((service, _target)) = name.rsplit_once('/') {
+                services.entry(service).or_default();
+            }
+        }
+    }
+
+    for name in names.of(Kind::Routes) {
+        services.entry(name).or_default();
+    }
+    services
+}
+
+/// Returns why a client gets no resources for a service; none if it does.
+fn refusal(access: &Access, service: &str) -> Option<(Code, String)> {
+    if let Err(error) = ServiceName::parse(service) {
+        return Some((
+            Code::InvalidArgument,
+            format!("invalid service name: {error}"),
+        ));
+    }
+
+    let name = spill::split(ports::split(service).0).0;
+    let denial = access
+        .permit(AclResource::Service, name, Level::Read)
+        .err()?;
+    Some((Code::PermissionDenied, denial.to_string()))
 }
 
 /// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has

@@ -231,7 +231,7 @@ impl ClientStream {
                 Some((error, client)) => {
                     interest
                         .rejected
-                        .nack(&self.xds, client, kind, &error.message)
+                        .nack(&self.xds, client, kind, &error.message);
                 }
                 None => interest.rejected.ack(),
             }
@@ -326,9 +326,10 @@ impl ClientStream {
     fn due(&mut self) -> Option<DiscoveryResponse> {
         let client = self.client.as_ref()?;
         let is_envoy = client.kind == ClientKind::Envoy;
-        let order = match is_envoy {
-            true => [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes],
-            false => [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints],
+        let order = if is_envoy {
+            [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes]
+        } else {
+            [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints]
         };
         // Clusters and listeners wait for these, and nothing may delay a denial.
         for kind in [Kind::Secret, Kind::Filter] {
@@ -449,9 +450,10 @@ impl ClientStream {
             );
         }
         let is_first = interest.nonce == 0;
-        let is_due = match kind.is_complete() {
-            true => is_first || !changed.is_empty() || due.len() != interest.has.len(),
-            false => !changed.is_empty(),
+        let is_due = if kind.is_complete() {
+            is_first || !changed.is_empty() || due.len() != interest.has.len()
+        } else {
+            !changed.is_empty()
         };
         if !is_due {
             interest.has = due;
@@ -490,9 +492,9 @@ impl ClientStream {
         if kind == Kind::Cluster {
             // Envoy waits for the endpoints of a cluster that changed, even if it had them.
             let endpoints = &mut self.interests[Kind::Endpoints as usize];
-            renewed
-                .iter()
-                .for_each(|name| drop(endpoints.has.remove(name)));
+            for name in &renewed {
+                drop(endpoints.has.remove(name));
+            }
         }
         Some(response)
     }

@@ -70,6 +70,10 @@ fn register(server: &Member, service: &str, id: &str, address: &str, port: u16) 
 
 #[test]
 #[allow(clippy::print_stdout, reason = "the test reports a figure")]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leader() {
     let dir = tempfile::tempdir().expect("a directory");
     let runtime = Runtime::new().expect("a runtime");

@@ -139,13 +139,13 @@ fn joining_one_server_links_all_and_the_link_outlives_each() {
     servers[1..]
         .iter()
         .for_each(|server| server.member.join(&servers[0].member));
-    servers
-        .iter()
-        .for_each(|server| member::wait_for_leader(&server.member));
+    for server in &servers {
+        member::wait_for_leader(&server.member);
+    }
     servers[0].link(&one);
-    servers
-        .iter()
-        .for_each(|server| server.until_reached("dc1"));
+    for server in &servers {
+        server.until_reached("dc1");
+    }
     for server in &mut servers {
         server.member.process.kill();
         one.until_reached("dc2");

@@ -110,9 +110,9 @@ impl World {
             .zip(&networks)
             .map(start)
             .collect();
-        ["dc1", "dc2", "dc3"]
-            .into_iter()
-            .for_each(|name| servers[1].until_reached(name));
+        for name in ["dc1", "dc2", "dc3"] {
+            servers[1].until_reached(name);
+        }
         World {
             servers,
             networks,

@@ -72,7 +72,9 @@ fn three_servers_lose_no_write_to_kills_and_damage() {
                 .for_each(|byte| *byte ^= dice.u8(1..)),
         }
         fs::write(&file, bytes).expect("writing the file succeeds");
-        killed.iter().for_each(|at| servers[*at].restart());
+        for at in &killed {
+            servers[*at].restart();
+        }
         let is_repaired = |log: &String| {
             log.contains("has been repaired") || log.contains("a checkpoint replaces")
         };
@@ -149,7 +151,9 @@ fn write_and_kill(
                 .then_some(())
         };
         let written = wait::within(LONG * 2, is_enough);
-        killed.iter().for_each(|at| servers[*at].process.kill());
+        for at in killed {
+            servers[*at].process.kill();
+        }
         ended.store(true, Ordering::Release);
         assert!(
             written.is_some(),

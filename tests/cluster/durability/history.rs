@@ -36,10 +36,14 @@ fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() 
     wait::until_true("the lease to end", LONG, || {
         servers[0].get("/v1/status/leader") == Some(json!(""))
     });
-    servers.iter_mut().for_each(|server| server.process.kill());
+    for server in &mut servers {
+        server.process.kill();
+    }
     servers[1..4].iter_mut().for_each(Member::restart);
     put(&servers[1], "later");
-    servers.iter_mut().for_each(|server| server.process.kill());
+    for server in &mut servers {
+        server.process.kill();
+    }
 
     servers[..2]
         .iter_mut()
@@ -69,7 +73,9 @@ fn a_late_survivor_and_a_read_replica_take_the_history_of_the_leader() {
         .for_each(|server| server.process.kill());
     (0..40).for_each(|number| put(&nodes[2], &format!("lost/{number}")));
     assert_eq!(keys(&replica).len(), 41);
-    nodes.iter_mut().for_each(|server| server.process.kill());
+    for server in &mut nodes {
+        server.process.kill();
+    }
 
     nodes[3..]
         .iter_mut()
@@ -110,11 +116,15 @@ fn diverge_and_repair(network: u8, meanwhile: impl FnOnce(&[Member])) {
     let mut servers = cluster(dir.path(), network, 3);
     // A recovery leaves a checkpoint at every server.
     let peers = peers(&servers);
-    servers.iter_mut().for_each(|server| server.process.kill());
-    servers
-        .iter_mut()
-        .for_each(|server| recover(dir.path(), server, &peers));
-    servers.iter().for_each(|server| put(server, "recovered"));
+    for server in &mut servers {
+        server.process.kill();
+    }
+    for server in &mut servers {
+        recover(dir.path(), server, &peers);
+    }
+    for server in &servers {
+        put(server, "recovered");
+    }
     servers[2].process.kill();
     put(&servers[0], "recovered");
     forge_checkpoint(&dir.path().join(&servers[2].name), b"before", b"forged");
@@ -125,9 +135,9 @@ fn diverge_and_repair(network: u8, meanwhile: impl FnOnce(&[Member])) {
     let obstacles: Vec<_> = folders
         .flat_map(|folder| (0..50).map(move |number| folder.join(format!("state-{number}.tmp"))))
         .collect();
-    obstacles
-        .iter()
-        .for_each(|path| fs::create_dir(path).expect("creating the directory succeeds"));
+    for path in &obstacles {
+        fs::create_dir(path).expect("creating the directory succeeds");
+    }
     servers[2].restart();
 
     let differing = &servers[2];
@@ -175,9 +185,9 @@ fn diverge_and_repair(network: u8, meanwhile: impl FnOnce(&[Member])) {
     meanwhile(&servers[..2]);
     put(&servers[0], "meanwhile");
 
-    obstacles
-        .iter()
-        .for_each(|path| fs::remove_dir(path).expect("deleting the directory succeeds"));
+    for path in &obstacles {
+        fs::remove_dir(path).expect("deleting the directory succeeds");
+    }
     assert_eq!(keys(differing), ["before", "meanwhile", "recovered"]);
     put(differing, "repaired");
     servers[2].restart();
@@ -210,7 +220,9 @@ fn cluster(dir: &Path, network: u8, count: usize) -> Vec<Member> {
     servers[1..]
         .iter()
         .for_each(|server| server.join(&servers[0]));
-    servers.iter().for_each(|server| put(server, "before"));
+    for server in &servers {
+        put(server, "before");
+    }
     servers.iter_mut().for_each(Member::keep_ports);
     let leader = leader_of(&servers[0]);
     servers.sort_by_cached_key(|server| address(server) != leader);

@@ -263,9 +263,10 @@ impl ConsulAgent {
         // Without the right to read them.
         let denied = "Permission denied: token with AccessorID \
                       '00000000-0000-0000-0000-000000000002' lacks permission";
-        match path.starts_with("/v1/config/") {
-            true => Err((StatusCode::FORBIDDEN, denied.to_owned())),
-            false => Err((StatusCode::NOT_FOUND, String::new())),
+        if path.starts_with("/v1/config/") {
+            Err((StatusCode::FORBIDDEN, denied.to_owned()))
+        } else {
+            Err((StatusCode::NOT_FOUND, String::new()))
         }
     }
 
@@ -385,7 +386,9 @@ fn a_strict_agent_keeps_an_application_passing() {
         let agent = ConsulAgent::start().await;
         assert!(IpAddr::is_loopback(&agent.address.ip()));
         let names: Vec<String> = (0..260).map(|n| format!("service-{n}")).collect();
-        names.iter().for_each(|name| agent.add(name, 1));
+        for name in &names {
+            agent.add(name, 1);
+        }
         let client = Client::builder()
             .server(agent.address.to_string())
             .build()
@@ -413,7 +416,9 @@ fn a_strict_agent_keeps_an_application_passing() {
                 .expect("the instance is found in time");
         }
         // Of more queries than connections each has its turn.
-        names.iter().for_each(|name| agent.add(name, 2));
+        for name in &names {
+            agent.add(name, 2);
+        }
         let begun = Instant::now();
         for watch in &mut watches {
             watch

@@ -29,7 +29,7 @@ fn read_to_end(response: Response<Incoming>) -> JoinHandle<()> {
         assert!(
             response.collect().await.is_err(),
             "a cut stream looks complete"
-        )
+        );
     })
 }
 
@@ -73,7 +73,7 @@ async fn open(caller: &Caller, &Enforcer { kind, port, .. }: &Enforcer) -> Vec<J
         socket.write_u8(7).await.unwrap();
         assert_eq!(socket.read_u8().await.unwrap(), 7);
         calls.push(tokio::spawn(async move {
-            assert!(socket.read_u8().await.is_err())
+            assert!(socket.read_u8().await.is_err());
         }));
     }
     calls

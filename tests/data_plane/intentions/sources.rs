@@ -70,7 +70,7 @@ async fn the_intentions_of_consul_are_followed() {
                 .request("POST", "/v1/connect/intentions", body)
                 .unwrap()
                 .ok(),
-        )
+        );
     })
     .await;
 }
@@ -83,7 +83,7 @@ async fn the_testing_kit_issues_certificates_and_has_intentions() {
         write_intentions(
             &http,
             json!({"Sources": [{"Name": "web", "Action": "deny"}]}),
-        )
+        );
     })
     .await;
 }

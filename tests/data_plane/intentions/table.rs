@@ -102,9 +102,10 @@ async fn run_case(
         .iter()
         .find(|(name, _)| *name == "host")
         .map_or("users", |(_, value)| value);
-    let mut request = match http2 {
-        true => Request::builder().uri(format!("https://{host}{target}")),
-        false => Request::builder().uri(target).header("host", host),
+    let mut request = if http2 {
+        Request::builder().uri(format!("https://{host}{target}"))
+    } else {
+        Request::builder().uri(target).header("host", host)
     };
     for (name, value) in headers.iter().filter(|(name, _)| *name != "host") {
         request = request.header(
@@ -117,13 +118,14 @@ async fn run_case(
         );
     }
     let request = request.method(method).body(String::new())?;
-    let response = match http2 {
-        false => caller.http1(port, request).await?,
-        true => match caller.http2(port).await?.send_request(request).await {
+    let response = if !http2 {
+        caller.http1(port, request).await?
+    } else {
+        match caller.http2(port).await?.send_request(request).await {
             // RFC 9113 section 8.1.1 lets a server reset the stream of a malformed request.
             Err(_) if verdict == "malformed" => return Ok(()),
             response => response?,
-        },
+        }
     };
     let status = response.status().as_u16();
     let body = response.collect().await?.to_bytes();

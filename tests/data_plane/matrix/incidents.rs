@@ -54,9 +54,9 @@ async fn until_all_reach(caller: &Caller, name: &str) {
 #[test]
 fn no_unsent_call_is_lost_beside_a_failover_target() {
     row_with_grpc("failover", async |cell, options| {
-        ["a", "b", "c", "d"]
-            .into_iter()
-            .for_each(|name| cell.register("", name, free_port()));
+        for name in ["a", "b", "c", "d"] {
+            cell.register("", name, free_port());
+        }
         cell.start("-new", &["standby"]).await;
         cell.write(
             "",

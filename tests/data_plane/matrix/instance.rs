@@ -25,7 +25,7 @@ pub(super) async fn healthy(name: &'static str, mesh: Option<Mesh>) -> u16 {
                             .expect("the caller has a certificate"),
                         name,
                     )
-                    .await
+                    .await;
                 }
                 None => serve(stream, name).await,
             }

@@ -55,9 +55,9 @@ fn a_caller_avoids_an_instance_at_which_only_others_have_failed() {
         balancer
     });
     let call = || {
-        sidecars
-            .iter()
-            .for_each(|sidecar| drop(Http::new(sidecar.port("web")).get("/users/7")))
+        for sidecar in &sidecars {
+            drop(Http::new(sidecar.port("web")).get("/users/7"));
+        }
     };
     let until_picked = |what, times: std::ops::Range<usize>| {
         wait::until_true(what, LIMIT, || {

@@ -155,13 +155,13 @@ fn processes_stay_through_faults_and_leave_when_they_are_killed() {
         servers[at].restart();
         all_stayed(&servers, "the restart of a server");
     }
-    instances
-        .iter()
-        .for_each(|instance| instance.process.signal(Signal::STOP));
+    for instance in &instances {
+        instance.process.signal(Signal::STOP);
+    }
     thread::sleep(Duration::from_secs(2));
-    instances
-        .iter()
-        .for_each(|instance| instance.process.signal(Signal::CONT));
+    for instance in &instances {
+        instance.process.signal(Signal::CONT);
+    }
     all_stayed(&servers, "stopping the processes");
 
     let over = CancellationToken::new();

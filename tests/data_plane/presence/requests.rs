@@ -93,7 +93,7 @@ async fn an_instance_that_is_handed_over_outlives_its_process() {
     let presences = |count: f64| {
         wait::until_true("presences", LONG, || {
             node.metric("callboard_presences") == Some(count)
-        })
+        });
     };
     presences(1.0);
     registered.hand_over().await;

@@ -60,7 +60,7 @@ fn run(shared: &Path, stop: &AtomicBool) {
                     scope.spawn(|| {
                         pod.join()
                             .inspect_err(|_| stop.store(true, Relaxed))
-                            .unwrap()
+                            .unwrap();
                     });
                 }
             }

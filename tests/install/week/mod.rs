@@ -97,9 +97,9 @@ impl Week {
         );
         let install =
             |host| format!("{prepare}\n{NAMES}; sh {host}/install.sh; systemctl start callboard");
-        SERVERS
-            .into_iter()
-            .for_each(|host| site.check(host, &install(host), ""));
+        for host in SERVERS {
+            site.check(host, &install(host), "");
+        }
         let prepare_cluster = "cd cluster; . ./env.sh; sh finish.sh; callboard init -prometheus
             callboard init -client app1=10.0.0.11 -service users=8080 -upstream users=9101
             callboard init -client app2=10.0.0.12 -service users=8080 -upstream users=9101

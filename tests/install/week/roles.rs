@@ -26,9 +26,9 @@ pub(super) fn play() -> bool {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::from_env().unwrap();
         if role == "greeter" {
-            greeter(&client).await
+            greeter(&client).await;
         } else {
-            shop(&client).await
+            shop(&client).await;
         }
     });
     true

@@ -175,7 +175,7 @@ fn only_allowed_callers_hear_an_application_that_speaks_first() {
         listener
             .incoming()
             .flatten()
-            .for_each(|mut stream| _ = stream.write_all(b"hello"))
+            .for_each(|mut stream| _ = stream.write_all(b"hello"));
     });
     let node = node();
     let port = free_port();

@@ -79,9 +79,9 @@ impl Regions {
         let token = one.put_json("/v1/acl/token", &rights).json();
         let local = vec![Greeter::start("a"), Greeter::start("b")];
         let remote = Greeter::start("far");
-        local
-            .iter()
-            .for_each(|instance| instance.register(&one, "greeter", &json!({})));
+        for instance in &local {
+            instance.register(&one, "greeter", &json!({}));
+        }
         let wan = json!({"wan": {"Address": "127.0.0.1", "Port": remote.port}});
         remote.register(
             &two,
@@ -122,9 +122,9 @@ impl Regions {
             ("grpcio", self.grpcio()),
             ("Envoy", through(envoy.process, at(port))),
         ];
-        fronts
-            .iter_mut()
-            .for_each(|(name, call)| wait::until_true(name, LONG, || call() == "a"));
+        for (name, call) in &mut fronts {
+            wait::until_true(name, LONG, || call() == "a");
+        }
         fronts
     }
 
@@ -272,9 +272,10 @@ fn calls_flow_again_after_all_local_instances_are_killed() {
                 while first.is_none() || killed.elapsed() < Duration::from_secs(4) {
                     assert!(killed.elapsed() < LONG, "{name} does not reach dc2");
                     calls += 1;
-                    match call() == "far" {
-                        true => first = first.or(Some(killed.elapsed())),
-                        false => failed += 1,
+                    if call() == "far" {
+                        first = first.or(Some(killed.elapsed()));
+                    } else {
+                        failed += 1;
                     }
                     std::thread::sleep(Duration::from_millis(10));
                 }

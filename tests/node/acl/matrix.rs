@@ -39,12 +39,14 @@ fn every_request_needs_the_permission_of_its_row() {
         ],
     );
     let rows = responses(&World::with_rows());
-    rows.iter().for_each(|row| page.row(row));
+    for row in &rows {
+        page.row(row);
+    }
     page.hold();
     let mut page = Section::new("rights", "Exempt operations", &["Operation", "Reason"]);
-    EXEMPT
-        .iter()
-        .for_each(|(method, path, why)| page.row([format!("{method} {path}"), (*why).to_owned()]));
+    for (method, path, why) in EXEMPT {
+        page.row([format!("{method} {path}"), (*why).to_owned()]);
+    }
     page.hold();
     for asked in [Asked::Agent, Asked::AgentWithoutAcl] {
         for (at_agent, at_server) in responses(&World::with_rows_at(asked)).iter().zip(&rows) {
@@ -158,11 +160,12 @@ fn check(needs: Needs, caller: Caller, reply: &Reply) -> Result<(), String> {
         WriteInvalid(_) if caller == Caller::Writer => fails_otherwise(reply),
         Transaction(_) if caller == Caller::Writer && reply.status == 200 => Ok(()),
         Transaction(right) => {
-            match reply.status == 409 && text.contains(right) && caller != Caller::Writer {
-                true => Ok(()),
-                false => Err(format!(
+            if reply.status == 409 && text.contains(right) && caller != Caller::Writer {
+                Ok(())
+            } else {
+                Err(format!(
                     "expected 409 that names {right}, and 200 for the write token"
-                )),
+                ))
             }
         }
         Read(right) | Write(right) | ReadInvalid(right) | WriteInvalid(right)
@@ -171,9 +174,10 @@ fn check(needs: Needs, caller: Caller, reply: &Reply) -> Result<(), String> {
                 Caller::Anonymous => "Permission denied: anonymous token lacks permission '",
                 _ => "Permission denied: token with AccessorID '",
             };
-            match reply.status == 403 && text.starts_with(begins) && text.contains(right) {
-                true => Ok(()),
-                false => Err(format!("expected 403 that names {right}")),
+            if reply.status == 403 && text.starts_with(begins) && text.contains(right) {
+                Ok(())
+            } else {
+                Err(format!("expected 403 that names {right}"))
             }
         }
         Rows(shown, hidden) => {
@@ -194,9 +198,10 @@ fn check(needs: Needs, caller: Caller, reply: &Reply) -> Result<(), String> {
                 return Err(format!("expected no {shown}"));
             }
             let must_say_so = caller == Caller::Anonymous && shown != "[]";
-            match must_say_so && !filtered {
-                true => Err("expected X-Consul-Results-Filtered-By-ACLs".to_owned()),
-                false => Ok(()),
+            if must_say_so && !filtered {
+                Err("expected X-Consul-Results-Filtered-By-ACLs".to_owned())
+            } else {
+                Ok(())
             }
         }
     }
@@ -217,9 +222,10 @@ fn allowed(right: &str, reply: &Reply) -> Result<(), String> {
 
 /// An allowed but invalid request fails, and not for want of permission.
 fn fails_otherwise(reply: &Reply) -> Result<(), String> {
-    match reply.status >= 400 && !reply.text().starts_with("Permission denied") {
-        true => Ok(()),
-        false => Err("expected an error other than a missing permission".to_owned()),
+    if reply.status >= 400 && !reply.text().starts_with("Permission denied") {
+        Ok(())
+    } else {
+        Err("expected an error other than a missing permission".to_owned())
     }
 }
 

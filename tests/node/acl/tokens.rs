@@ -249,6 +249,7 @@ fn links_show_the_current_name_of_a_policy_and_vanish_with_it() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn errors_name_the_invalid_field_or_value() {
     let world = World::new(json!({}));
     let check = |path: &str, body: &str, status: u16, part: &str| {

@@ -214,16 +214,16 @@ fn removal_wakes() {
     put_defaults(&http, "last", "http");
     let removals: [(&str, &dyn Fn()); 9] = [
         ("/v1/config/service-defaults/gone", &|| {
-            drop(http.delete("/v1/config/service-defaults/gone").ok())
+            drop(http.delete("/v1/config/service-defaults/gone").ok());
         }),
         ("/v1/config/service-defaults", &|| {
-            drop(http.delete("/v1/config/service-defaults/last").ok())
+            drop(http.delete("/v1/config/service-defaults/last").ok());
         }),
         (&info, &|| {
-            drop(http.put(&format!("/v1/session/destroy/{last}"), "").ok())
+            drop(http.put(&format!("/v1/session/destroy/{last}"), "").ok());
         }),
         ("/v1/health/service/web", &|| {
-            drop(http.put("/v1/agent/service/deregister/web-1", "").ok())
+            drop(http.put("/v1/agent/service/deregister/web-1", "").ok());
         }),
         ("/v1/catalog/service/ext", &|| {
             drop(http.put_json(
@@ -232,10 +232,10 @@ fn removal_wakes() {
             ));
         }),
         ("/v1/catalog/node/e1", &|| {
-            drop(http.put_json("/v1/catalog/deregister", &json!({"Node": "e1"})))
+            drop(http.put_json("/v1/catalog/deregister", &json!({"Node": "e1"})));
         }),
         ("/v1/kv/dir/only", &|| {
-            drop(http.delete("/v1/kv/dir/only").ok())
+            drop(http.delete("/v1/kv/dir/only").ok());
         }),
         ("/v1/kv/dir/?recurse", &|| {
             let _ = http.put("/v1/kv/dir/again", "1").ok();

@@ -194,7 +194,7 @@ fn the_pages_cover_every_operation() {
             match (covered, elsewhere) {
                 (false, false) => wrong.push(format!("{name}: no suite sends a request")),
                 (true, true) => {
-                    wrong.push(format!("{name}: in COVERED_ELSEWHERE, but covered here"))
+                    wrong.push(format!("{name}: in COVERED_ELSEWHERE, but covered here"));
                 }
                 _ => {}
             }
@@ -234,8 +234,8 @@ fn the_pages_cover_every_operation() {
         "Covered by other tests",
         &["Operation", "Test"],
     );
-    COVERED_ELSEWHERE
-        .iter()
-        .for_each(|(name, place)| page.row([*name, *place]));
+    for (name, place) in COVERED_ELSEWHERE {
+        page.row([*name, *place]);
+    }
     page.hold();
 }

@@ -9,6 +9,7 @@ const CONFIG: &str = "/v1/config";
 const SESSION: &str = "/v1/session/create";
 
 /// Adds the requests.
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 pub(crate) fn add(all: &mut Vec<Request>) {
     let status_500 = |request: Request| request.with_status(&[500]);
     let entries = [

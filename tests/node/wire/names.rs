@@ -116,7 +116,7 @@ pub(crate) fn ask(dns: Dns, arguments: &str) -> Recorded {
             "+tcp" => tcp = true,
             "+noedns" => payload_size = None,
             word if word.starts_with("+bufsize=") => {
-                payload_size = word["+bufsize=".len()..].parse().ok()
+                payload_size = word["+bufsize=".len()..].parse().ok();
             }
             word => match word.parse() {
                 Ok(wanted) if !name.is_empty() => kind = wanted,

@@ -50,6 +50,10 @@ impl Replay {
 const UNKNOWN_SECRET: &str = "00000000-0000-4000-8000-0000000000ff";
 
 /// Sends the recorded requests to a node, in order.
+#[expect(
+    clippy::too_many_lines,
+    reason = "each exchange uses the IDs and secrets of those before it"
+)]
 pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Replay {
     let paths = description::paths(&http, None);
     let mut used = BTreeSet::new();

@@ -25,9 +25,10 @@ pub(crate) fn describe(path: &str, token: Option<&str>, status: u64) -> String {
         .collect();
     let mut names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     names.extend(token.map(str::to_owned));
-    match names.is_empty() {
-        true => status.to_string(),
-        false => format!("{} → {status}", names.join(" ")),
+    if names.is_empty() {
+        status.to_string()
+    } else {
+        format!("{} → {status}", names.join(" "))
     }
 }
 
@@ -58,9 +59,10 @@ pub(crate) fn write(page: &'static str, title: &str, rows: &[Row]) {
     )
     .about(&about);
     for ((endpoint, request, explained), count) in counts {
-        let response = match explained.is_empty() {
-            true => "as recorded".to_owned(),
-            false => explained.iter().copied().collect::<Vec<_>>().join("; "),
+        let response = if explained.is_empty() {
+            "as recorded".to_owned()
+        } else {
+            explained.iter().copied().collect::<Vec<_>>().join("; ")
         };
         section.row([endpoint, request, &count.to_string(), &response]);
     }

@@ -491,6 +491,10 @@ fn sessions_hold_and_release_locks() {
 
 /// Vectors 22, 24, 25, 26, 27 and 45.
 #[test]
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario, whose steps build on each other"
+)]
 fn the_index_of_a_service_changes_only_with_this_service() {
     let node = Node::dev();
     let http = node.http;

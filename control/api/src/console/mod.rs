@@ -258,8 +258,9 @@ mod tests {
                 .map(|byte| format!("{byte:02x}"))
                 .collect::<String>()
         };
-        rows.iter()
-            .for_each(|(hash, name)| assert_eq!(hex(name), *hash, "{name}"));
+        for (hash, name) in &rows {
+            assert_eq!(hex(name), *hash, "{name}");
+        }
         let folders = FILES.get_dir("vendor").unwrap().dirs().flat_map(Dir::files);
         let modules =
             folders.filter(|file| file.path().extension().is_some_and(|kind| kind == "mjs"));

@@ -10,7 +10,7 @@ pub(crate) fn clip(text: &str) -> String {
 
 /// Parses an index in a query parameter.
 pub(crate) fn index(name: &str, text: &str) -> Result<Index, Failure> {
-    text.parse().map_err(|_| {
+    text.parse().map_err(|_not_a_number| {
         Failure::BadRequest(format!(
             "Invalid {name}: {:?} is not an unsigned number",
             clip(text)

@@ -181,7 +181,7 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
             .rows(registry, access)
             .filter_map(|(node, instance)| {
                 health.show(registry, node, instance, |entry| {
-                    merger.merge(&instance.kind, &mut entry.service.proxy)
+                    merger.merge(&instance.kind, &mut entry.service.proxy);
                 })
             });
         let mut entries: Vec<ServiceEntry> = shown.collect();

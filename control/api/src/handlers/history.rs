@@ -372,11 +372,12 @@ async fn view(
         .cluster
         .query_within(consistency, max_stale)
         .await?;
-    match view.registry.history_limits().is_enabled() {
-        true => Ok(view),
-        false => Err(Failure::BadRequest(
+    if view.registry.history_limits().is_enabled() {
+        Ok(view)
+    } else {
+        Err(Failure::BadRequest(
             "the history is off: the leader has history.enabled = false".to_owned(),
-        )),
+        ))
     }
 }
 

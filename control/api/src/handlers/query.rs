@@ -79,9 +79,10 @@ async fn definition(call: &mut Call<'_>) -> Result<QueryDefinition, Failure> {
 /// Checks the permission for a query's name. A query without a name can be changed by any caller
 /// that knows its id.
 fn permit(call: &Call<'_>, definition: &QueryDefinition) -> Result<(), Failure> {
-    match definition.name.is_empty() && !definition.is_template() {
-        true => Ok(()),
-        false => call.permit(Resource::Query, &definition.name, Level::Write),
+    if definition.name.is_empty() && !definition.is_template() {
+        Ok(())
+    } else {
+        call.permit(Resource::Query, &definition.name, Level::Write)
     }
 }
 
@@ -224,9 +225,9 @@ fn meta(view: &View, options: &ReadOptions) -> ReadMeta {
 async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
     let limit: usize = match call.params.filled("limit") {
         None => 0,
-        Some(text) => text
-            .parse()
-            .map_err(|_| Failure::BadRequest(format!("Invalid limit {text:?}: not a number")))?,
+        Some(text) => text.parse().map_err(|_not_a_number| {
+            Failure::BadRequest(format!("Invalid limit {text:?}: not a number"))
+        })?,
     };
     let view = call.view(options).await?;
     let query = resolve(&view, query)?.query;

@@ -65,8 +65,9 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
         Failure::BadRequest(format!("Invalid path {:?}: it begins with /", clip(path)))
     })?;
     let method = text("method").unwrap_or("GET");
-    let method = Method::from_bytes(method.as_bytes())
-        .map_err(|_| Failure::BadRequest(format!("Invalid method {:?}", clip(method))))?;
+    let method = Method::from_bytes(method.as_bytes()).map_err(|_invalid_method| {
+        Failure::BadRequest(format!("Invalid method {:?}", clip(method)))
+    })?;
     let headers = headers(call.params.all("header"))?;
     let view = call.view(&options).await?;
     let access = call.access_in(&view.registry)?;

@@ -100,9 +100,10 @@ struct SessionShown {
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let request: SessionRequest = match body.is_empty() {
-        true => SessionRequest::default(),
-        false => call.decode(&body)?,
+    let request: SessionRequest = if body.is_empty() {
+        SessionRequest::default()
+    } else {
+        call.decode(&body)?
     };
     call.stay_in(&request.datacenter)?;
     let id = call.new_id(call.params.get("import").unwrap_or_default(), "")?;

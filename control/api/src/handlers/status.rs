@@ -135,9 +135,10 @@ async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     call.api
         .telemetry
         .set_presences(call.api.checks.presences());
-    let datacenters = match call.api.cluster.is_server() {
-        false => Vec::new(),
-        true => callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication),
+    let datacenters = if call.api.cluster.is_server() {
+        callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication)
+    } else {
+        Vec::new()
     };
     let found = super::problems::for_metrics(call.api.shared()?).await;
     let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);

@@ -287,7 +287,7 @@ fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failur
         TxnOp::Kv(_, KvVerb::GetTree) => {}
         TxnOp::Kv(key, KvVerb::DeleteTree) => {
             call.access()?
-                .permit_all_under(Resource::Key, key, Level::Write)?
+                .permit_all_under(Resource::Key, key, Level::Write)?;
         }
         TxnOp::Kv(key, _) => call.permit(Resource::Key, key, level(&op))?,
         _ => {}
@@ -328,11 +328,12 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
         .map_err(|error| InvalidRequest(format!("Invalid Service ID: {error}")))?;
     let index = Index(service.modify_index);
     let verb = verb("Service", &request.verb, index, || {
-        match service.service.is_empty() {
-            true => Err(Failure::Refused(
+        if service.service.is_empty() {
+            Err(Failure::Refused(
                 "Must provide service name with ID".to_owned(),
-            )),
-            false => Ok(service_request(service).instance()?),
+            ))
+        } else {
+            Ok(service_request(service).instance()?)
         }
     })?;
     let op = TxnOp::Instance(node.clone(), id.clone(), verb);
@@ -379,7 +380,7 @@ fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, F
     for about in known.into_iter().chain(given) {
         match registry.instance(&node, &about) {
             Some(instance) => {
-                call.permit(Resource::Service, instance.service.as_str(), level(&op))?
+                call.permit(Resource::Service, instance.service.as_str(), level(&op))?;
             }
             None if about.is_empty() => call.permit(Resource::Node, node.as_str(), level(&op))?,
             // The instance can only come from an earlier operation, which was checked.

@@ -51,7 +51,7 @@ impl ConsulLink {
                 key = STATE,
                 %error,
                 "the state of the bridge is damaged; ignoring it"
-            )
+            );
         };
         let state: Move = serde_json::from_slice(value).map_err(damaged).ok()?;
         state.phase.leader()?;

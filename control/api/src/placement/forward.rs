@@ -133,7 +133,7 @@ pub(crate) async fn to_primary(
         *lookup.method_mut() = Method::GET;
         *lookup.uri_mut() = path
             .try_into()
-            .map_err(|_| Failure::BadRequest("the name is too long".to_owned()))?;
+            .map_err(|_uri_too_long| Failure::BadRequest("the name is too long".to_owned()))?;
         let response = api
             .links
             .fetch(&primary, lookup.map(|()| whole_body("")))

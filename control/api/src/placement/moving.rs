@@ -136,9 +136,12 @@ async fn subject(
     link: &ConsulLink,
 ) -> Result<Subject, Failure> {
     let api = call.api;
-    let home = |node: &str| match NodeName::parse(node).is_ok_and(|node| api.is_mirror(&node)) {
-        true => Side::Consul,
-        false => Side::Callboard,
+    let home = |node: &str| {
+        if NodeName::parse(node).is_ok_and(|node| api.is_mirror(&node)) {
+            Side::Consul
+        } else {
+            Side::Callboard
+        }
     };
     let mut subject = Subject {
         writes: route.writes(),
@@ -205,7 +208,7 @@ async fn write(
         biased;
         () = changed(api, link), if !route.is(Mark::Routine) => {
             let late = "a cutover began before Consul responded; the write may or may not have taken effect";
-            timeout(DRAIN / 2, response).await.map_err(|_| Failure::Refused(late.to_owned()))??
+            timeout(DRAIN / 2, response).await.map_err(|_elapsed| Failure::Refused(late.to_owned()))??
         }
         response = &mut response => response?,
     };

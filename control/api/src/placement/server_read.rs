@@ -80,22 +80,14 @@ pub(crate) async fn read(
     loop {
         let left = wait.saturating_sub(begun.elapsed());
         let asked = Instant::now();
-        // Servers without a leader still have data.
-        let stale = match age_max {
-            _ if !options.cached || !call.api.cluster.leader_address().is_empty() => String::new(),
-            Some(max) => format!("&max_stale={}ms", max.as_millis()),
-            None => "&stale".to_owned(),
-        };
+        let stale = stale_parameter(call, &options, age_max);
         let request = forward::head(call, route, &format!("{BETWEEN_NODES}{target}{stale}"))?
             .map(|()| bytes::Bytes::new());
-        match ending_wait(
-            call,
-            call.api
-                .cluster
-                .ask_server_over_http(request, left + ANSWER_MAX),
-        )
-        .await
-        {
+        let answered = call
+            .api
+            .cluster
+            .ask_server_over_http(request, left + ANSWER_MAX);
+        match ending_wait(call, answered).await {
             Ok(answer) => {
                 let (mut head, body) = answer.into_parts();
                 without_connection_headers(&mut head.headers);
@@ -168,6 +160,18 @@ pub(crate) async fn read(
     }
 }
 
+/// Returns what is added to the query of a cached read while there is no leader, because servers
+/// without a leader still have data.
+fn stale_parameter(call: &Call<'_>, options: &ReadOptions, age_max: Option<Duration>) -> String {
+    if !options.cached || !call.api.cluster.leader_address().is_empty() {
+        return String::new();
+    }
+    match age_max {
+        Some(max) => format!("&max_stale={}ms", max.as_millis()),
+        None => "&stale".to_owned(),
+    }
+}
+
 /// The cache key: everything that the response depends on.
 fn question(call: &Call<'_>) -> Question {
     let is_among = |names: &[&str], pair: &str| {
@@ -205,7 +209,9 @@ pub(crate) fn age_max(
     let Some(header) = call.cache_control.as_ref().filter(|_| options.cached) else {
         return Ok(options.max_stale);
     };
-    let header = header.to_str().map_err(|_| QueryError::CacheControl)?;
+    let header = header
+        .to_str()
+        .map_err(|_not_ascii| QueryError::CacheControl)?;
     check_cache_control(header)?;
     let seconds = |wanted: &str| {
         let mut directives = header

@@ -202,7 +202,7 @@ impl Changes {
                 match body {
                     Some(body) => set.push(body),
                     None if before.is_some_and(|before| before.is_shown) => {
-                        gone.push(identity.to_owned())
+                        gone.push(identity.to_owned());
                     }
                     None => {}
                 }
@@ -216,7 +216,7 @@ impl Changes {
             );
         if !is_partial
             && !question.rows(registry, access, None, &mut |id, version, row| {
-                compare(id, version, row, false)
+                compare(id, version, row, false);
             })
         {
             let answer = whole_answer(question, registry, access);

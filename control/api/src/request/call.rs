@@ -143,7 +143,11 @@ impl<'a> Call<'a> {
     pub(crate) fn read_options(&self) -> Result<ReadOptions, Failure> {
         let mut options = ReadOptions::from_params(&self.params)?;
         if let Some(asked) = self.cache_control.as_ref().filter(|_| options.cached) {
-            check_cache_control(asked.to_str().map_err(|_| QueryError::CacheControl)?)?;
+            check_cache_control(
+                asked
+                    .to_str()
+                    .map_err(|_not_ascii| QueryError::CacheControl)?,
+            )?;
         }
         if options.near.as_deref() == Some(NEAR_AGENT) {
             options.near = Some(self.asked_node().to_string());
@@ -212,7 +216,7 @@ impl<'a> Call<'a> {
     /// there.
     pub(crate) fn stay_in(&self, datacenter: &str) -> Result<(), Failure> {
         self.check_datacenter(datacenter)
-            .map_err(|_| Failure::Elsewhere(datacenter.to_ascii_lowercase()))
+            .map_err(|_other_datacenter| Failure::Elsewhere(datacenter.to_ascii_lowercase()))
     }
 
     /// Ends the handler if it would write a global token in a secondary, so that the request is

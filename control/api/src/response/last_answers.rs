@@ -195,7 +195,7 @@ mod tests {
     fn the_last_response_is_kept_within_the_size_limit() {
         let answers = LastAnswers::default();
         let put = |path: &str, length| {
-            answers.record(&question(path), &answer(1, length, Instant::now()), true)
+            answers.record(&question(path), &answer(1, length, Instant::now()), true);
         };
         let known = |path: &str| answers.get(&question(path)).map(|answer| answer.body.len());
         put("a", 10);

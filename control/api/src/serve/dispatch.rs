@@ -144,18 +144,10 @@ async fn answer(
 ) -> (Option<usize>, Response) {
     let accepted = parts.headers.get(http::header::ACCEPT);
     let accept_text = accepted.is_some_and(|accepted| accepted == "text/plain");
-    let is_go_client = parts
-        .headers
-        .get(http::header::USER_AGENT)
-        .is_some_and(|name| {
-            name.as_bytes()
-                .starts_with(crate::request::call::GO_CLIENT.as_bytes())
-        });
+    let is_go_client = is_go_client(&parts.headers);
     let accept_changes = accepted.is_some_and(change_stream::is_accepted);
-    let agent = parts
-        .extensions
-        .get::<FromAgent>()
-        .map(|FromAgent(node)| node.clone());
+    let from_agent = parts.extensions.get::<FromAgent>();
+    let agent = from_agent.map(|FromAgent(node)| node.clone());
     let link = parts.extensions.get::<FromLink>().copied();
     let token = if api.acl.is_enabled() {
         token(&parts.headers)
@@ -176,22 +168,11 @@ async fn answer(
     let (raw, query) = target.split_once('?').unwrap_or((&target, ""));
     let Some(path) = &decode_path(api, raw) else {
         let text = "Invalid URL path: it must be printable UTF-8 after decoding";
-        return (
-            None,
-            with_common_headers(api, reply::text(StatusCode::BAD_REQUEST, text)),
-        );
+        let response = reply::text(StatusCode::BAD_REQUEST, text);
+        return (None, with_common_headers(api, response));
     };
     let found = route_table::find(path);
-    // As in Go's router, `/v1/kv` leads to `/v1/kv/`.
-    let with_slash = (found.is_none() && raw.starts_with("/v1/")).then(|| format!("{raw}/"));
-    if let Some(clean) =
-        clean_path(raw).or(with_slash.filter(|path| route_table::find(path).is_some()))
-    {
-        let location = if query.is_empty() {
-            clean
-        } else {
-            format!("{clean}?{query}")
-        };
+    if let Some(location) = redirect_location(raw, query, found.is_some()) {
         return (None, reply::redirect(&location));
     }
     let Some((entry, rest)) = found else {
@@ -259,6 +240,24 @@ async fn answer(
         Some(entry.place),
         with_common_headers(api, answer.unwrap_or_else(Failure::into_response)),
     )
+}
+
+fn is_go_client(headers: &HeaderMap) -> bool {
+    let prefix = crate::request::call::GO_CLIENT.as_bytes();
+    let user_agent = headers.get(http::header::USER_AGENT);
+    user_agent.is_some_and(|name| name.as_bytes().starts_with(prefix))
+}
+
+/// Returns where a request is redirected, if its path is not in the clean form of a route.
+fn redirect_location(path: &str, query: &str, has_route: bool) -> Option<String> {
+    // As in Go's router, `/v1/kv` leads to `/v1/kv/`.
+    let with_slash = (!has_route && path.starts_with("/v1/")).then(|| format!("{path}/"));
+    let clean = clean_path(path).or(with_slash.filter(|path| route_table::find(path).is_some()))?;
+
+    if query.is_empty() {
+        return Some(clean);
+    }
+    Some(format!("{clean}?{query}"))
 }
 
 /// The path without escapes; `None` if it is not printable text.

@@ -217,9 +217,10 @@ async fn create(flags: Create) -> CommandResult {
 
 async fn read(flags: Read) -> CommandResult {
     let api = flags.client.api()?;
-    let target = match flags.own {
-        true => Target::new("/v1/acl/token/self"),
-        false => Target::of(ONE, &flags.which.id(&api).await?),
+    let target = if flags.own {
+        Target::new("/v1/acl/token/self")
+    } else {
+        Target::of(ONE, &flags.which.id(&api).await?)
     };
     let found: Value = api
         .json(

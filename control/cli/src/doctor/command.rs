@@ -42,9 +42,10 @@ pub(crate) struct Doctor {
 pub(crate) async fn run(doctor: Doctor) -> CommandResult {
     let findings =
         judge(&Box::pin(facts::gather(&doctor.client, doctor.service.as_deref())).await?);
-    match doctor.shape.is_data() {
-        true => doctor.shape.print(&json!({"Findings": findings.0}))?,
-        false => write(screen(&findings, &doctor.shape.terminal()).as_bytes())?,
+    if doctor.shape.is_data() {
+        doctor.shape.print(&json!({"Findings": findings.0}))?;
+    } else {
+        write(screen(&findings, &doctor.shape.terminal()).as_bytes())?;
     }
     Ok(if findings.count(Outcome::Failed) > 0 {
         PROBLEMS_FOUND

@@ -60,12 +60,11 @@ impl DnsServer {
         api: &Api,
         service: &str,
     ) -> Result<Result<Reply, String>, Failure> {
-        let by_node = match self.is_private {
-            true => {
-                api.look_if_known(Target::of("/v1/agent/dns/", service))
-                    .await?
-            }
-            false => None,
+        let by_node = if self.is_private {
+            api.look_if_known(Target::of("/v1/agent/dns/", service))
+                .await?
+        } else {
+            None
         };
         Ok(match by_node {
             Some(Sight::Seen { value, .. }) => Ok(value),

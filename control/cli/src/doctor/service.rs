@@ -102,9 +102,10 @@ pub(super) async fn examine(
 async fn instance(entry: ServiceEntry, is_tried: bool) -> Instance {
     let endpoint = endpoint(&entry);
     // An instance without a port may listen on a Unix socket, which only its own host can reach.
-    let connected = match is_tried && endpoint.port() > 0 {
-        true => Some(connect(&Address::new(endpoint.host(), endpoint.port())).await),
-        false => None,
+    let connected = if is_tried && endpoint.port() > 0 {
+        Some(connect(&Address::new(endpoint.host(), endpoint.port())).await)
+    } else {
+        None
     };
     Instance {
         entry,

@@ -74,23 +74,25 @@ impl Exec {
         };
         if self.program == ["-"] {
             let script = data("-")?;
-            return match script.is_empty() {
-                true => Err(Failure::usage("no command given: standard input is empty")),
-                false => Ok(Job {
+            return if script.is_empty() {
+                Err(Failure::usage("no command given: standard input is empty"))
+            } else {
+                Ok(Job {
                     script: Base64(script),
                     ..job
-                }),
+                })
             };
         }
-        Ok(match by_shell {
-            true => Job {
+        Ok(if by_shell {
+            Job {
                 command: self.program.join(" "),
                 ..job
-            },
-            false => Job {
+            }
+        } else {
+            Job {
                 args: self.program.clone(),
                 ..job
-            },
+            }
         })
     }
 
@@ -115,10 +117,8 @@ impl Exec {
 pub(crate) async fn run(exec: Exec) -> CommandResult {
     exec.validate()?;
     let job = exec.job()?;
-    let (wait, replication) = (
-        time("-wait", &exec.wait)?,
-        time("-wait-repl", &exec.wait_repl)?,
-    );
+    let wait = time("-wait", &exec.wait)?;
+    let replication = time("-wait-repl", &exec.wait_repl)?;
     let api = exec.client.api()?;
     api.require_own_datacenter("exec").await?;
     if api.remote().forwards_to_consul().await? {

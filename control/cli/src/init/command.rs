@@ -63,9 +63,10 @@ fn label(text: &str) -> Result<String, String> {
     let is_plain = text
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    match is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
-        true => Ok(text.to_ascii_lowercase()),
-        false => Err("a name has 1 to 63 letters, digits and inner hyphens".to_owned()),
+    if is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
+        Ok(text.to_ascii_lowercase())
+    } else {
+        Err("a name has 1 to 63 letters, digits and inner hyphens".to_owned())
     }
 }
 
@@ -74,7 +75,7 @@ fn node(text: &str) -> Result<Node, String> {
     let (name, address) = text.split_once('=').ok_or(wrong)?;
     let node = Node {
         name: label(name)?,
-        address: address.parse().map_err(|_| wrong)?,
+        address: address.parse().map_err(|_not_an_address| wrong)?,
     };
     if node.address.is_unspecified() || node.address.is_multicast() {
         return Err("the address must be one by which other nodes reach this one".to_owned());

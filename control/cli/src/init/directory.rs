@@ -79,7 +79,7 @@ impl Directory {
             };
             let address = setting("bind_addr")?
                 .parse()
-                .map_err(|_| lacking("IP address in bind_addr"))?;
+                .map_err(|_not_an_address| lacking("IP address in bind_addr"))?;
             nodes.push(Node {
                 name: setting("node_name")?,
                 address,

@@ -90,7 +90,8 @@ pub(super) fn renew(days: u32, folder: &Path) -> CommandResult {
             path.display()
         ))
     };
-    let parse = |text: &str| serde_json::from_str::<Value>(text).map_err(|_| damaged());
+    // The file is generated, so the position of a syntax error would not help.
+    let parse = |text: &str| serde_json::from_str::<Value>(text).map_err(|_not_json| damaged());
     let secret = parse(&read(SECRET)?)?;
     let settings = parse(
         secret["stringData"]["settings.json"]

@@ -155,9 +155,10 @@ impl Which {
         let doing = format!("resetting the weight of {id}");
         let target = About::Weight.target(&node, id);
         print_line(
-            match decisions::end(&self.client.api()?, &doing, target).await? {
-                true => format!("{id} has its registered weight again"),
-                false => format!("{id} has its registered weight already"),
+            if decisions::end(&self.client.api()?, &doing, target).await? {
+                format!("{id} has its registered weight again")
+            } else {
+                format!("{id} has its registered weight already")
             },
         )
     }
@@ -233,11 +234,12 @@ impl Which {
             let ids = instances(nodes).map(|(_, instance)| text(instance, "ID"));
             let failure = unknown("instance", id, ids, "callboard services get SERVICE");
             return Err(
-                match instances(nodes).any(|(_, instance)| instance["Service"] == *id) {
-                    true => failure.hint(format!(
+                if instances(nodes).any(|(_, instance)| instance["Service"] == *id) {
+                    failure.hint(format!(
                         "{id} is a service; `callboard services get {id}` lists its instances"
-                    )),
-                    false => failure,
+                    ))
+                } else {
+                    failure
                 },
             );
         }

@@ -113,7 +113,7 @@ async fn read(get: Get) -> CommandResult {
         for (place, row) in keys::tree(&api, key).await?.iter().enumerate() {
             match get.detailed {
                 true if place > 0 => {
-                    write_value(format!("\n{}", details(row, get.base64)?).as_bytes())?
+                    write_value(format!("\n{}", details(row, get.base64)?).as_bytes())?;
                 }
                 true => write_value(details(row, get.base64)?.as_bytes())?,
                 false => {
@@ -143,9 +143,10 @@ async fn read(get: Get) -> CommandResult {
 }
 
 fn format_row(row: &KvShown, base64: bool) -> Result<Vec<u8>, Failure> {
-    match base64 {
-        true => Ok(row.value.as_deref().unwrap_or_default().as_bytes().to_vec()),
-        false => value(row),
+    if base64 {
+        Ok(row.value.as_deref().unwrap_or_default().as_bytes().to_vec())
+    } else {
+        value(row)
     }
 }
 
@@ -205,9 +206,10 @@ async fn remove(delete: Delete) -> CommandResult {
             format!("Error! Did not delete key {key}: CAS failed"),
         ));
     }
-    match delete.recurse {
-        true => print_line(format!("Success! Deleted keys with prefix: {key}"))?,
-        false => print_line(format!("Success! Deleted key: {key}"))?,
+    if delete.recurse {
+        print_line(format!("Success! Deleted keys with prefix: {key}"))?;
+    } else {
+        print_line(format!("Success! Deleted key: {key}"))?;
     }
     Ok(0)
 }

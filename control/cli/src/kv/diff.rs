@@ -74,9 +74,10 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
 }
 
 async fn stored(api: &Api, key: &str, recurse: bool) -> Result<Side, Failure> {
-    let rows = match recurse {
-        true => tree(api, key).await?,
-        false => vec![one(api, key).await?.ok_or_else(|| missing(key, false))?],
+    let rows = if recurse {
+        tree(api, key).await?
+    } else {
+        vec![one(api, key).await?.ok_or_else(|| missing(key, false))?]
     };
     let name = |whole: &str| whole.strip_prefix(key).unwrap_or(whole).to_owned();
     rows.iter()

@@ -53,26 +53,28 @@ pub(crate) async fn put_if_unchanged(
     let target = Target::of("/v1/kv/", key)
         .parameter("cas", index)
         .parameter("flags", flags);
-    match decode(&doing, &api.put(&doing, target, value).await?)? {
-        true => Ok(()),
-        false => Err(Failure::new(
+    if decode(&doing, &api.put(&doing, target, value).await?)? {
+        Ok(())
+    } else {
+        Err(Failure::new(
             Kind::Conflict,
             format!("another client changed {key} meanwhile; it was not written"),
-        )),
+        ))
     }
 }
 
 /// The error for a key or a prefix that does not exist.
 pub(crate) fn missing(key: &str, is_prefix: bool) -> Failure {
-    let (text, hint) = match is_prefix {
-        true => (
+    let (text, hint) = if is_prefix {
+        (
             format!("there is no key that begins with {key:?}"),
             "`callboard kv tree` shows the keys",
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("there is no key {key:?}"),
             "a directory needs -recurse; `callboard kv tree` shows the keys",
-        ),
+        )
     };
     Failure::new(Kind::NotFound, text).hint(hint)
 }

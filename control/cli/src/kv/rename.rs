@@ -91,9 +91,12 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
         let failure = Failure::usage(format!("{from:?} cannot be moved into itself"));
         return Err(failure.hint("move it to another prefix first"));
     }
-    let read = async |key| match flags.recurse {
-        true => tree(api, key).await,
-        false => one(api, key).await.map(Vec::from_iter),
+    let read = async |key| {
+        if flags.recurse {
+            tree(api, key).await
+        } else {
+            one(api, key).await.map(Vec::from_iter)
+        }
     };
     let rows = read(from).await?;
     if rows.is_empty() {

@@ -102,9 +102,9 @@ mod tests {
     #[test]
     fn keys_are_shown_below_their_folders() {
         let mut root = Folder::default();
-        ["a/b/c", "a/b/d", "a/", "a/e", "f", "a"]
-            .into_iter()
-            .for_each(|key| root.add(key));
+        for key in ["a/b/c", "a/b/d", "a/", "a/e", "f", "a"] {
+            root.add(key);
+        }
         let lines = |depth| {
             let mut lines = Vec::new();
             root.lines(0, depth, &mut lines);

@@ -85,7 +85,9 @@ pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
         version("old", &report.old),
     ];
     if report.old.calls + report.new.calls == 0 {
-        versions.iter_mut().for_each(|line| line.truncate(2));
+        for line in &mut versions {
+            line.truncate(2);
+        }
     }
     let mut decisions = vec![cells(["TIME", "STATE", "SHARE", "REASON"])];
     for one in report

@@ -79,17 +79,16 @@ async fn ignored(api: &Api, service: &str) -> Result<Vec<String>, Failure> {
 
 /// Prints the instances.
 pub(crate) async fn run(resolve: Resolve) -> CommandResult {
-    let uri: Uri = match resolve.path.starts_with('/') {
-        true => resolve
+    let uri: Uri = if resolve.path.starts_with('/') {
+        resolve
             .path
             .parse()
-            .map_err(|error| invalid("-path", &resolve.path, &error))?,
-        false => {
-            return Err(Failure::usage(format!(
-                "-path {:?} is invalid; it begins with /",
-                resolve.path
-            )));
-        }
+            .map_err(|error| invalid("-path", &resolve.path, &error))?
+    } else {
+        return Err(Failure::usage(format!(
+            "-path {:?} is invalid; it begins with /",
+            resolve.path
+        )));
     };
     let method = Method::from_bytes(resolve.method.as_bytes());
     let method = method.map_err(|error| invalid("-method", &resolve.method, &error))?;
@@ -115,11 +114,10 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
                 .map(|rule| format!("gRPC clients ignore {rule}")),
         );
     }
-    match resolve.shape.is_data() {
-        true => resolve.shape.print(&explanation)?,
-        false => {
-            write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?
-        }
+    if resolve.shape.is_data() {
+        resolve.shape.print(&explanation)?;
+    } else {
+        write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?;
     }
     if is_filtered {
         print_note("The result is incomplete: the token may not read all rules and instances");
@@ -150,10 +148,11 @@ fn headers(lines: &[String]) -> Result<HeaderMap, Failure> {
             ))
         };
         let (name, value) = line.split_once(':').ok_or_else(wrong)?;
-        let name = HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_| wrong())?;
+        let name =
+            HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_invalid_name| wrong())?;
         headers.append(
             name,
-            HeaderValue::from_str(value.trim()).map_err(|_| wrong())?,
+            HeaderValue::from_str(value.trim()).map_err(|_invalid_value| wrong())?,
         );
     }
     Ok(headers)

@@ -77,9 +77,10 @@ fn head(names: &[&str]) -> Vec<Cell> {
 
 /// The instance's id, with its service if that is not the requested one.
 fn name(explanation: &Explanation, instance: &Instance) -> String {
-    match instance.service == explanation.service {
-        true => instance.id.clone(),
-        false => format!("{} ({})", instance.id, instance.service),
+    if instance.service == explanation.service {
+        instance.id.clone()
+    } else {
+        format!("{} ({})", instance.id, instance.service)
     }
 }
 

@@ -71,9 +71,10 @@ pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
 /// Prints the report.
 pub(crate) async fn run(status: Status) -> CommandResult {
     let report = examine(&status.client).await?;
-    match status.shape.is_data() {
-        true => status.shape.print(&report)?,
-        false => write(screen(&report, &status.shape.terminal()).as_bytes())?,
+    if status.shape.is_data() {
+        status.shape.print(&report)?;
+    } else {
+        write(screen(&report, &status.shape.terminal()).as_bytes())?;
     }
     Ok(match (report.is_critical(), report.hidden.is_empty()) {
         (true, _) => PROBLEMS_FOUND,

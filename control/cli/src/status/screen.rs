@@ -40,44 +40,10 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
             ]],
         ));
     }
-    let servers = report.servers.iter().map(|server| {
-        let tone = if server.status == "alive" {
-            Tone::Plain
-        } else {
-            Tone::Bad
-        };
-        let behind = server
-            .behind
-            .map_or_else(|| "?".to_owned(), |entries| format!("{entries} entries"));
-        let or_unknown = |text: &str| {
-            if text.is_empty() {
-                "-".to_owned()
-            } else {
-                text.to_owned()
-            }
-        };
-        vec![
-            server.name.clone().into(),
-            Cell::new(tone, server.status),
-            if server.role.is_empty() {
-                "?".into()
-            } else {
-                server.role.into()
-            },
-            if server.role == "leader" {
-                "-".into()
-            } else {
-                behind.into()
-            },
-            or_unknown(&server.last_contact).into(),
-            server.address.clone().into(),
-            or_unknown(&server.release).into(),
-        ]
-    });
     let head = [
         "SERVER", "STATUS", "ROLE", "BEHIND", "CONTACT", "ADDRESS", "RELEASE",
     ];
-    section(&mut out, terminal, "Servers", &head, servers.collect());
+    section(&mut out, terminal, "Servers", &head, server_rows(report));
     let datacenters = report
         .datacenters
         .iter()
@@ -121,6 +87,42 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
         hidden.collect(),
     );
     out
+}
+
+fn server_rows(report: &Report) -> Vec<Vec<Cell>> {
+    let mut rows = Vec::new();
+    for server in &report.servers {
+        let tone = if server.status == "alive" {
+            Tone::Plain
+        } else {
+            Tone::Bad
+        };
+        let role = if server.role.is_empty() {
+            "?"
+        } else {
+            server.role
+        };
+        let behind = match server.behind {
+            _ if server.role == "leader" => "-".to_owned(),
+            Some(entries) => format!("{entries} entries"),
+            None => "?".to_owned(),
+        };
+
+        rows.push(vec![
+            server.name.clone().into(),
+            Cell::new(tone, server.status),
+            role.into(),
+            behind.into(),
+            or_dash(&server.last_contact).into(),
+            server.address.clone().into(),
+            or_dash(&server.release).into(),
+        ]);
+    }
+    rows
+}
+
+fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-" } else { text }.to_owned()
 }
 
 fn headline(report: &Report, terminal: &Terminal) -> String {
@@ -199,11 +201,13 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         (services.maintenance, "in maintenance"),
     ]);
     // A count is a lower bound if the token may not read every row.
-    let seen =
-        |what: &str, text: String| match report.hidden.iter().any(|hidden| hidden.what == what) {
-            true => format!("{text}, as far as visible"),
-            false => text,
-        };
+    let seen = |what: &str, text: String| {
+        if report.hidden.iter().any(|hidden| hidden.what == what) {
+            format!("{text}, as far as visible")
+        } else {
+            text
+        }
+    };
     let clients = seen("members", clients);
     let services = seen("services", services);
     let mut rows = vec![

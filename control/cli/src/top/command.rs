@@ -131,7 +131,11 @@ async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> R
         tokio::select! {
             result = &mut next => {
                 match result {
-                    Ok(new) => (reading, read_at, problem) = (new, Instant::now(), None),
+                    Ok(new) => {
+                        reading = new;
+                        read_at = Instant::now();
+                        problem = None;
+                    }
                     Err(failure) => problem = Some(printable_cell(&mask(&failure.text))),
                 }
                 next.set(read(api, top, PAUSE));

@@ -51,9 +51,10 @@ pub(super) fn screen(
     view: View,
     terminal: &Terminal,
 ) -> String {
-    let mut out = match report.services.is_empty() {
-        true => terminal.wrap(0, NO_CALLS),
-        false => terminal.paint(Tone::Strong, &totals(report)),
+    let mut out = if report.services.is_empty() {
+        terminal.wrap(0, NO_CALLS)
+    } else {
+        terminal.paint(Tone::Strong, &totals(report))
     } + "\n";
     out += &problems(report, terminal);
     for (applies, note) in [

@@ -14,9 +14,10 @@ use callboard_proto::text::Text;
 /// The resource that a check belongs to: its service, or its node.
 #[must_use]
 pub fn of_check(check: &Check) -> (Resource, &str) {
-    match check.instance.is_none() {
-        true => (Resource::Node, check.node.as_str()),
-        false => (Resource::Service, check.service.as_str()),
+    if check.instance.is_none() {
+        (Resource::Node, check.node.as_str())
+    } else {
+        (Resource::Service, check.service.as_str())
     }
 }
 
@@ -53,13 +54,14 @@ pub struct Denial {
 impl fmt::Display for Denial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let anonymous = &*self.accessor == ANONYMOUS;
-        match anonymous {
-            true => f.write_str("Permission denied: anonymous token")?,
-            false => write!(
+        if anonymous {
+            f.write_str("Permission denied: anonymous token")?;
+        } else {
+            write!(
                 f,
                 "Permission denied: token with AccessorID '{}'",
                 self.accessor
-            )?,
+            )?;
         }
         write!(f, " lacks permission '{}:{}'", self.resource, self.level)?;
         if !self.name.is_empty() {
@@ -129,9 +131,10 @@ impl Access {
     /// # Errors
     /// Names the caller and the missing permission.
     pub fn permit(&self, resource: Resource, name: &str, level: Level) -> Result<(), Denial> {
-        match self.may(resource, name, level) {
-            true => Ok(()),
-            false => Err(self.denial(resource, name, level)),
+        if self.may(resource, name, level) {
+            Ok(())
+        } else {
+            Err(self.denial(resource, name, level))
         }
     }
 
@@ -145,9 +148,10 @@ impl Access {
         prefix: &str,
         level: Level,
     ) -> Result<(), Denial> {
-        match self.may_all_under(resource, prefix, level) {
-            true => Ok(()),
-            false => Err(self.denial(resource, prefix, level)),
+        if self.may_all_under(resource, prefix, level) {
+            Ok(())
+        } else {
+            Err(self.denial(resource, prefix, level))
         }
     }
 

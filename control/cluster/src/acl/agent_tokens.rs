@@ -125,9 +125,10 @@ impl AgentTokens {
 
     /// Replaces the token for a use; an empty text removes it.
     pub fn set(&mut self, token_use: TokenUse, token: &str) {
-        match token.is_empty() {
-            true => self.tokens.remove(&token_use),
-            false => self.tokens.insert(token_use, Secret::new(token)),
+        if token.is_empty() {
+            self.tokens.remove(&token_use)
+        } else {
+            self.tokens.insert(token_use, Secret::new(token))
         };
     }
 

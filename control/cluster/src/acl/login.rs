@@ -168,9 +168,10 @@ fn algorithms(settings: &JwtSettings) -> Result<Vec<Algorithm>, String> {
             )
         })
     };
-    match settings.algorithms.is_empty() {
-        true => Ok(ALGORITHMS.iter().map(|(_, algorithm)| *algorithm).collect()),
-        false => settings.algorithms.iter().map(known).collect(),
+    if settings.algorithms.is_empty() {
+        Ok(ALGORITHMS.iter().map(|(_, algorithm)| *algorithm).collect())
+    } else {
+        settings.algorithms.iter().map(known).collect()
     }
 }
 
@@ -230,12 +231,13 @@ pub fn token(
     if sources == Sources::default() && roles.is_empty() {
         return Err(LoginError::NoRule);
     }
-    let meta = match request.meta.is_empty() {
-        true => String::new(),
-        false => format!(
+    let meta = if request.meta.is_empty() {
+        String::new()
+    } else {
+        format!(
             ": {}",
             serde_json::to_string(&request.meta).unwrap_or_default()
-        ),
+        )
     };
     if meta.len() > META_MAX {
         return Err(LoginError::Refused(format!(
@@ -271,8 +273,9 @@ fn verified(
             "BearerToken has more than {PROOF_MAX} bytes"
         )));
     }
-    let header =
-        decode_header(proof).map_err(|_| refused("BearerToken is not a JSON Web Token"))?;
+    // The cause could repeat a part of the token, which is a secret.
+    let header = decode_header(proof)
+        .map_err(|_malformed| refused("BearerToken is not a JSON Web Token"))?;
     let allowed = algorithms(settings).map_err(LoginError::Settings)?;
     if !allowed.contains(&header.alg) {
         return Err(refused("the algorithm of BearerToken is not accepted"));
@@ -315,7 +318,7 @@ fn check_times(
         None => Ok(None),
         Some(seconds) => Duration::try_from_secs_f64(seconds)
             .map(Some)
-            .map_err(|_| "BearerToken has an invalid time"),
+            .map_err(|_out_of_range| "BearerToken has an invalid time"),
     };
     // Zero stands for the default, a negative value for none.
     let leeway = |given: GoDuration, default: Duration| match given.0 {
@@ -571,11 +574,12 @@ fn identity(name: &str) -> Result<Text, LoginError> {
     let plain = |byte: u8| {
         byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'_'
     };
-    match !name.is_empty() && name.len() <= 256 && name.bytes().all(plain) {
-        true => Ok(name.into()),
-        false => Err(LoginError::Refused(
+    if !name.is_empty() && name.len() <= 256 && name.bytes().all(plain) {
+        Ok(name.into())
+    } else {
+        Err(LoginError::Refused(
             "a binding rule gives this login an invalid service or node name".to_owned(),
-        )),
+        ))
     }
 }
 

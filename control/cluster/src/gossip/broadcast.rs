@@ -72,7 +72,7 @@ impl TimedBroadcast {
     fn decode(data: &[u8]) -> Result<TimedBroadcast, Malformed> {
         match data.split_first() {
             Some((&FORMAT, rest)) if data.len() <= BROADCAST_MAX => {
-                postcard::from_bytes(rest).map_err(|_| Malformed)
+                postcard::from_bytes(rest).map_err(|_malformed| Malformed)
             }
             _ => Err(Malformed),
         }

@@ -57,6 +57,7 @@ pub fn gossip(input: &[u8]) {
                 PostcardCodec,
                 receiver.clone(),
             );
+            // Malformed input is expected here. Only a panic is a fault.
             let _ = foca.handle_data(bytes, &mut AccumulatingRuntime::new());
             receiver.take_new();
         }
@@ -69,6 +70,7 @@ pub fn gossip(input: &[u8]) {
                 ENCRYPTED.decrypt(bytes).is_none(),
                 "the bytes are not encrypted"
             );
+            // Only a panic is a fault.
             let _ = push_pull::decode::<Response>(&PLAIN, &Statements::new(1, 1), &plain);
         }
         4 => {
@@ -97,6 +99,7 @@ pub fn gossip(input: &[u8]) {
                 PostcardCodec,
                 receiver,
             );
+            // Only a panic is a fault.
             let _ = foca.apply_many(
                 state.members.into_iter(),
                 true,

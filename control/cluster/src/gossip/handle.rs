@@ -124,7 +124,7 @@ impl Gossip {
         self.requests
             .send(request)
             .await
-            .map_err(|_| JoinError::Stopping)
+            .map_err(|_closed| JoinError::Stopping)
     }
 
     /// Sends a broadcast to every member, this one included.
@@ -142,7 +142,7 @@ impl Gossip {
     pub async fn announce_leave(&self) -> Result<(), JoinError> {
         let (answer, done) = oneshot::channel();
         self.request(TaskRequest::AnnounceLeave(answer)).await?;
-        done.await.map_err(|_| JoinError::Stopping)
+        done.await.map_err(|_closed| JoinError::Stopping)
     }
 
     /// Declares this member down.
@@ -152,6 +152,6 @@ impl Gossip {
     pub async fn leave(&self) -> Result<(), JoinError> {
         let (answer, done) = oneshot::channel();
         self.request(TaskRequest::Leave(answer)).await?;
-        done.await.map_err(|_| JoinError::Stopping)
+        done.await.map_err(|_closed| JoinError::Stopping)
     }
 }

@@ -58,7 +58,7 @@ impl Gossip {
             let (answer, merged) = oneshot::channel();
             self.request(TaskRequest::MergeState(theirs, answer))
                 .await?;
-            let merged = merged.await.map_err(|_| JoinError::Stopping)?;
+            let merged = merged.await.map_err(|_closed| JoinError::Stopping)?;
             let merged = merged.map_err(|reason| JoinError::Refused { address, reason })?;
             if merged.sender.incarnation == incarnation {
                 break;
@@ -71,7 +71,7 @@ impl Gossip {
     pub(super) async fn cluster_state(&self) -> Result<ClusterState, JoinError> {
         let (answer, state) = oneshot::channel();
         self.request(TaskRequest::GetState(answer)).await?;
-        state.await.map_err(|_| JoinError::Stopping)
+        state.await.map_err(|_closed| JoinError::Stopping)
     }
 }
 
@@ -96,9 +96,9 @@ pub(crate) async fn resolve(text: &str, port: u16) -> Result<Vec<SocketAddr>, Jo
         None => (text, port),
         Some((host, digits)) => (
             host,
-            digits
-                .parse()
-                .map_err(|_| invalid("the port must be a number up to 65535".to_owned()))?,
+            digits.parse().map_err(|_not_a_port| {
+                invalid("the port must be a number up to 65535".to_owned())
+            })?,
         ),
     };
     Ok(tokio::net::lookup_host((host, port))

@@ -70,9 +70,10 @@ struct Key {
 
 impl Key {
     fn parse(text: &str) -> Result<Key, KeyError> {
+        // The cause would repeat a character of the key.
         let secret = STANDARD
             .decode(text.trim())
-            .map_err(|_| KeyError::Malformed)?;
+            .map_err(|_not_base64| KeyError::Malformed)?;
         if ![16, 24, 32].contains(&secret.len()) {
             return Err(KeyError::Malformed);
         }
@@ -169,7 +170,7 @@ impl Keyring {
         let mut salt = [0; SALT_LEN];
         SystemRandom::new()
             .fill(&mut salt)
-            .map_err(|_| KeyError::Random)?;
+            .map_err(|_unspecified| KeyError::Random)?;
         let keys = RwLock::new(keys);
         let sent = AtomicU64::new(0);
         let dropped = AtomicU64::new(0);

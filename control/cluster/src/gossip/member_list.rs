@@ -161,9 +161,9 @@ impl MemberList {
     #[cfg(any(test, feature = "testing"))]
     pub fn leaving(self, names: &[&str]) -> MemberList {
         let mut list = self.failing(names);
-        names
-            .iter()
-            .for_each(|name| list.leave(name, u64::MAX, Instant::now()));
+        for name in names {
+            list.leave(name, u64::MAX, Instant::now());
+        }
         list
     }
 

@@ -207,8 +207,8 @@ pub(super) fn decode<T: DeserializeOwned>(
     })?;
     match plain.split_first() {
         Some((&FORMAT, rest)) => {
-            let (message, rest) =
-                postcard::take_from_bytes(rest).map_err(|_| invalid("the message is malformed"))?;
+            let (message, rest) = postcard::take_from_bytes(rest)
+                .map_err(|_malformed| invalid("the message is malformed"))?;
             statements.receive(rest);
             Ok(message)
         }

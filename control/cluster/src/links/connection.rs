@@ -76,9 +76,10 @@ impl Connection {
     pub(super) async fn greet(&self, own: &Greeting) -> Result<Greeting, Cause> {
         let request = Request::post(greeting::PATH).body(whole_body(serde_json::to_vec(own)?))?;
         let (head, body) = self.sender.fetch(request, GREETING_MAX).await?.into_parts();
-        match head.status.is_success() {
-            true => Ok(serde_json::from_slice(&body)?),
-            false => Err(format!("refused: {:.300}", String::from_utf8_lossy(&body)).into()),
+        if head.status.is_success() {
+            Ok(serde_json::from_slice(&body)?)
+        } else {
+            Err(format!("refused: {:.300}", String::from_utf8_lossy(&body)).into())
         }
     }
 }

@@ -161,7 +161,7 @@ impl Links {
                     file = %file.display(),
                     %error,
                     "could not read the known datacenters"
-                )
+                );
             })
             .ok()
         });
@@ -328,13 +328,16 @@ impl Links {
                 (Some(sender), _, requests) => break (sender, requests),
                 (None, true, _) => return Err(LinkError::Down),
                 (None, false, _) => {
+                    // The channel stays open as long as `self`, so only the timeout can fail.
                     _ = tokio::time::timeout_at(deadline, changed.changed())
                         .await
-                        .map_err(|_| LinkError::Down)?;
+                        .map_err(|_elapsed| LinkError::Down)?;
                 }
             }
         };
-        let _place = requests.try_acquire().map_err(|_| LinkError::Busy)?;
+        let _place = requests
+            .try_acquire()
+            .map_err(|_no_permit| LinkError::Busy)?;
         sender
             .send(request)
             .await

@@ -85,7 +85,7 @@ impl Links {
                 match self.join(address).await {
                     Ok(name) => joined = Some(name),
                     Err(reason) if joined.is_none() => {
-                        warn!(reason, "could not join another datacenter; retrying")
+                        warn!(reason, "could not join another datacenter; retrying");
                     }
                     // The link has logged it.
                     Err(_) => {}
@@ -189,6 +189,7 @@ impl Links {
         let mut directory = self.0.directory.subscribe();
         let mut members = self.0.cluster.gossip().subscribe();
         // A single datacenter sleeps here.
+        // `self` keeps the channel open.
         let _ = directory
             .wait_for(|directory| directory.present().next().is_some())
             .await;
@@ -355,16 +356,17 @@ impl Links {
         )
         .await?;
         let greeted = async {
-            self.exchange(&connection)
-                .await
-                .map_err(|error| match error.is::<hyper::Error>() {
-                    true => format!(
+            self.exchange(&connection).await.map_err(|error| {
+                if error.is::<hyper::Error>() {
+                    format!(
                         "{error}; a link needs Callboard on both sides, not Consul, and TLS on \
-                         both or neither"
+                     both or neither"
                     )
-                    .into(),
-                    false => error,
-                })
+                    .into()
+                } else {
+                    error
+                }
+            })
         };
         let theirs = in_time(address, greeted).await?;
         Ok((connection, theirs))

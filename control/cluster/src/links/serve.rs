@@ -122,7 +122,7 @@ impl Port {
             .await?;
             let secured = secured.inspect_err(|error| {
                 self.refusals
-                    .log(address, "TLS", &format!("TLS of a link: {error}"))
+                    .log(address, "TLS", &format!("TLS of a link: {error}"));
             })?;
             certificate = secured
                 .get_ref()

@@ -73,7 +73,7 @@ impl Cluster {
             }
             tokio::time::timeout_at(deadline, changed.changed())
                 .await
-                .map_err(|_| Error::NoLeader)?;
+                .map_err(|_elapsed| Error::NoLeader)?;
         }
     }
 

@@ -112,6 +112,7 @@ async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
         error = reason as &dyn std::error::Error,
         "another node has the identity of this one; stopping"
     );
+    // If a reason is set already, the first one stays.
     let _ = cluster.shared.stop_reason.set(reason.to_string());
     cluster.forwarder.raft.shutdown().await;
 }
@@ -159,7 +160,7 @@ pub async fn retry_join(
                     retry_in = ?pause,
                     "joining the cluster failed"
                 );
-                attempts = attempts + 1;
+                attempts += 1;
                 counted = Some(Instant::now());
                 if attempts_max.is_some_and(|max| attempts >= max) {
                     return false;

@@ -154,6 +154,7 @@ impl Cluster {
                 !matches!(member.status, MemberStatus::Alive | MemberStatus::Failed)
             })
         });
+        // The leave has been broadcast, so a timeout is no failure.
         let _ = tokio::time::timeout(STEP_MAX, updated).await;
         Ok(())
     }
@@ -186,6 +187,7 @@ impl Cluster {
                     .by_raft_id(raft_id)
                     .is_none_or(|member| member.status != MemberStatus::Alive)
             });
+            // The leave has been broadcast, so a timeout is no failure.
             let _ = tokio::time::timeout(STEP_MAX, updated).await;
         }
         self.remove_from_raft(raft_id).await?;

@@ -136,12 +136,13 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
             });
         }
     }
-    match voters.iter().any(|voter| voter.id == own) {
-        true => Ok(voters),
-        false => Err(format!(
+    if voters.iter().any(|voter| voter.id == own) {
+        Ok(voters)
+    } else {
+        Err(format!(
             "this server, {}, is not among the voters of the list",
             node_uuid(own)
-        )),
+        ))
     }
 }
 

@@ -14,9 +14,10 @@ impl Cluster {
         let status = self.status.borrow();
         let row = |peer: &callboard_consensus::Peer, voter| {
             let info = members.by_raft_id(peer.id).map(|member| &member.info);
-            let last_index = match peer.id == status.node_id {
-                true => status.last_log,
-                false => status.matched.get(&peer.id).copied().unwrap_or(0),
+            let last_index = if peer.id == status.node_id {
+                status.last_log
+            } else {
+                status.matched.get(&peer.id).copied().unwrap_or(0)
             };
             ServerInfo {
                 raft_id: peer.id,

@@ -197,9 +197,21 @@ async fn answer(
     if let Some(term) = path.strip_prefix("/internal/write/") {
         let term = term
             .parse()
-            .map_err(|_| malformed(format!("the term {term:?} is not a number")))?;
+            .map_err(|_not_a_number| malformed(format!("the term {term:?} is not a number")))?;
         return write(cluster, handlers, agent, body, Some(term)).await;
     }
+    answer_by_path(cluster, handlers, caller, agent, path, body).await
+}
+
+/// Responds to a request whose path has no variable part.
+async fn answer_by_path(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    caller: &Caller,
+    agent: Option<Agent>,
+    path: &str,
+    body: Bytes,
+) -> Answer {
     match path {
         "/internal/propose" => write(cluster, handlers, agent, body, None).await,
         "/internal/barrier" => {

@@ -165,11 +165,13 @@ impl RpcClient {
     /// States from now on in Raft messages whether this node leads without contact to a quorum.
     /// Called once.
     pub(crate) fn state_quorum(&self, leadership: watch::Receiver<Leadership>) {
+        // Only a second call could fail.
         let _ = self.leadership.set(leadership);
     }
 
     /// Names this node and its cluster from now on in Raft messages. Called once.
     pub(crate) fn state_identity(&self, status: watch::Receiver<Status>, gossip: Gossip) {
+        // Only a second call could fail.
         let _ = self.identity.set((status, gossip));
     }
 

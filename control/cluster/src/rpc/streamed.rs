@@ -104,7 +104,7 @@ impl Cluster {
                         error = &error as &dyn std::error::Error,
                         %server,
                         "a server cannot be reached"
-                    )
+                    );
                 }
             }
         }

@@ -134,16 +134,11 @@ async fn handshake(
         }
         _ => {
             let stream = start.into_stream(tls.server_config()).await?;
-            let role = match tls.verifies_server_names() {
-                false => Role::Server,
-                true => Role::of(
-                    stream
-                        .get_ref()
-                        .1
-                        .peer_certificates()
-                        .and_then(<[_]>::first),
-                    name,
-                ),
+            let role = if tls.verifies_server_names() {
+                let certificates = stream.get_ref().1.peer_certificates();
+                Role::of(certificates.and_then(<[_]>::first), name)
+            } else {
+                Role::Server
             };
             Ok((Box::new(stream), Admitted::As(role)))
         }

@@ -133,7 +133,7 @@ mod tests {
             ..Certificate::default()
         };
         let check = |lifetime, now, expect| {
-            assert_eq!(of(lifetime).validity(now), expect, "{lifetime} at {now}")
+            assert_eq!(of(lifetime).validity(now), expect, "{lifetime} at {now}");
         };
         check(365 * DAY, 300 * DAY, Validity::Valid);
         check(365 * DAY, 340 * DAY, Validity::EndsSoon);

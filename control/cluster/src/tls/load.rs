@@ -113,7 +113,7 @@ pub(super) fn verify(
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(roots.iter().cloned());
     let verifier = WebPkiClientVerifier::builder_with_provider(store.into(), provider()).build();
-    let verifier = verifier.map_err(|_| "this node has no trusted CA to verify it")?;
+    let verifier = verifier.map_err(|_no_roots| "this node has no trusted CA to verify it")?;
     let (own, intermediates) = chain.split_first().ok_or("it is empty")?;
     verifier
         .verify_client_cert(own, intermediates, UnixTime::now())
@@ -124,7 +124,7 @@ pub(super) fn verify(
 fn own(cert: &Path, key: &Path, hasher: &mut XxHash3_64) -> Result<Own, TlsError> {
     let chain = certificates(cert, hasher)?;
     let bytes = contents(key, hasher)?;
-    let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| TlsError::Content {
+    let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|_not_pem| TlsError::Content {
         path: key.to_owned(),
         // The parser's own message could repeat a part of the key.
         reason: "contains no PEM private key (PKCS #8, SEC 1 or PKCS #1)".to_owned(),

@@ -22,7 +22,7 @@ use crate::private_files;
 pub fn renew(all: &[Arc<Tls>], pem: &[u8]) -> Result<(), String> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
-        .map_err(|_| "it is not PEM")?;
+        .map_err(|_not_pem| "it is not PEM")?;
     let new = chain.first().ok_or("it contains no certificate in PEM")?;
     let mut refusal = "this node has no cert_file, or no data directory".to_owned();
     for tls in all.iter().filter(|tls| tls.settings.cert_file.is_some()) {

@@ -16,8 +16,9 @@ const P384: &[u64] = &[1, 3, 132, 0, 34];
 /// # Errors
 /// When there is none, or its algorithm is not supported.
 pub fn signing_key(pem: &str) -> Result<KeyPair, Error> {
-    let key =
-        PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::CouldNotParseKeyPair)?;
+    // The parser's own message could repeat a part of the key.
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
+        .map_err(|_not_pem| Error::CouldNotParseKeyPair)?;
     let der = key.secret_der();
     match key {
         PrivateKeyDer::Pkcs1(_) => wrapped(der, RSA, None),

@@ -369,7 +369,9 @@ impl Cluster {
             if !faults.is_empty() {
                 return Ok(Err(faults));
             }
-            ops.iter_mut().for_each(|op| op.saw(seen));
+            for op in &mut ops {
+                op.saw(seen);
+            }
             if let Outcome::Txn(outcome) = self
                 .propose(Command::Txn(ops.clone()).by(author.clone()))
                 .await?

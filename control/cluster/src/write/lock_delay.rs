@@ -32,6 +32,7 @@ impl LockDelays {
     /// Records lost locks from now on, while the node leads. Entries replayed from the log at start
     /// are not recorded: those locks were lost long ago. Called once.
     pub(crate) fn record_while_leading(&self, status: watch::Receiver<Status>) {
+        // Only a second call could fail.
         let _ = self.shared.status.set(status);
     }
 

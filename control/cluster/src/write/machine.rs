@@ -145,13 +145,14 @@ fn apply_all(
                     hashes.request(entry.log_index, registry.clone());
                 }
                 let batch = read(entry, own)?.into_iter();
-                let outcomes: Vec<Outcome> = match refused.contains(&entry.log_index) {
-                    true => batch
+                let outcomes: Vec<Outcome> = if refused.contains(&entry.log_index) {
+                    batch
                         .map(|_| Outcome::Refused(Refusal::Inapplicable))
-                        .collect(),
-                    false => batch
+                        .collect()
+                } else {
+                    batch
                         .map(|command| apply(registry, command, &mut changed))
-                        .collect(),
+                        .collect()
                 };
                 answers.push(postcard::to_allocvec(&outcomes).map_err(Error::other)?);
             }
@@ -179,9 +180,10 @@ fn apply_all(
 impl Machine for RegistryMachine {
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
         let apply = |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| {
-            match may_take_long(&command) {
-                true => long_work(|| registry.apply(command, changed)),
-                false => registry.apply(command, changed),
+            if may_take_long(&command) {
+                long_work(|| registry.apply(command, changed))
+            } else {
+                registry.apply(command, changed)
             }
         };
         let (answers, changed) = apply_all(
@@ -198,9 +200,10 @@ impl Machine for RegistryMachine {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());
             self.publish();
-            match changed.is_replaced() {
-                true => self.hub.abandon(),
-                false => self.hub.publish(&changed),
+            if changed.is_replaced() {
+                self.hub.abandon();
+            } else {
+                self.hub.publish(&changed);
             }
         }
         self.outcomes.deliver(entries, &answers);

@@ -108,14 +108,14 @@ impl Disk {
 
     /// Queues a write, waiting while the queue is full.
     pub(super) async fn write(&self, write: Write) -> io::Result<()> {
-        self.queue.send(write).await.map_err(|_| closed())
+        self.queue.send(write).await.map_err(|_closed| closed())
     }
 
     /// Queues a write and waits until it is durable.
     pub(super) async fn complete(&self, write: impl FnOnce(Done) -> Write) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
         self.write(write(done)).await?;
-        durable.await.map_err(|_| closed())?
+        durable.await.map_err(|_closed| closed())?
     }
 
     /// Returns a view of durable entries, limited to about `bytes_max`, to be read later.
@@ -188,10 +188,10 @@ impl Writer {
             Write::Append(entries, committed, done) => self.append(entries, committed, done),
             Write::Vote(vote, done) => drop(done.send(self.attempt(|files| files.vote(vote)))),
             Write::TruncateAfter(keep, done) => {
-                drop(done.send(self.attempt(|files| files.truncate_after(keep))))
+                drop(done.send(self.attempt(|files| files.truncate_after(keep))));
             }
             Write::Repaired { has_peers, done } => {
-                drop(done.send(self.attempt(|files| files.repaired(has_peers))))
+                drop(done.send(self.attempt(|files| files.repaired(has_peers))));
             }
             // The next write reports a failure.
             Write::Purge(upto) => drop(self.attempt(|files| files.purge(upto))),

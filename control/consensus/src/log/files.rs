@@ -147,7 +147,8 @@ impl Files {
     /// Records that the repair is complete.
     pub(super) fn repaired(&mut self, has_peers: bool) -> io::Result<()> {
         self.update(|manifest| {
-            (manifest.repair, manifest.has_peers) = (Repair::None, Some(has_peers))
+            manifest.repair = Repair::None;
+            manifest.has_peers = Some(has_peers);
         })
     }
 

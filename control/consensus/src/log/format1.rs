@@ -75,7 +75,8 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     let meta = read.open_table(META).map_err(failed)?;
     let mut manifest =
         Manifest::new(get(&meta, "node_id")?.ok_or_else(|| invalid("it has no identity"))?);
-    (manifest.vote, manifest.purged) = (get(&meta, "vote")?, get(&meta, "purged")?);
+    manifest.vote = get(&meta, "vote")?;
+    manifest.purged = get(&meta, "purged")?;
     if Manifest::read(&**folder)?.is_some_and(|other| other.node_id != manifest.node_id) {
         return Err(invalid(
             "it belongs to another node than the files log-*; remove the one or the others",

@@ -115,7 +115,7 @@ impl Scan {
         self.end.offset += bytes;
         match record {
             Record::TruncateAfter(keep) if keep.next_index() < self.last.next_index() => {
-                self.last = *keep
+                self.last = *keep;
             }
             Record::TruncateAfter(_) => {}
             Record::Append { committed, entries } => {

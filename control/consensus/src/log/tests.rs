@@ -239,7 +239,9 @@ fn the_vote_survives_the_loss_of_either_copy_and_is_never_made_up() {
         flip(&dir, name, 20);
         assert_eq!(open(&dir).unwrap().manifest.vote, Some(Vote::new(1, 2)));
     }
-    MANIFESTS.iter().for_each(|name| flip(&dir, name, 20));
+    for name in &MANIFESTS {
+        flip(&dir, name, 20);
+    }
     assert!(matches!(open(&dir), Err(Error::ReadLog { .. })));
     fs::remove_file(dir.path().join("log.redb")).unwrap();
     assert!(matches!(open(&dir), Err(Error::ReadLog { .. })));

@@ -197,10 +197,10 @@ impl<'a> Mirrors<'a> {
             match hosts[side].get(name).filter(|here| !here.is_mirror()) {
                 None => {}
                 Some(here) if has_moved(here, host) => {
-                    hosts::deregister(remote, &json!({"Node": here.name})).await?
+                    hosts::deregister(remote, &json!({"Node": here.name})).await?;
                 }
                 Some(here) if side == Side::Callboard && is_imported(here, host) => {
-                    here.put_into(&mut present)
+                    here.put_into(&mut present);
                 }
                 Some(here) => {
                     let is_resolved =

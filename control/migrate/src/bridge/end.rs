@@ -171,7 +171,7 @@ pub(super) async fn clean_up(
             .await
         {
             Err(error) if error.status() != Some(StatusCode::NOT_FOUND) => {
-                left.push(error.to_string())
+                left.push(error.to_string());
             }
             _ => {}
         }

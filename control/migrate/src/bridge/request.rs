@@ -64,7 +64,7 @@ pub async fn send(callboard: &Remote, request: &Request) -> Result<Response, Err
         store::until::<bool>(&own, ACTIVE, |found| !found.is_empty()),
     )
     .await
-    .map_err(|_| Error::NoBridge)??;
+    .map_err(|_elapsed| Error::NoBridge)??;
     exchange(&own, request, std::future::pending::<Result<(), _>>())
         .await?
         .ok_or(Error::Silent)

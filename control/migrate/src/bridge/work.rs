@@ -154,6 +154,7 @@ impl Work<'_> {
         let mut covered = self.covered.subscribe();
         loop {
             match self.guard().await {
+                // The guard is reviewed at a change, and otherwise after the timeout.
                 Ok(()) => _ = timeout(REVIEW, covered.changed()).await,
                 Err(error) => {
                     self.failed(Part::Catalog, &error).await;

@@ -236,7 +236,7 @@ fn header_name(name: &str) -> Checked {
     let parsed = name.strip_prefix(':').unwrap_or(name).parse::<HeaderName>();
     parsed
         .map(drop)
-        .map_err(|_| format!("{name:?} is not a header name"))
+        .map_err(|_invalid_name| format!("{name:?} is not a header name"))
 }
 
 fn pattern(field: &str, text: &str) -> Checked {

@@ -203,8 +203,25 @@ pub fn explain(
             );
         }
     }
+
+    Ok(Explanation {
+        service: service.to_owned(),
+        steps,
+        instances: instance_rows(&instances, &shares, &reached, &standby, &settings),
+    })
+}
+
+/// Returns each instance with its share of the calls, or the reason why it has none. The largest
+/// shares come first.
+fn instance_rows(
+    instances: &BTreeMap<String, Vec<ServiceEntry>>,
+    shares: &Shares,
+    reached: &[(String, Option<&Target>)],
+    standby: &BTreeSet<String>,
+    settings: &BalancerSettings,
+) -> Vec<Instance> {
     let mut rows = Vec::new();
-    for (name, entries) in &instances {
+    for (name, entries) in instances {
         // A service can be reached by several of its subsets.
         let is_reached = reached.iter().any(|(reached, _)| reached == name);
         let targets: Vec<&Target> = reached
@@ -214,14 +231,14 @@ pub fn explain(
             .collect();
         for entry in entries {
             let found = endpoint(entry);
-            let share = share(&shares, name, &found);
+            let share = share(shares, name, &found);
             let reason = match is_reached {
                 _ if share > 0.0 => String::new(),
                 false if standby.contains(name) => {
                     format!("{name} is a failover, which is not needed")
                 }
                 false => format!("the rules do not lead this call to {name}"),
-                true => why_not(entry, &found, &targets, &settings),
+                true => why_not(entry, &found, &targets, settings),
             };
             rows.push(Instance {
                 service: name.clone(),
@@ -236,16 +253,13 @@ pub fn explain(
             });
         }
     }
+
     rows.sort_by(|a, b| {
         b.share
             .total_cmp(&a.share)
             .then_with(|| (&a.service, &a.id).cmp(&(&b.service, &b.id)))
     });
-    Ok(Explanation {
-        service: service.to_owned(),
-        steps,
-        instances: rows,
-    })
+    rows
 }
 
 /// Follows the splits and the failover of a route. `has_key` says whether the application chooses

@@ -118,13 +118,12 @@ impl Difference {
                     )
                 }
             };
-            match check.service.is_none() {
-                true => self.touch_node(after, &check.node),
-                false => {
-                    self.subjects
-                        .add(Subject::Service(Some(check.service.clone())));
-                    self.subjects.add(Subject::Node(Some(check.node.clone())));
-                }
+            if check.service.is_none() {
+                self.touch_node(after, &check.node);
+            } else {
+                self.subjects
+                    .add(Subject::Service(Some(check.service.clone())));
+                self.subjects.add(Subject::Node(Some(check.node.clone())));
             }
             if let Some(action) = action {
                 self.rows.push(ChangeRow {

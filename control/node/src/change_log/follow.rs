@@ -68,7 +68,9 @@ impl ChangeLog {
                 .unwrap_or_default();
             let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
             let mut journal = self.shared.journal.lock();
-            rows.into_iter().for_each(|row| journal.add(row, now));
+            for row in rows {
+                journal.add(row, now);
+            }
             subjects.add(Subject::Changes);
         }
         let is_news = !subjects.is_empty();
@@ -158,9 +160,9 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             rows.clear();
         }
         log.record(seen.index(), rows, subjects);
-        removed_checks
-            .iter()
-            .for_each(|(node, check)| log.shared.journal.lock().check_removed(node, check));
+        for (node, check) in &removed_checks {
+            log.shared.journal.lock().check_removed(node, check);
+        }
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(GATHER) => {}

@@ -112,7 +112,9 @@ impl CheckRows {
             None
         };
         self.by_id.insert(row.id, Arc::new(row));
-        surplus.into_iter().for_each(|id| self.remove(id));
+        for id in surplus {
+            self.remove(id);
+        }
         while self.by_id.len() > CHECKS_MAX || self.bytes > OUTPUTS_MAX {
             let Some(oldest) = self.by_id.keys().next().copied() else {
                 break;

@@ -56,9 +56,10 @@ pub(super) fn alias_status(
 ) -> Option<(CheckStatus, String)> {
     let first = target(alias)?;
     if !reader.finds(registry, first) {
-        return Some(match first.1.is_none() {
-            true => alias::follow([]),
-            false => alias::missing(first.1.as_str(), first.0.as_str()),
+        return Some(if first.1.is_none() {
+            alias::follow([])
+        } else {
+            alias::missing(first.1.as_str(), first.0.as_str())
         });
     }
     // With each target, whether the check that leads to it is readable.
@@ -70,13 +71,14 @@ pub(super) fn alias_status(
             continue;
         }
         if !instance.is_none() && registry.instance(node, instance.as_str()).is_none() {
-            return Some(match shown {
-                true => alias::missing(instance.as_str(), node.as_str()),
-                false => alias::follow([Aliased {
+            return Some(if shown {
+                alias::missing(instance.as_str(), node.as_str())
+            } else {
+                alias::follow([Aliased {
                     name: HIDDEN.0,
                     status: CheckStatus::Critical,
                     output: HIDDEN.1,
-                }]),
+                }])
             });
         }
         let of_node = registry.checks_of(node, &InstanceId::none());

@@ -270,13 +270,12 @@ impl Checks {
             return Err(HeartbeatError::NotTtl(beat.id));
         }
         let key = key_of(check);
-        let beaten = match cluster.is_leader() {
-            true => self.renew_local(&key, beat.presence),
-            false => {
-                cluster
-                    .heartbeat(self, key.0.clone(), key.1.clone(), beat.presence)
-                    .await?
-            }
+        let beaten = if cluster.is_leader() {
+            self.renew_local(&key, beat.presence)
+        } else {
+            cluster
+                .heartbeat(self, key.0.clone(), key.1.clone(), beat.presence)
+                .await?
         };
         let (status, output) = self.judge(&registry, &beat)?;
         let known = match beaten {

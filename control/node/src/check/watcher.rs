@@ -210,7 +210,7 @@ impl Watcher {
                 self.aliases.insert(key);
             }
             Probe::Script { .. } if !self.checks.shared.scripts.allows(check) => {
-                self.refuse_script(check)
+                self.refuse_script(check);
             }
             _ => self.run(key, check, definition.clone(), stop),
         }
@@ -251,9 +251,10 @@ impl Watcher {
         definition: CheckDefinition,
         stop: &CancellationToken,
     ) {
-        let context = match self.checks.shared.scripts.is_own(check) {
-            true => self.context.clone(),
-            false => self.context.clone().without_variables(TOKEN_VARIABLES),
+        let context = if self.checks.shared.scripts.is_own(check) {
+            self.context.clone()
+        } else {
+            self.context.clone().without_variables(TOKEN_VARIABLES)
         };
         let mut runner = match Runner::new(definition, context, check.status) {
             Ok(runner) => runner.with_output(check.output.clone()),

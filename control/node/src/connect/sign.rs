@@ -188,7 +188,7 @@ pub(super) fn provided_root(
         field,
         reason: reason.to_owned(),
     };
-    let key = callboard_cluster::tls::signing_key(own.key.reveal()).map_err(|_| {
+    let key = callboard_cluster::tls::signing_key(own.key.reveal()).map_err(|_unusable_key| {
         bad(
             "PrivateKey",
             "cannot be parsed; accepted: PKCS #8, SEC 1 or PKCS #1 in PEM, with a P-256, P-384, \
@@ -199,9 +199,9 @@ pub(super) fn provided_root(
         return for_key(&key, trust_domain, serial, ttl, now);
     }
     let der = CertificateDer::from_pem_slice(own.certificate.as_bytes())
-        .map_err(|_| bad("RootCert", "contains no PEM certificate"))?;
+        .map_err(|_not_pem| bad("RootCert", "contains no PEM certificate"))?;
     let (_, parsed) = X509Certificate::from_der(&der)
-        .map_err(|_| bad("RootCert", "is not an X.509 certificate"))?;
+        .map_err(|_not_x509| bad("RootCert", "is not an X.509 certificate"))?;
     if !parsed.is_ca() {
         return Err(bad(
             "RootCert",
@@ -304,7 +304,7 @@ fn subject(certificate: &X509Certificate<'_>) -> Result<DistinguishedName, SignE
             return Err(unusual());
         }
         let value = attribute.attr_value();
-        let text = value.as_str().map_err(|_| unusual())?.to_owned();
+        let text = value.as_str().map_err(|_not_text| unusual())?.to_owned();
         let value = match value.header.tag().0 {
             12 => DnValue::Utf8String(text),
             19 => DnValue::PrintableString(text.try_into()?),
@@ -330,7 +330,7 @@ pub(super) fn cross(
     };
     let key = KeyPair::from_pem(new.private_key.reveal())?;
     let der = CertificateDer::from_pem_slice(new.certificate.as_bytes())
-        .map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+        .map_err(|_not_pem| rcgen::Error::CouldNotParseCertificate)?;
     let (_, parsed) = X509Certificate::from_der(&der).map_err(unreadable)?;
     let mut params = root_params(&key, "", serial, ttl, now);
     params.distinguished_name = subject(&parsed)?;

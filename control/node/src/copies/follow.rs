@@ -42,6 +42,7 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
             state.error = error;
             is_news
         });
+        // The next try follows a change, or else the timeout.
         let _ = timeout(RETRY, changes.changed()).await;
     }
 }

@@ -237,8 +237,10 @@ impl Copies {
 
     /// Ends the reads of a copy that is no longer listed, and removes its file.
     pub(super) fn discard(&self, Entry { copy, .. }: &Entry) {
-        copy.state
-            .send_modify(|state| (state.content, state.is_live) = (None, false));
+        copy.state.send_modify(|state| {
+            state.content = None;
+            state.is_live = false;
+        });
         if let Some(folder) = &self.0.folder {
             stored::remove(folder, copy);
         }

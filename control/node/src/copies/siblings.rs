@@ -46,6 +46,7 @@ impl Copies {
                 postcard::to_allocvec(&wanted).expect("names and times since 1970 always encode");
             self.links().tell_siblings(PATH, list.into()).await;
             tokio::time::sleep(GATHER).await;
+            // The list is sent again when a copy begins, or else after the timeout.
             _ = tokio::time::timeout(REPEAT, self.0.begun.notified()).await;
         }
     }

@@ -113,6 +113,7 @@ pub(super) async fn keep_saved(copy: &Arc<ServiceCopy>, folder: &Path) {
                 .map(|state| state.content.as_ref().map(|it| (&it.rows, it.head.rules)));
             new != old || state.is_live != saved.is_live
         };
+        // An unchanged copy is saved again after the timeout.
         let _ = tokio::time::timeout(RENEWAL, changes.wait_for(differs)).await;
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn read(shared: Shared, socket: Arc<UdpSocket>) {
         for _ in 0..BATCH_MAX {
             match socket.try_recv_from(&mut buffer) {
                 Ok((length, peer)) => {
-                    answer(&shared, &socket, &mut responder, &buffer[..length], peer).await
+                    answer(&shared, &socket, &mut responder, &buffer[..length], peer).await;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => debug!(

@@ -23,17 +23,17 @@ pub(super) struct Unreadable;
 pub(super) fn encode(event: &UserEvent) -> Result<Vec<u8>, Unreadable> {
     let encoded = EncodedEvent {
         id: uuid::Uuid::try_parse(&event.id)
-            .map_err(|_| Unreadable)?
+            .map_err(|_not_a_uuid| Unreadable)?
             .into_bytes(),
         name: event.name.clone(),
-        payload: event.bytes().map_err(|_| Unreadable)?,
+        payload: event.bytes().map_err(|_not_base64| Unreadable)?,
         filters: [
             event.node_filter.clone(),
             event.service_filter.clone(),
             event.tag_filter.clone(),
         ],
     };
-    postcard::to_extend(&encoded, vec![FORMAT]).map_err(|_| Unreadable)
+    postcard::to_extend(&encoded, vec![FORMAT]).map_err(|_not_encodable| Unreadable)
 }
 
 /// Decodes an event from another node; the bytes may be anything.
@@ -41,7 +41,7 @@ pub(super) fn decode(bytes: &[u8], ltime: u64) -> Result<UserEvent, Unreadable> 
     let Some((&FORMAT, rest)) = bytes.split_first() else {
         return Err(Unreadable);
     };
-    let encoded: EncodedEvent = postcard::from_bytes(rest).map_err(|_| Unreadable)?;
+    let encoded: EncodedEvent = postcard::from_bytes(rest).map_err(|_malformed| Unreadable)?;
     let [node_filter, service_filter, tag_filter] = encoded.filters;
     Ok(UserEvent {
         id: uuid::Uuid::from_bytes(encoded.id).to_string(),

@@ -79,7 +79,8 @@ impl Events {
     /// # Errors
     /// See [`FireError`] for what is true after each.
     pub async fn fire(&self, event: &UserEvent) -> Result<(), FireError> {
-        let broadcast = Broadcast::Event(codec::encode(event).map_err(|_| FireError::Unwritable)?);
+        let broadcast =
+            Broadcast::Event(codec::encode(event).map_err(|_unreadable| FireError::Unwritable)?);
         let (received, waiting) = oneshot::channel();
         self.shared.fired.lock().insert(event.id.clone(), received);
         // The guard removes the entry also when the request is cancelled.
@@ -92,7 +93,7 @@ impl Events {
             .gossip()
             .broadcast(broadcast)
             .await
-            .map_err(|_| FireError::Stopping)?;
+            .map_err(|_stopping| FireError::Stopping)?;
         match tokio::time::timeout(HEARD_MAX, waiting).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(FireError::Unheard),

@@ -238,13 +238,14 @@ impl JobStore {
     async fn write_once(&self, key: &Text, value: &[u8]) -> Result<(), JobStoreError> {
         let access = self.acl.agent_access(&self.cluster.registry())?;
         access.permit(Resource::Key, key, Level::Write)?;
-        match self
+        if self
             .cluster
             .acquire(key.clone(), value.into(), 0, self.session.clone())
             .await?
         {
-            true => Ok(()),
-            false => Err(JobStoreError::Foreign),
+            Ok(())
+        } else {
+            Err(JobStoreError::Foreign)
         }
     }
 

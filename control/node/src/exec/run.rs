@@ -85,7 +85,7 @@ pub(super) async fn run(
                         Halt::Stopping => {
                             results
                                 .write_piece(b"\ncallboard: this node is stopping\n")
-                                .await?
+                                .await?;
                         }
                         Halt::ChildProcess(error) => results.write_error(&error).await?,
                     }

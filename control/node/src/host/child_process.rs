@@ -211,6 +211,7 @@ impl ChildProcess {
         while let Some(group) = self.group {
             // As the first process of a container, this process inherits orphans and must wait for
             // them.
+            // An error means that there is none.
             let _ = waitid(
                 WaitId::Pgid(Some(group)),
                 WaitIdOptions::EXITED | WaitIdOptions::NOHANG,

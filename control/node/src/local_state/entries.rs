@@ -109,7 +109,7 @@ impl Entries {
             }
             Command::DeregisterInstance { id, .. } => drop(keys.insert(Key::Service(id.clone()))),
             Command::DeregisterCheck { id, .. } | Command::UpdateCheck { id, .. } => {
-                checks.push(id.clone())
+                checks.push(id.clone());
             }
             _ => return Vec::new(),
         }
@@ -626,9 +626,10 @@ impl Registered {
     ) -> Registered {
         let mut newer = self.newer;
         if let Some(id) = updated {
-            match written {
-                true => _ = newer.remove(id),
-                false => _ = newer.insert(id.clone()),
+            if written {
+                newer.remove(id);
+            } else {
+                newer.insert(id.clone());
             }
         }
         newer.retain(|id| rows.checks.iter().any(|check| check.id == *id));

@@ -144,9 +144,10 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
         }
         remove(folder, COMPLETE)?;
         private_files::replace_with(&folder.join(JOURNAL), |to| contents.write(to))?;
-        match is_complete {
-            true => private_files::rename(&folder.join(COMPLETE_1), &folder.join(COMPLETE))?,
-            false => remove(folder, COMPLETE_1)?,
+        if is_complete {
+            private_files::rename(&folder.join(COMPLETE_1), &folder.join(COMPLETE))?;
+        } else {
+            remove(folder, COMPLETE_1)?;
         }
     }
     paths.iter().try_for_each(fs::remove_file)

@@ -163,11 +163,11 @@ impl Sync {
             return LEAVING;
         }
         if full {
-            match self.remove_unknown(&view.registry).await {
-                true => self
-                    .full
-                    .done(members.len(), Instant::now(), fastrand::f64()),
-                false => self.full.failed(Instant::now()),
+            if self.remove_unknown(&view.registry).await {
+                self.full
+                    .done(members.len(), Instant::now(), fastrand::f64());
+            } else {
+                self.full.failed(Instant::now());
             }
         }
         if missing.is_empty() {

@@ -390,9 +390,9 @@ fn an_agent_neither_ends_nor_takes_over_an_operators_decisions() {
         );
         let again = |port| register(Some(instance(1, port)), Vec::new(), true);
         for commands in [vec![again(81)], vec![remove.clone(), again(82)]] {
-            commands
-                .iter()
-                .for_each(|command| host.write(command, leader));
+            for command in &commands {
+                host.write(command, leader);
+            }
             host.full_sync();
             assert_eq!(
                 host.registry
@@ -509,7 +509,9 @@ fn interrupted_writes_are_taken_over_as_far_as_the_registry_has_them() {
     for command in interrupted {
         for reached in [true, false] {
             let mut host = Host::new();
-            before.iter().for_each(|command| host.write(command, true));
+            for command in &before {
+                host.write(command, true);
+            }
             if reached {
                 apply(&mut host.registry, command.clone());
             }
@@ -831,9 +833,9 @@ fn an_interrupted_burst_takes_over_its_services_and_no_others() {
         register_as_application(Some(instance(4, 80)), Vec::new()),
         register(Some(instance(1, 81)), Vec::new(), false),
     ];
-    commands
-        .into_iter()
-        .for_each(|command| drop(apply(&mut host.registry, command)));
+    for command in commands {
+        drop(apply(&mut host.registry, command));
+    }
     let key = Key::Service(instance_id(2));
     assert_eq!(
         host.entries.take_over(&[burst], &host.registry),

@@ -189,9 +189,10 @@ async fn of_leader<T: DeserializeOwned, S: Source>(
     has_leader: bool,
     path: &str,
 ) -> Result<Sight<T>, S::Error> {
-    match has_leader {
-        true => api.look(Target::new(path)).await,
-        false => Ok(Sight::Failed("there is no leader".to_owned())),
+    if has_leader {
+        api.look(Target::new(path)).await
+    } else {
+        Ok(Sight::Failed("there is no leader".to_owned()))
     }
 }
 

@@ -48,7 +48,7 @@ impl Replication {
         };
         tokio::time::timeout(LINK_WAIT, linked)
             .await
-            .map_err(|_| format!("{primary} is the primary now, but its link is down"))
+            .map_err(|_elapsed| format!("{primary} is the primary now, but its link is down"))
     }
 
     fn loss_by_force(&self, primary: &str) -> String {

@@ -165,7 +165,7 @@ impl Replication {
             drop(registry);
             let answer = timeout(3 * WAIT, self.ask(&ask, facts))
                 .await
-                .map_err(|_| "the primary does not respond")?;
+                .map_err(|_elapsed| "the primary does not respond")?;
             let (answer, facts) = answer.map_err(|error| error.to_string())?;
             let (primary, difference) = answer?;
             let name = &primary.datacenter;

@@ -235,9 +235,9 @@ impl Telemetry {
         for group in samples.chunk_by(|one, other| one.name == other.name) {
             let name = plain(group[0].name);
             let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} summary");
-            group
-                .iter()
-                .for_each(|series| series.prometheus(&name, &mut text));
+            for series in group {
+                series.prometheus(&name, &mut text);
+            }
         }
         for series in counters {
             let name = plain(series.name);

@@ -97,7 +97,7 @@ pub async fn push(
         };
         match &sent {
             Err(error) if !failing => {
-                warn!(address, %error, "sending metrics failed; trying again every interval")
+                warn!(address, %error, "sending metrics failed; trying again every interval");
             }
             Ok(()) if failing => info!(address, "metrics are sent again"),
             _ => {}

@@ -51,9 +51,9 @@ pub fn mask_json(value: &mut Value) {
         Value::Object(members) => {
             for (name, value) in members {
                 if is_secret(name) {
-                    hide(value)
+                    hide(value);
                 } else {
-                    mask_json(value)
+                    mask_json(value);
                 }
             }
         }

@@ -86,21 +86,23 @@ impl CallProblem {
     fn with_instances(&self) -> String {
         let shown = self.instances.iter().take(NAMES_MAX);
         let more = self.instances.len() - shown.len() + self.omitted;
-        let mut parts: Vec<String> = match self.alike {
-            true => shown
+        let mut parts: Vec<String> = if self.alike {
+            shown
                 .map(|instance| format!("{} on {}", instance.id, instance.node))
-                .collect(),
-            false => shown
+                .collect()
+        } else {
+            shown
                 .map(|instance| format!("{} on {}: {}", instance.id, instance.node, instance.text))
-                .collect(),
+                .collect()
         };
         if parts.is_empty() {
             return self.text.clone();
         }
         parts.extend((more > 0).then(|| format!("and {more} more")));
-        match self.alike {
-            true => format!("{}: {}", self.text, parts.join(", ")),
-            false => format!("{}; {}", self.text, parts.join("; ")),
+        if self.alike {
+            format!("{}: {}", self.text, parts.join(", "))
+        } else {
+            format!("{}; {}", self.text, parts.join("; "))
         }
     }
 }
@@ -186,7 +188,9 @@ fn reaches(counts: Counts, (failed, share): (u64, f64)) -> bool {
 /// difference of two calls counts as noise.
 fn fail_alike(called: &[Counts]) -> bool {
     let mut all = Counts::default();
-    called.iter().for_each(|counts| all.add(*counts));
+    for counts in called {
+        all.add(*counts);
+    }
     let has_its_part = |counts: &Counts| {
         let part = counts.calls() as f64 * all.failed_share();
         (part / 2.0 - 2.0..=part * 2.0 + 2.0).contains(&(counts.failed as f64))

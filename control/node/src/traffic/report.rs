@@ -244,8 +244,30 @@ pub fn report(
         .iter()
         .map(|((caller, service), sum)| sum.figures(caller, service))
         .collect();
+
+    add_services(
+        &mut report,
+        &services,
+        selection,
+        now,
+        &may_read_node,
+        is_out_of_use,
+    );
+    report
+}
+
+/// Adds the figures and the problems of each service to a report. A selected service also gets the
+/// figures of its instances.
+fn add_services(
+    report: &mut TrafficReport,
+    services: &BTreeMap<&str, ServiceSum<'_>>,
+    selection: Selection<'_>,
+    now: Instant,
+    may_read_node: &impl Fn(&str) -> bool,
+    is_out_of_use: impl Fn(&str, &str) -> bool,
+) {
     let mut problems = Vec::new();
-    for (name, service) in &services {
+    for (name, service) in services {
         report.services.push(service.all.figures("", name));
         let sample = service.sample(now);
         if selection.service.is_none() && !has_failures(sample) && service.all.ejected.is_empty() {
@@ -280,13 +302,11 @@ pub fn report(
             ..problem
         }));
     }
+
     problems.sort_by_key(|problem| !problem.critical);
     report.incomplete |= problems.len() > PROBLEMS_MAX;
     problems.truncate(PROBLEMS_MAX);
-    TrafficReport {
-        problems: Some(problems),
-        ..report
-    }
+    report.problems = Some(problems);
 }
 
 /// The row of a key. A new one is added unless there are `max` rows; then the report is incomplete.
@@ -377,8 +397,9 @@ impl<'a> ServiceSum<'a> {
         .clone();
         rows.sort_by_key(|row| Reverse(row.calls));
         let mut causes = Vec::new();
-        rows.into_iter()
-            .for_each(|row| row.clone().add_to(&mut causes));
+        for row in rows {
+            row.clone().add_to(&mut causes);
+        }
         causes.sort_by_key(|row| Reverse(row.calls));
         causes
     }
@@ -467,7 +488,7 @@ impl<'a> Sum<'a> {
             if rank <= count {
                 return Some(rounded(lower + (upper - lower) * rank / count));
             }
-            rank = rank - count;
+            rank -= count;
             lower = upper;
         }
         Some(lower)

@@ -89,7 +89,9 @@ impl TimelineReport {
                 None => total.push(points),
                 Some((id, node)) if is_selected(id, node) && may_read(Resource::Node, node) => {
                     let (sum, series) = instances.entry((id, node)).or_default();
-                    points.iter().for_each(|(_, sample)| sum.add(*sample, 1.0));
+                    for (_, sample) in points {
+                        sum.add(*sample, 1.0);
+                    }
                     series.push(points);
                 }
                 Some(_) => {}

@@ -161,13 +161,12 @@ fn judge(
         // peers win.
         let evidence = f64::from(own.accusing) * (0.5 + 0.5 / rate).ln()
             + f64::from(own.defending) * 0.5f64.ln();
-        let holds = match verdicts.contains_key(&place) {
-            true => own.accusing >= own.defending,
-            false => {
-                own.accusing.min(defending) >= VOTES_MIN
-                    && evidence >= ODDS.ln()
-                    && verdicts.len() < candidates.room
-            }
+        let holds = if verdicts.contains_key(&place) {
+            own.accusing >= own.defending
+        } else {
+            own.accusing.min(defending) >= VOTES_MIN
+                && evidence >= ODDS.ln()
+                && verdicts.len() < candidates.room
         };
         if holds {
             verdicts.insert(place, now + LASTS);

@@ -90,11 +90,12 @@ async fn run_program(
     let rest = pipe.read_available(&mut buffer);
     keep(&buffer[..rest]);
     let output = String::from_utf8_lossy(&output).trim_end().to_owned();
-    match status.success() {
-        true => Ok(Some(output)),
-        false => Err(HandlerError::Failed(format!(
+    if status.success() {
+        Ok(Some(output))
+    } else {
+        Err(HandlerError::Failed(format!(
             "{status}; output: {output:?}"
-        ))),
+        )))
     }
 }
 

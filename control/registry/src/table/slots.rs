@@ -147,12 +147,13 @@ impl SlotTable {
                 && !self.services.contains_key(service)
         };
         let count = self.gone.len();
-        match count <= GONE_MAX
+        if count <= GONE_MAX
             && count == self.gone_order.len()
             && self.gone_order.iter().all(is_gone)
         {
-            true => Ok(()),
-            false => Err("services that are gone disagree".to_owned()),
+            Ok(())
+        } else {
+            Err("services that are gone disagree".to_owned())
         }
     }
 }
@@ -289,9 +290,9 @@ mod tests {
         (0..3).for_each(|n| table.join(&service(), &place(n)));
         (0..3).for_each(|n| table.leave(&service(), &place(n), Index(1)));
         let mut table = SlotTable::from_rows(table.rows()).unwrap();
-        [7, 2]
-            .into_iter()
-            .for_each(|n| table.join(&service(), &place(n)));
+        for n in [7, 2] {
+            table.join(&service(), &place(n));
+        }
         assert_eq!((slot(&table, 7), slot(&table, 2)), (Some(3), Some(2)));
         assert_eq!((table.gone.len(), table.verify()), (0, Ok(())));
     }

@@ -292,9 +292,12 @@ fn autopilot_command() -> impl Strategy<Value = AutopilotCommand> {
         ..AutopilotSettings::default()
     });
     let cas = proptest::option::weighted(0.3, (0u64..40).prop_map(Index));
-    (settings, cas, any::<bool>()).prop_map(|(settings, cas, begin)| match begin {
-        true => AutopilotCommand::Begin(settings),
-        false => AutopilotCommand::Set { settings, cas },
+    (settings, cas, any::<bool>()).prop_map(|(settings, cas, begin)| {
+        if begin {
+            AutopilotCommand::Begin(settings)
+        } else {
+            AutopilotCommand::Set { settings, cas }
+        }
     })
 }
 

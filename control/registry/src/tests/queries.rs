@@ -81,7 +81,7 @@ fn an_exact_name_wins_over_the_longest_template_prefix() {
             resolved_service(&registry, name).as_deref(),
             Some(expect),
             "{name}"
-        )
+        );
     };
     check("web", "any-web");
     check("geo-web", "geo-web");

@@ -89,7 +89,7 @@ fn a_million_writes_and_a_day_of_lock_renewals_leave_other_versions() {
                 DAY + count / 1000,
                 "app/counter",
                 &count.to_string(),
-            )
+            );
         });
         for second in DAY..2 * DAY {
             let condition = match second % 100 {
@@ -126,7 +126,7 @@ fn loads_that_fill_the_history_evict_their_own_versions() {
                 DAY,
                 &format!("app/hot/{}", n % 40),
                 &n.to_string(),
-            )
+            );
         },
         |registry, n| put(registry, DAY, &format!("beats/{}", n % 500), &n.to_string()),
         |registry, n| {

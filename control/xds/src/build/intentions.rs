@@ -114,7 +114,7 @@ fn translate(condition: &Condition) -> RbacPermission {
             rule.header = Some(HeaderMatcher {
                 present_match: Some(true),
                 ..header(name)
-            })
+            });
         }
         Condition::Text {
             part,
@@ -137,13 +137,13 @@ fn translate(condition: &Condition) -> RbacPermission {
                 Part::Path => {
                     rule.url_path = Some(PathMatcher {
                         path: Some(matcher),
-                    })
+                    });
                 }
                 Part::Header(name) => {
                     rule.header = Some(HeaderMatcher {
                         string_match: Some(matcher),
                         ..header(name)
-                    })
+                    });
                 }
             }
         }

@@ -339,7 +339,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
         "header" => {
             policy.header = Some(HashHeader {
                 header_name: name.to_ascii_lowercase(),
-            })
+            });
         }
         "cookie" => {
             let settings = source.cookie_config.clone().unwrap_or_default();
@@ -359,7 +359,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
         _ => {
             policy.connection_properties = Some(HashConnection {
                 source_ip: source.source_ip,
-            })
+            });
         }
     }
     policy

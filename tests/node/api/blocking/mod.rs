@@ -391,7 +391,7 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
                 if wakes {
                     match updates.recv_timeout(UPDATE_LIMIT) {
                         Ok(update) => {
-                            assert_eq!(update, now, "{context}: {path}: another response")
+                            assert_eq!(update, now, "{context}: {path}: another response");
                         }
                         Err(RecvTimeoutError::Timeout) => {
                             panic!("{context}: {path}: the query did not end")
@@ -464,9 +464,9 @@ fn many_writers(world: &mut World) {
                 })
             })
             .collect();
-        writers
-            .into_iter()
-            .for_each(|writer| writer.join().expect("the thread does not panic"));
+        for writer in writers {
+            writer.join().expect("the thread does not panic");
+        }
         write_last(&http, acl);
         let mut all = Vec::new();
         for (path, updates) in followers {

@@ -110,6 +110,10 @@ pub(super) struct Model {
 }
 
 impl Model {
+    #[expect(
+        clippy::too_many_lines,
+        reason = "one match arm for each kind of write"
+    )]
     pub(super) fn apply(&mut self, write: Write) {
         self.now += 1;
         let now = self.now;
@@ -213,7 +217,7 @@ impl Model {
             Write::CaKeys { keys } => update(&mut self.ca_keys, keys, &mut self.roots_at, now),
             Write::Policy { rules } => update(&mut self.policy, rules, &mut self.policies_at, now),
             Write::Role { description } => {
-                update(&mut self.role, description, &mut self.roles_at, now)
+                update(&mut self.role, description, &mut self.roles_at, now);
             }
             Write::DropRole => {
                 if self.role.take().is_some() {
@@ -222,10 +226,10 @@ impl Model {
             }
             Write::Token => self.tokens_at = now,
             Write::Method { description } => {
-                update(&mut self.method, description, &mut self.methods_at, now)
+                update(&mut self.method, description, &mut self.methods_at, now);
             }
             Write::Rule { description } => {
-                update(&mut self.rule, description, &mut self.rules_at, now)
+                update(&mut self.rule, description, &mut self.rules_at, now);
             }
             Write::Coordinate { node, x } if self.nodes.contains_key(&node) => {
                 if self.coordinates.insert(node, x) != Some(x) {
@@ -277,9 +281,9 @@ impl Model {
             .filter(|(on, _)| *on == node)
             .map(|(_, service)| *service)
             .collect();
-        hosted
-            .into_iter()
-            .for_each(|service| self.touch_service(service));
+        for service in hosted {
+            self.touch_service(service);
+        }
     }
 
     fn touch_service(&mut self, service: u8) {

@@ -336,8 +336,8 @@ fn write_page(
     }
     page.hold();
     let mut page = Section::new("waiting", "Covered by other tests", &["Operation", "Test"]);
-    COVERED_ELSEWHERE
-        .iter()
-        .for_each(|(operation, place)| page.row([format!("GET {operation}"), (*place).to_owned()]));
+    for (operation, place) in &COVERED_ELSEWHERE {
+        page.row([format!("GET {operation}"), (*place).to_owned()]);
+    }
     page.hold();
 }

@@ -194,6 +194,10 @@ fn any(dice: &mut fastrand::Rng) -> Write {
 }
 
 /// Sends the request of a write. The server and the model ignore a write without its prerequisites.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one match arm for each kind of write"
+)]
 pub(super) fn write(http: &Http, write: Write) {
     let request = |method: &str, path: &str, body: &str| send(http, method, path, body);
     let put_json = |path: &str, body: &Value| request("PUT", path, &body.to_string());

@@ -397,6 +397,10 @@ impl Comparison {
         Ok(occurrences(&shown, shown_as, &value) > before)
     }
 
+    #[expect(
+        clippy::too_many_lines,
+        reason = "it tries each kind of evidence for one field in turn"
+    )]
     fn compare(&mut self, operation: &Operation, body: &str, way: &[Step]) {
         let last = way.last().expect("a way has a step");
         let object = &last.object;
@@ -556,9 +560,9 @@ fn every_documented_field_is_honoured_or_has_a_reason() {
     let objects = objects();
     for operation in operations() {
         for body in &operation.bodies {
-            leaves(&objects, body)
-                .iter()
-                .for_each(|way| all.compare(&operation, body, way));
+            for way in &leaves(&objects, body) {
+                all.compare(&operation, body, way);
+            }
         }
     }
     all.wrong.extend(all.answers.unused());

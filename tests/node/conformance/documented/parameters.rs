@@ -168,6 +168,10 @@ fn listed(names: &BTreeSet<String>) -> String {
 }
 
 #[test]
+#[expect(
+    clippy::too_many_lines,
+    reason = "it checks each parameter and writes the page from the same results"
+)]
 fn every_documented_parameter_is_honoured_or_has_a_reason() {
     let (_node, http) = node();
     let paths = description::paths(&http, None);

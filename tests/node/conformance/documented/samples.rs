@@ -36,7 +36,7 @@ pub(super) fn leaves(objects: &Objects, object: &str) -> Vec<Vec<Step>> {
             let below = element(kind);
             match objects.contains_key(below) {
                 true if way.iter().all(|step| step.object != below) => {
-                    walk(objects, below, way, found)
+                    walk(objects, below, way, found);
                 }
                 true => {}
                 false => found.push(way.clone()),

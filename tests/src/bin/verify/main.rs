@@ -43,9 +43,9 @@ fn main() -> ExitCode {
         .any(|name| ["--list", "--help", "-h"].contains(&name.as_str()))
     {
         println!("Usage: {command} [STEP]...\n");
-        steps
-            .iter()
-            .for_each(|step| println!("{:<12} {}", step.name, step.about));
+        for step in steps {
+            println!("{:<12} {}", step.name, step.about);
+        }
         if !is_long {
             println!(
                 "\nAny other name runs all tests of that test binary or top module, such as \

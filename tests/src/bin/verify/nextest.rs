@@ -96,7 +96,9 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
         .for_each(|(seconds, name)| println!("   {seconds:>8.1} s  {name}"));
     for (reason, names) in &tally.ignored {
         println!("   ignored, needs {reason}:");
-        names.iter().for_each(|name| println!("      {name}"));
+        for name in names {
+            println!("      {name}");
+        }
     }
     let ignored: usize = tally.ignored.values().map(Vec::len).sum();
     println!(

@@ -48,14 +48,16 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
             call.api.links.primary()
         )));
     }
-    let request: BootstrapRequest = match body.is_empty() {
-        true => BootstrapRequest::default(),
-        false => decoding(&body, |body| from_slice(body, Unknown::Refuse))?,
+    let request: BootstrapRequest = if body.is_empty() {
+        BootstrapRequest::default()
+    } else {
+        decoding(&body, |body| from_slice(body, Unknown::Refuse))?
     };
     let secret = match request.bootstrap_secret.as_str() {
         "" => uuid::Uuid::new_v4().to_string(),
         text => {
-            uuid("BootstrapSecret", text).map_err(|_| {
+            // The cause would repeat the text, which may be a secret.
+            uuid("BootstrapSecret", text).map_err(|_with_the_text| {
                 Failure::BadRequest("Invalid BootstrapSecret: a UUID is expected".to_owned())
             })?;
             text.to_owned()

@@ -37,12 +37,13 @@ impl Call<'_> {
 
 /// Rejects a text that is not a UUID.
 pub(crate) fn uuid(what: &str, text: &str) -> Result<(), Failure> {
-    match text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() {
-        true => Ok(()),
-        false => Err(Failure::Refused(format!(
+    if text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() {
+        Ok(())
+    } else {
+        Err(Failure::Refused(format!(
             "Invalid {what} {:?}: a UUID is expected",
             clip(text)
-        ))),
+        )))
     }
 }
 
@@ -93,11 +94,12 @@ fn short(field: &str, text: &str) -> Result<Text, Failure> {
 }
 
 fn bounded(field: &str, count: usize) -> Result<(), Failure> {
-    match count <= LINKS_MAX {
-        true => Ok(()),
-        false => Err(Failure::BadRequest(format!(
+    if count <= LINKS_MAX {
+        Ok(())
+    } else {
+        Err(Failure::BadRequest(format!(
             "Invalid {field}: {count} given; at most {LINKS_MAX} are accepted"
-        ))),
+        )))
     }
 }
 
@@ -187,14 +189,15 @@ fn identity_name(kind: &str, text: &str) -> Result<Text, Failure> {
         byte.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
     };
     let fits = text.len() <= NAME_MAX && text.bytes().all(plain) && ends(text.bytes().next());
-    match fits && ends(text.bytes().next_back()) {
-        true => Ok(text.into()),
-        false => Err(Failure::Refused(format!(
+    if fits && ends(text.bytes().next_back()) {
+        Ok(text.into())
+    } else {
+        Err(Failure::Refused(format!(
             "{} identity {:?} has an invalid name. Only lowercase alphanumeric characters, '-' \
-             and '_' are allowed",
+         and '_' are allowed",
             if kind == "node" { "Node" } else { "Service" },
             clip(text)
-        ))),
+        )))
     }
 }
 
@@ -219,14 +222,16 @@ pub(crate) fn template_name(
     variables: Option<&TemplateVariables>,
 ) -> Result<Text, Failure> {
     let name = variables.map_or("", |variables| variables.name.as_str());
-    match template.takes_name() {
-        true => identity_name("service", name).map_err(|_| {
+    if template.takes_name() {
+        // The cause speaks of a service identity, which the request does not have.
+        identity_name("service", name).map_err(|_invalid_name| {
             Failure::BadRequest(format!(
                 "Invalid template variables of {}: name {:?}",
                 template.as_str(),
                 clip(name)
             ))
-        }),
-        false => Ok(Text::default()),
+        })
+    } else {
+        Ok(Text::default())
     }
 }

@@ -253,9 +253,10 @@ fn template(call: &Call<'_>) -> Result<Response, Failure> {
 async fn preview(call: &mut Call<'_>) -> Result<Response, Failure> {
     let template = named(call)?;
     let body = call.body(BODY_MAX).await?;
-    let variables: TemplateVariables = match body.is_empty() {
-        true => TemplateVariables::default(),
-        false => call.decode(&body)?,
+    let variables: TemplateVariables = if body.is_empty() {
+        TemplateVariables::default()
+    } else {
+        call.decode(&body)?
     };
     let name = template_name(template, Some(&variables))?;
     let description = format!(

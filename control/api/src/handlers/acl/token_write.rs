@@ -28,13 +28,15 @@ fn secret(text: &str) -> Result<Secret, Failure> {
         return Ok(Secret::new(&uuid::Uuid::new_v4().to_string()));
     }
     // The text is not repeated, because it may be a secret.
-    uuid("Token SecretID", text)
-        .map_err(|_| Failure::Refused("Invalid Token SecretID: a UUID is expected".to_owned()))?;
-    match text.starts_with(RESERVED) {
-        true => Err(Failure::Refused(
+    uuid("Token SecretID", text).map_err(|_with_the_text| {
+        Failure::Refused("Invalid Token SecretID: a UUID is expected".to_owned())
+    })?;
+    if text.starts_with(RESERVED) {
+        Err(Failure::Refused(
             "Invalid Token SecretID: UUIDs with this beginning are reserved".to_owned(),
-        )),
-        false => Ok(Secret::new(text)),
+        ))
+    } else {
+        Ok(Secret::new(text))
     }
 }
 

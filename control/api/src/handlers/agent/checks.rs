@@ -152,7 +152,8 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 fn check_id(text: &str) -> Result<CheckId, Failure> {
-    CheckId::parse(text).map_err(|_| {
+    // An id that cannot be registered is reported as unknown.
+    CheckId::parse(text).map_err(|_invalid_id| {
         Failure::NotFound(format!(
             "Unknown check ID {text:?}. Ensure that the check ID is passed, not the check name."
         ))
@@ -186,7 +187,7 @@ async fn update_ttl(call: &Call<'_>, status: CheckStatus) -> Result<Response, Fa
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let update: CheckUpdate = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
-    let status = update.status.parse().map_err(|_| {
+    let status = update.status.parse().map_err(|_unknown_status| {
         let status: String = update.status.chars().take(64).collect();
         Failure::BadRequest(format!(
             "Invalid check status: '{status}'; Status must be passing, warning or critical"

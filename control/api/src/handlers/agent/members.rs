@@ -208,9 +208,10 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
     let members = call.api.cluster.members();
     let wan = flag(call, "wan");
     let filter = filter::<Document<Members>>(&call.read_options()?)?;
-    let asked: Vec<(String, Value)> = match wan {
-        true => wan_members(call.api),
-        false => members
+    let asked: Vec<(String, Value)> = if wan {
+        wan_members(call.api)
+    } else {
+        members
             .iter()
             .map(|member| {
                 (
@@ -218,7 +219,7 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
                     shown(call.api, &member.info, member.status),
                 )
             })
-            .collect(),
+            .collect()
     };
     let count = asked.len();
     let seen: Vec<Value> = asked

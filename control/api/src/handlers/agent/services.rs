@@ -119,7 +119,7 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
     let wait = match call.params.filled("wait") {
         None => None,
         Some(text) => GoDuration::parse(text)
-            .map_err(|_| callboard_proto::api::query::QueryError::Wait)?
+            .map_err(|_not_a_duration| callboard_proto::api::query::QueryError::Wait)?
             .positive(),
     };
     let seen = call.params.filled("hash");
@@ -243,5 +243,5 @@ async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
 
 /// Parses the id in a path. An id that cannot be registered is reported as unknown.
 fn instance_id(text: &str) -> Result<InstanceId, Failure> {
-    InstanceId::parse(text).map_err(|_| Failure::NotFound(unknown_instance(text)))
+    InstanceId::parse(text).map_err(|_invalid_id| Failure::NotFound(unknown_instance(text)))
 }

@@ -283,9 +283,10 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
     // Consul stores a URL without a scheme, too, for monitors outside the cluster. The control
     // nodes cannot run it.
     let runs = request.http.is_empty() || request.http.contains("://");
-    let definition = match !kind.is_empty() && request.interval.0 > 0 && runs {
-        true => Some(Box::new(request.definition()?)),
-        false => None,
+    let definition = if !kind.is_empty() && request.interval.0 > 0 && runs {
+        Some(Box::new(request.definition()?))
+    } else {
+        None
     };
     Ok((definition, kind, text("check Definition", &body, TEXT_MAX)?))
 }

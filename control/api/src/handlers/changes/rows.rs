@@ -76,9 +76,9 @@ impl Selection {
         };
         let limit = match call.params.filled("limit") {
             None => usize::MAX,
-            Some(limit) => limit
-                .parse()
-                .map_err(|_| Failure::BadRequest("Invalid limit: it must be a number".into()))?,
+            Some(limit) => limit.parse().map_err(|_not_a_number| {
+                Failure::BadRequest("Invalid limit: it must be a number".into())
+            })?,
         };
         Ok(Selection { filter, limit })
     }

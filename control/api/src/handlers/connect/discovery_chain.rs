@@ -47,11 +47,12 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let service = call.argument("Missing chain name")?.to_owned();
     call.permit(Resource::Service, &service, Level::Read)?;
-    let request: ChainRequest = match body.is_empty() {
-        true => ChainRequest::default(),
-        false => decoding(&body, |body| from_slice(body, Unknown::Refuse)).map_err(|error| {
+    let request: ChainRequest = if body.is_empty() {
+        ChainRequest::default()
+    } else {
+        decoding(&body, |body| from_slice(body, Unknown::Refuse)).map_err(|error| {
             Failure::BadRequest(format!("Request decoding failed: {}", error.detail()))
-        })?,
+        })?
     };
     if !matches!(
         request.override_mesh_gateway.mode.as_str(),

@@ -88,8 +88,9 @@ async fn promote(call: &Call<'_>) -> Result<Response, Failure> {
     let replication = call.api.replication.clone();
     // A client that leaves must not interrupt the handover.
     let promoted = tokio::spawn(async move { replication.promote(force).await }).await;
+    // The task ends early only with the runtime, or by a panic, which is reported by itself.
     promoted
-        .map_err(|_| callboard_cluster::Error::Stopping)?
+        .map_err(|_task_ended| callboard_cluster::Error::Stopping)?
         .map_err(Failure::Refused)?;
     Ok(reply::empty())
 }

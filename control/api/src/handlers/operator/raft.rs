@@ -106,8 +106,9 @@ async fn transfer(call: &Call<'_>) -> Result<Response, Failure> {
             known.eq_ignore_ascii_case(id)
         })?),
     };
-    match call.api.cluster.transfer_leader(heir).await? {
-        true => Ok(reply::json(&json!({"Success": true}), call.pretty())),
-        false => Err(Failure::Refused("cannot find peer".to_owned())),
+    if call.api.cluster.transfer_leader(heir).await? {
+        Ok(reply::json(&json!({"Success": true}), call.pretty()))
+    } else {
+        Err(Failure::Refused("cannot find peer".to_owned()))
     }
 }

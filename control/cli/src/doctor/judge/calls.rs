@@ -23,7 +23,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
         let is_asked = service.is_none_or(|name| name.eq_ignore_ascii_case(&problem.service));
         match problem.severity {
             Severity::Critical if is_asked => {
-                findings.failed(Part::Calls, text, problem.remedy.as_str())
+                findings.failed(Part::Calls, text, problem.remedy.as_str());
             }
             _ => findings.warning(Part::Calls, text, problem.remedy.as_str()),
         }

@@ -181,8 +181,9 @@ fn clock(findings: &mut Findings, authority: &str, ahead: Option<i64>) {
     let text =
         format!("the clock of {authority} is {seconds} s {direction} the one of this machine");
     let remedy = "synchronize both with a time server (chrony, systemd-timesyncd)";
-    match seconds < CLOCK_FAILED {
-        true => findings.warning(Part::Clock, text, remedy),
-        false => findings.failed(Part::Clock, text, remedy),
+    if seconds < CLOCK_FAILED {
+        findings.warning(Part::Clock, text, remedy);
+    } else {
+        findings.failed(Part::Clock, text, remedy);
     }
 }

@@ -55,7 +55,9 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
             ),
         );
     }
-    instances.iter().for_each(|found| instance(findings, found));
+    for found in instances {
+        instance(findings, found);
+    }
     duplicates(findings, instances);
     let usable = instances
         .iter()
@@ -107,7 +109,7 @@ fn instance(findings: &mut Findings, instance: &Instance) {
             );
         }
         None if entry.service.port == 0 => {
-            findings.skipped(Part::Service, format!("{label}: it has no port"))
+            findings.skipped(Part::Service, format!("{label}: it has no port"));
         }
         None => findings.skipped(
             Part::Service,

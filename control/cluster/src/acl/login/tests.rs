@@ -193,12 +193,14 @@ fn a_token_that_is_not_signed_or_not_valid_now_is_refused() {
         "a minute for clock differences"
     );
     // Without an expiry, it is derived from the other times.
-    assert!(accepted(
-        |claims| (claims["exp"], claims["iat"]) = (json!(null), json!(NOW.as_secs() - 209))
-    ));
-    assert!(!accepted(
-        |claims| (claims["exp"], claims["iat"]) = (json!(null), json!(NOW.as_secs() - 211))
-    ));
+    assert!(accepted(|claims| {
+        claims["exp"] = json!(null);
+        claims["iat"] = json!(NOW.as_secs() - 209);
+    }));
+    assert!(!accepted(|claims| {
+        claims["exp"] = json!(null);
+        claims["iat"] = json!(NOW.as_secs() - 211);
+    }));
 }
 
 #[test]

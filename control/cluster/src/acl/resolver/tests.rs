@@ -143,7 +143,7 @@ fn rights_come_from_policies_roles_and_identities_of_this_datacenter() {
         write: Write::Create,
     });
     world.token("t", policies(&["p1", "p2"]), |token| {
-        token.roles = vec!["r".into()]
+        token.roles = vec!["r".into()];
     });
     assert!(world.may("t", Resource::Key, "a/x", Level::Write));
     assert!(!world.may("t", Resource::Key, "b/x", Level::Read));
@@ -184,7 +184,7 @@ fn cached_permissions_end_when_a_policy_changes() {
 fn an_expired_token_is_rejected() {
     let mut world = World::new(deny());
     world.token("t", Sources::default(), |token| {
-        token.expires = Some(NOW + Duration::from_secs(1))
+        token.expires = Some(NOW + Duration::from_secs(1));
     });
     assert!(world.access("t").is_ok());
     let hash = Secret::new("t").hash();

@@ -219,14 +219,12 @@ impl ProxySettings {
             protocol: protocol(&mut merged),
             ..limits
         };
-        let service = match upstream.datacenter.is_empty()
+        let service = if upstream.datacenter.is_empty()
             || upstream.datacenter.eq_ignore_ascii_case(datacenter)
         {
-            true => upstream.destination_name.clone(),
-            false => callboard_proto::spill::in_datacenter(
-                &upstream.destination_name,
-                &upstream.datacenter,
-            ),
+            upstream.destination_name.clone()
+        } else {
+            callboard_proto::spill::in_datacenter(&upstream.destination_name, &upstream.datacenter)
         };
         let socket = socket(upstream)?;
         if self.upstreams.iter().any(|other| other.socket == socket) {

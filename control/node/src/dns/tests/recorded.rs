@@ -56,6 +56,7 @@ fn registry() -> Registry {
 }
 
 #[tokio::test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 async fn responses_are_equal_to_recorded_ones() {
     use RecordType::{A, AAAA, ANY, CNAME, MX, NS, PTR, SOA, SRV, TXT};
     let running = start(registry(), options()).await;

@@ -214,7 +214,7 @@ impl Writer {
             RecordData::A(address) => self.bytes.extend_from_slice(&address.octets()),
             RecordData::Aaaa(address) => self.bytes.extend_from_slice(&address.octets()),
             RecordData::Cname(name) | RecordData::Ns(name) | RecordData::Ptr(name) => {
-                self.name(name, self.compress)
+                self.name(name, self.compress);
             }
             RecordData::Srv {
                 priority,
