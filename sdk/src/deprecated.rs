@@ -1,4 +1,4 @@
-//! Former public names, by the module in which they stood. Programs written against version 0.3
+//! Former public names, by the module in which they stood. Programs written against earlier releases
 //! compile with them.
 //!
 //! An enum keeps its former name as a re-export without a warning, because variants cannot be
@@ -67,6 +67,7 @@ pub(crate) mod call {
 pub(crate) mod watch {
     use crate::config::ClientBuilder;
     use crate::net::Dialer;
+    pub use crate::watch::RemovalDecision as Verdict;
     use crate::watch::{
         BlockingQuery, BlockingQuerySettings, DialCounts, MassRemovalGuard, MassRemovalSettings,
         QueryParameters, WatchedValue, WithheldUpdate,
@@ -109,7 +110,9 @@ pub(crate) mod watch {
 /// Former names in [`crate::registration`].
 pub(crate) mod registration {
     pub use crate::registration::ActResult as Told;
-    use crate::registration::{InFlightRequest, ReconcilePlan, RuntimeWatchdog};
+    use crate::registration::{
+        InFlightRequest, ReconcilePlan, Registered, RegistrationState, RuntimeWatchdog,
+    };
 
     #[deprecated(since = "0.3.1", note = "renamed to `InFlightRequest`")]
     pub type Moving = InFlightRequest;
@@ -117,11 +120,29 @@ pub(crate) mod registration {
     pub type Plan = ReconcilePlan;
     #[deprecated(since = "0.3.1", note = "renamed to `RuntimeWatchdog`")]
     pub type Pulse = RuntimeWatchdog;
+    #[deprecated(since = "0.6.1", note = "renamed to `RegistrationState`")]
+    pub type Standing = RegistrationState;
+
+    impl Registered {
+        /// Returns the state of the registration.
+        #[deprecated(since = "0.6.1", note = "renamed to `state`")]
+        #[must_use]
+        pub fn standing(&self) -> RegistrationState {
+            self.state()
+        }
+    }
+}
+
+/// Former names in [`crate::check`].
+#[cfg(feature = "check")]
+pub(crate) mod check {
+    #[deprecated(since = "0.6.1", note = "renamed to `CheckResult`")]
+    pub type Verdict = crate::check::CheckResult;
 }
 
 /// Former names in [`crate::check::process`].
 #[cfg(feature = "check")]
-pub(crate) mod check {
+pub(crate) mod check_process {
     #[deprecated(since = "0.3.1", note = "renamed to `ProcessMonitor`")]
     pub type Follower = crate::check::process::ProcessMonitor;
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use callboard::check::{Context, probe};
-use callboard::registration::{InProcessCheck, Phase, Standing};
+use callboard::registration::{InProcessCheck, Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
@@ -175,7 +175,7 @@ impl Registration {
     }
 
     /// Returns the reason for `/ready` why the application is not registered, if there is one.
-    fn unready(&self, state: &Standing) -> Option<String> {
+    fn unready(&self, state: &RegistrationState) -> Option<String> {
         let service = &self.service;
         let cause = match &state.error {
             Some(error) => format!(": {error}"),
@@ -230,7 +230,7 @@ impl Registration {
 }
 
 /// Returns whether the registry has refused the first registration.
-fn is_refused(state: &Standing) -> bool {
+fn is_refused(state: &RegistrationState) -> bool {
     state.phase == Phase::Refused && state.registrations == 0
 }
 

@@ -116,7 +116,7 @@ async fn an_agent_removes_what_it_does_not_know_and_leaves_applications_alone() 
     agent.join(&server);
     wait_for("the agent lost its data", &server, &applications);
     assert_eq!(
-        sdk.standing().registrations,
+        sdk.state().registrations,
         1,
         "the application had nothing to repair"
     );

@@ -45,7 +45,7 @@ struct Queued {
 /// How a request ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Verdict {
+pub(crate) enum AuditResult {
     Ok,
     /// The condition of a write was not met.
     Conflict,
@@ -76,7 +76,7 @@ pub(crate) struct AuditLine {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) datacenter: Option<String>,
     pub(crate) status: Option<u16>,
-    pub(crate) result: Verdict,
+    pub(crate) result: AuditResult,
 }
 
 #[derive(Serialize)]

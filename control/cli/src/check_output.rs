@@ -9,7 +9,7 @@ use callboard_proto::api::health::HealthCheck;
 
 use crate::client::{Api, Target};
 use crate::error::Failure;
-use crate::sight::{Sight, Source as _};
+use crate::report_source::{ReadResult, Source as _};
 pub(crate) use callboard_node::catalog::explain::first_line;
 
 /// Fills in missing outputs of checks that the contacted agent runs.
@@ -24,7 +24,7 @@ pub(crate) async fn fill_outputs<'a>(
     if missing.peek().is_none() || api.remote_datacenter().await?.is_some() {
         return Ok(());
     }
-    let own: Sight<BTreeMap<String, HealthCheck>> =
+    let own: ReadResult<BTreeMap<String, HealthCheck>> =
         api.look(Target::new("/v1/agent/checks")).await?;
     let Some(own) = own.value() else {
         return Ok(());

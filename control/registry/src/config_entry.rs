@@ -6,7 +6,7 @@
 
 use callboard_proto::Index;
 use callboard_proto::api::discovery_chain::Chain;
-use callboard_proto::config_entry::compile::{Asked, compile};
+use callboard_proto::config_entry::compile::{CompileRequest, compile};
 use callboard_proto::config_entry::{Action, ConfigEntry, EntryKind, InvalidEntry};
 use callboard_proto::enforce::requires_jwt;
 use callboard_proto::intention::{ANY, Intention, Verdict, decide};
@@ -100,7 +100,7 @@ impl Registry {
     ///
     /// # Errors
     /// When entries contradict each other, which writes prevent.
-    pub fn chain(&self, asked: Asked<'_>) -> Result<Chain, InvalidEntry> {
+    pub fn chain(&self, asked: CompileRequest<'_>) -> Result<Chain, InvalidEntry> {
         compile(&self.config, asked)
     }
 

@@ -19,7 +19,7 @@ use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::CALLERS_VERDICT;
-use callboard_proto::config_entry::compile::Asked;
+use callboard_proto::config_entry::compile::CompileRequest;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, UpstreamConfig};
 use callboard_proto::filter::Filter;
 use callboard_proto::spill::{self, Capacity};
@@ -264,7 +264,7 @@ impl Feed {
         };
         let (service, datacenter) = spill::split(service);
         let datacenter = datacenter.unwrap_or(source.datacenter);
-        let asked = Asked {
+        let asked = CompileRequest {
             service,
             datacenter,
             trust_domain: &trust_domain,

@@ -13,7 +13,7 @@ use callboard_proto::CheckStatus;
 use http::StatusCode;
 use tokio::sync::watch;
 
-use crate::registration::Standing;
+use crate::registration::RegistrationState;
 use crate::tower::FlightLayer;
 
 /// The state from which the probes are served.
@@ -21,7 +21,7 @@ use crate::tower::FlightLayer;
 pub(super) struct Probes {
     pub(super) flight: FlightLayer,
     /// Set when the registration is confirmed.
-    pub(super) standing: Arc<OnceLock<watch::Receiver<Standing>>>,
+    pub(super) standing: Arc<OnceLock<watch::Receiver<RegistrationState>>>,
 }
 
 impl Probes {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::runtime::Runtime;
 use crate::error::Error;
-use crate::registration::{Drain, Drained, Standing};
+use crate::registration::{Drain, Drained, RegistrationState};
 
 /// Keeps an instance registered. It also has the methods of [`crate::Registered`] that do not wait.
 ///
@@ -26,7 +26,7 @@ pub struct Registered {
 
 impl Registered {
     /// Waits until the state of the registration satisfies `wanted`, and returns it.
-    pub fn wait_for(&self, wanted: impl FnMut(&Standing) -> bool) -> Standing {
+    pub fn wait_for(&self, wanted: impl FnMut(&RegistrationState) -> bool) -> RegistrationState {
         self.runtime.block_on(self.inner.wait_for(wanted))
     }
 

@@ -55,13 +55,15 @@ pub use probe::{Context, Report, probe};
 pub use self::{
     closure::Closure,
     probe::timeout,
-    runner::{News, NotRun, Runner, Verdict},
+    runner::{CheckResult, News, NotRun, Runner},
 };
+#[doc(hidden)]
+pub use crate::deprecated::check::*;
 
 /// The memory and CPU usage of a process, and which process listens on a port.
 #[doc(hidden)]
 pub mod process {
     pub use super::process_usage::{ProcessError, ProcessMonitor, Reading, Usage, listener, read};
     #[doc(hidden)]
-    pub use crate::deprecated::check::*;
+    pub use crate::deprecated::check_process::*;
 }

@@ -32,7 +32,7 @@ pub enum News {
 
 /// The state of a check after one more run, with thresholds and limits applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct CheckResult {
     /// The status of the check.
     pub status: CheckStatus,
     /// The output of the run that led to this status.
@@ -136,7 +136,7 @@ impl Runner {
     /// Runs the check until `end`, and passes a verdict to `sink` after each run, even if nothing
     /// changed, because it can serve as a heartbeat. `sink` must not block. A run in progress
     /// at `end` is cancelled, and its script killed.
-    pub async fn run(mut self, mut sink: impl FnMut(Verdict), end: CancellationToken) {
+    pub async fn run(mut self, mut sink: impl FnMut(CheckResult), end: CancellationToken) {
         let mut wait = first_delay(self.definition.interval, fastrand::f64());
         loop {
             let step = async {
@@ -154,7 +154,7 @@ impl Runner {
     }
 
     /// Runs the check once.
-    async fn once(&mut self) -> Verdict {
+    async fn once(&mut self) -> CheckResult {
         let Report {
             status,
             output,
@@ -172,7 +172,7 @@ impl Runner {
             let gap = if output.is_empty() { "" } else { "\n" };
             output = format!("{output}{gap}memory and CPU are unknown: {why}");
         }
-        Verdict {
+        CheckResult {
             news: self.take(status, output),
             status: self.status,
             output: self.output.clone(),

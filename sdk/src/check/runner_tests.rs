@@ -44,7 +44,7 @@ fn script(answers: impl IntoIterator<Item = (CheckStatus, String)>) -> Closure {
 }
 
 /// Runs until there are this many verdicts.
-async fn verdicts(runner: Runner, count: usize) -> Vec<(Verdict, tokio::time::Instant)> {
+async fn verdicts(runner: Runner, count: usize) -> Vec<(CheckResult, tokio::time::Instant)> {
     let (sink, mut source) = mpsc::unbounded_channel();
     let end = CancellationToken::new();
     let note = move |verdict| sink.send((verdict, tokio::time::Instant::now())).unwrap();
@@ -283,7 +283,7 @@ async fn a_thousand_checks_run_in_one_thread() {
             );
             let sink = sink.clone();
             tokio::spawn(runner.run(
-                move |verdict: Verdict| sink.send((check, verdict.news)).unwrap(),
+                move |verdict: CheckResult| sink.send((check, verdict.news)).unwrap(),
                 end.clone(),
             ))
         })

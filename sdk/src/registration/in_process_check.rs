@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 #[cfg(feature = "check")]
-use crate::check::{Context, Runner, Verdict};
+use crate::check::{CheckResult, Context, Runner};
 #[cfg(feature = "check")]
 use crate::error::Error;
 
@@ -166,7 +166,8 @@ impl InProcessCheck {
                 let Ok(runner) = Runner::new(*definition, context, self.before) else {
                     return;
                 };
-                let sink = |verdict: Verdict| report(verdict.status, verdict.output.to_string());
+                let sink =
+                    |verdict: CheckResult| report(verdict.status, verdict.output.to_string());
                 runner.run(sink, CancellationToken::new()).await;
             }
         }

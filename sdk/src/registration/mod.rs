@@ -27,7 +27,7 @@ pub(crate) use register::{RegistrationContext, register};
 pub use registered::{Drain, Drained, Registered};
 pub use service::Service;
 pub use service_quality::Quality;
-pub use state::{Phase, Standing};
+pub use state::{Phase, RegistrationState};
 
 // Internals, public for the other crates of this workspace and for programs written for earlier
 // releases.

@@ -18,7 +18,7 @@ use super::identity::Identity;
 use super::observed_state::ObservedState;
 use super::reconcile_plan::{Act, ActResult, ReconcilePlan};
 use super::service::Service;
-use super::state::{Phase, RegistrationState};
+use super::state::{Phase, SharedState};
 use crate::error::{Error, chain};
 use crate::registry::PresenceId;
 use crate::registry::{Api, ApiResponse, Idempotency, decode, encode};
@@ -34,7 +34,7 @@ pub(super) struct Reconciler {
     api: Arc<Api>,
     service: Service,
     identity: Identity,
-    state: Arc<RegistrationState>,
+    state: Arc<SharedState>,
     plan: ReconcilePlan,
     observed: ObservedState,
     presence: Option<PresenceId>,
@@ -54,7 +54,7 @@ impl Reconciler {
         api: Arc<Api>,
         service: Service,
         identity: Identity,
-        state: Arc<RegistrationState>,
+        state: Arc<SharedState>,
         plan: ReconcilePlan,
         observed: ObservedState,
         presence: Option<PresenceId>,

@@ -15,7 +15,7 @@ use super::reconcile_plan::{PlanSettings, ReconcilePlan};
 use super::registered::Registered;
 use super::runtime_watchdog::{RuntimeWatchdog, watch_runtime};
 use super::service::Service;
-use super::state::RegistrationState;
+use super::state::SharedState;
 use crate::error::Error;
 use crate::net::Tasks;
 use crate::registry::{Api, PresenceId};
@@ -62,7 +62,7 @@ pub(crate) async fn register(
     match tokio::time::timeout(after, guard.confirmed()).await {
         Ok(confirmed) => confirmed.map(|()| guard),
         Err(_) => {
-            let source = guard.standing().error;
+            let source = guard.state().error;
             // Dropping the guard ends the task, which deregisters in case the confirmation was
             // lost.
             drop(guard);
@@ -79,7 +79,7 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     service.add_start_time();
     let identity = Identity::new(&mut service, context.node.is_some());
     let checks = std::mem::take(&mut service.probes);
-    let state = Arc::new(RegistrationState::new(&service, &checks));
+    let state = Arc::new(SharedState::new(&service, &checks));
     let end = context.shutdown.child_token();
     for (position, check) in checks.into_iter().enumerate() {
         let state = state.clone();

@@ -8,7 +8,7 @@ use callboard_proto::definition::Figures;
 use tokio_util::sync::CancellationToken;
 
 use super::in_flight::InFlight;
-use super::state::{Phase, RegistrationState, Standing};
+use super::state::{Phase, RegistrationState, SharedState};
 use crate::error::Error;
 
 /// How an instance leaves.
@@ -47,12 +47,12 @@ pub struct Drained {
 #[derive(Debug)]
 #[must_use = "dropping the guard deregisters the instance"]
 pub struct Registered {
-    state: Arc<RegistrationState>,
+    state: Arc<SharedState>,
     end: CancellationToken,
 }
 
 impl Registered {
-    pub(super) fn new(state: Arc<RegistrationState>, end: CancellationToken) -> Self {
+    pub(super) fn new(state: Arc<SharedState>, end: CancellationToken) -> Self {
         Self { state, end }
     }
 
@@ -65,23 +65,26 @@ impl Registered {
 
     /// Returns the state of the registration.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn state(&self) -> RegistrationState {
         self.state.standing.borrow().clone()
     }
 
     /// Waits until the state of the registration satisfies `wanted`, and returns it.
-    pub async fn wait_for(&self, mut wanted: impl FnMut(&Standing) -> bool) -> Standing {
+    pub async fn wait_for(
+        &self,
+        mut wanted: impl FnMut(&RegistrationState) -> bool,
+    ) -> RegistrationState {
         let mut standing = self.state.standing.subscribe();
         match standing.wait_for(|standing| wanted(standing)).await {
             Ok(standing) => standing.clone(),
             // The sender is in `state`, which this guard holds.
-            Err(_) => self.standing(),
+            Err(_) => self.state(),
         }
     }
 
     /// Returns a receiver of the registration's state that may outlive the guard.
     #[cfg(feature = "axum")]
-    pub(crate) fn subscribe(&self) -> tokio::sync::watch::Receiver<Standing> {
+    pub(crate) fn subscribe(&self) -> tokio::sync::watch::Receiver<RegistrationState> {
         self.state.standing.subscribe()
     }
 
@@ -98,7 +101,7 @@ impl Registered {
                 let error = self
                     .state
                     .standing
-                    .send_replace(Standing::new(Phase::Refused));
+                    .send_replace(RegistrationState::new(Phase::Refused));
                 Err(error
                     .error
                     .and_then(Arc::into_inner)
@@ -241,7 +244,7 @@ impl Registered {
     pub async fn drain_with(self, drain: Drain, finished: impl Future<Output = ()>) -> Drained {
         self.state.set_draining();
         let seen = async {
-            if self.standing().phase == Phase::Registered {
+            if self.state().phase == Phase::Registered {
                 self.wait_for(|standing| standing.status == Some(CheckStatus::Critical))
                     .await;
             }

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::state::RegistrationState;
+use super::state::SharedState;
 
 /// The maximum and minimum interval between two tasks.
 const EVERY_MAX: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ impl RuntimeWatchdog {
 /// Checks a runtime until it is shut down, and reports to `state`.
 pub(super) async fn watch_runtime(
     runtime: Handle,
-    state: Arc<RegistrationState>,
+    state: Arc<SharedState>,
     mut watchdog: RuntimeWatchdog,
 ) {
     loop {

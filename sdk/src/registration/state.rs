@@ -36,7 +36,7 @@ pub enum Phase {
 
 /// The state of a registration.
 #[derive(Debug, Clone)]
-pub struct Standing {
+pub struct RegistrationState {
     /// The phase.
     pub phase: Phase,
     /// How often the registration was confirmed. More than once means that the registry lost it in
@@ -50,7 +50,7 @@ pub struct Standing {
     pub error: Option<Arc<Error>>,
 }
 
-impl Standing {
+impl RegistrationState {
     pub(super) fn new(phase: Phase) -> Self {
         Self {
             phase,
@@ -62,7 +62,7 @@ impl Standing {
     }
 }
 
-pub(crate) struct RegistrationState {
+pub(crate) struct SharedState {
     instance: String,
     // The replacement IDs, each chosen because another process had the previous one.
     renamed: [OnceLock<String>; 2],
@@ -70,7 +70,7 @@ pub(crate) struct RegistrationState {
     pub(super) attributes: DesiredAttributes,
     /// Wakes the reconciler.
     pub(super) wake: Notify,
-    pub(super) standing: watch::Sender<Standing>,
+    pub(super) standing: watch::Sender<RegistrationState>,
     pub(super) in_flight: InFlight,
     // In microseconds; the largest number while nothing was measured.
     lag: AtomicU64,
@@ -91,7 +91,7 @@ struct Health {
     figures: Option<Figures>,
 }
 
-impl RegistrationState {
+impl SharedState {
     pub(super) fn new(service: &Service, checks: &[InProcessCheck]) -> Self {
         let pending = |check: &InProcessCheck| (check.name().to_owned(), check.before(), None);
         Self {
@@ -106,7 +106,7 @@ impl RegistrationState {
             }),
             attributes: DesiredAttributes::of(&service.request),
             wake: Notify::new(),
-            standing: watch::Sender::new(Standing::new(Phase::Registering)),
+            standing: watch::Sender::new(RegistrationState::new(Phase::Registering)),
             in_flight: service.in_flight.clone(),
             lag: AtomicU64::new(u64::MAX),
             handed_over: AtomicBool::new(false),
@@ -218,7 +218,7 @@ impl RegistrationState {
     }
 }
 
-impl std::fmt::Debug for RegistrationState {
+impl std::fmt::Debug for SharedState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Registration")
             .field("instance", &self.instance())
@@ -269,7 +269,7 @@ mod tests {
                 Ok::<(), String>(())
             })
         };
-        let state = RegistrationState::new(&service, &[check("db"), check("disk")]);
+        let state = SharedState::new(&service, &[check("db"), check("disk")]);
         assert_eq!(
             state.status().0,
             CheckStatus::Critical,

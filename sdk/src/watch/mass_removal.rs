@@ -82,7 +82,7 @@ pub struct DialCounts {
 
 /// Whether a checked update is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum RemovalDecision {
     /// Apply it.
     Believe,
     /// Keep the old snapshot, and check again after this time.
@@ -171,7 +171,7 @@ impl MassRemovalGuard {
 
     /// Decides about an update that the leader confirmed. If no endpoint was dialed, the leader's
     /// response alone decides.
-    pub fn weigh(&mut self, dialed: DialCounts, now: Instant) -> Verdict {
+    pub fn weigh(&mut self, dialed: DialCounts, now: Instant) -> RemovalDecision {
         let since = *self.since.get_or_insert(now);
         let left = self
             .settings
@@ -179,13 +179,13 @@ impl MassRemovalGuard {
             .saturating_sub(now.saturating_duration_since(since));
         if dialed.answered == 0 || left.is_zero() {
             self.settle();
-            return Verdict::Believe;
+            return RemovalDecision::Believe;
         }
         let look = LOOK_FIRST
             .saturating_mul(1 << self.looks.min(8))
             .min(LOOK_MAX);
         self.looks = self.looks.saturating_add(1);
-        Verdict::Hold(look.min(left))
+        RemovalDecision::Hold(look.min(left))
     }
 
     /// Records that no update is withheld.
@@ -328,7 +328,7 @@ mod tests {
         let start = Instant::now();
         let mut now = start;
         let mut looks = 1;
-        while let Verdict::Hold(after) = guard.weigh(
+        while let RemovalDecision::Hold(after) = guard.weigh(
             DialCounts {
                 answered: 1,
                 failed: 2,
@@ -355,7 +355,7 @@ mod tests {
                 },
                 now
             ),
-            Verdict::Believe
+            RemovalDecision::Believe
         );
         assert_eq!(
             guard.weigh(
@@ -365,9 +365,12 @@ mod tests {
                 },
                 now
             ),
-            Verdict::Hold(LOOK_FIRST)
+            RemovalDecision::Hold(LOOK_FIRST)
         );
-        assert_eq!(guard.weigh(DialCounts::default(), now), Verdict::Believe);
+        assert_eq!(
+            guard.weigh(DialCounts::default(), now),
+            RemovalDecision::Believe
+        );
         let old = Snapshot::empty("web").next(rows(0..9), 1);
         assert!(
             MassRemovalGuard::new(MassRemovalSettings::NONE)

@@ -53,7 +53,7 @@ pub use watched_value::WatchedValue;
 #[doc(hidden)]
 pub use self::{
     blocking_query::{BlockingQuery, BlockingQuerySettings, QueryParameters, Reply, Step},
-    mass_removal::{DialCounts, MassRemovalGuard, Verdict},
+    mass_removal::{DialCounts, MassRemovalGuard, RemovalDecision},
     rows::{endpoint, endpoints},
 };
 #[doc(hidden)]

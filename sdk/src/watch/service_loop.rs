@@ -24,7 +24,7 @@ use super::change_stream::{ChangeStream, Identity};
 use super::fallback::FallbackSource;
 use super::last_good_file::{LastGood, Store, Writer};
 use super::lineage::Lineage;
-use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, Verdict};
+use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, RemovalDecision};
 use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
 use super::removal_check::RemovalCheck;
@@ -168,11 +168,11 @@ impl ServiceLoop {
                     );
                 }
                 (Step::Doubt, Ok(rows)) => match self.check_removal(&rows, missing).await {
-                    Verdict::Believe => {
+                    RemovalDecision::Believe => {
                         query.believe(rows.meta.index);
                         self.accept(rows).await;
                     }
-                    Verdict::Hold(after) => tokio::time::sleep(after).await,
+                    RemovalDecision::Hold(after) => tokio::time::sleep(after).await,
                 },
                 (Step::Retry(after), response) => {
                     self.failed(response.err(), failures, after);
@@ -326,7 +326,7 @@ impl ServiceLoop {
     }
 
     /// Connects to a few of the missing endpoints, and decides whether the update is applied.
-    async fn check_removal(&mut self, rows: &Rows, missing: Vec<Arc<Member>>) -> Verdict {
+    async fn check_removal(&mut self, rows: &Rows, missing: Vec<Arc<Member>>) -> RemovalDecision {
         let missing_count = missing.len();
         let dialed = self.removal_check.dial(missing, &rows.endpoints).await;
         let was_withheld = self.removal_guard.since().is_some();
@@ -334,7 +334,7 @@ impl ServiceLoop {
         let service = self.service.as_str();
         let listed = rows.endpoints.len();
         match (verdict, self.removal_guard.since()) {
-            (Verdict::Hold(_), Some(since)) => {
+            (RemovalDecision::Hold(_), Some(since)) => {
                 let error = Error::Doubted {
                     service: service.to_owned(),
                     listed,

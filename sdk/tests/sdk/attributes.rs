@@ -48,10 +48,7 @@ async fn changes_are_sent_once_and_survive_a_loss_of_data() {
         me.set_weight(7).unwrap();
         sleep(MINUTE).await;
         assert_eq!(
-            (
-                registry.count("service/register"),
-                me.standing().registrations
-            ),
+            (registry.count("service/register"), me.state().registrations),
             (2, 1)
         );
 
@@ -86,9 +83,9 @@ async fn heartbeats_continue_while_a_change_is_refused() {
         Fault::Status(500, "disk full"),
     );
     me.set_tags(["primary"]).unwrap();
-    me.wait_for(|standing| standing.error.is_some()).await;
+    me.wait_for(|state| state.error.is_some()).await;
     sleep(MINUTE).await;
-    assert_eq!(me.standing().phase, Phase::Registered);
+    assert_eq!(me.state().phase, Phase::Registered);
     assert_eq!(
         registry.look(|state| state.instance("db").unwrap().status()),
         CheckStatus::Passing

@@ -74,7 +74,7 @@ async fn processes_that_start_together_are_both_listed() {
         .await;
     for process in processes {
         let (client, registered) = process.await.unwrap();
-        assert_eq!(registered.standing().phase, Phase::Registered);
+        assert_eq!(registered.state().phase, Phase::Registered);
         client.shutdown().await;
     }
     assert!(ids(&registry).is_empty(), "each removed its own row");

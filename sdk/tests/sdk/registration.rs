@@ -62,7 +62,7 @@ async fn heartbeats_are_sent_at_a_third_of_the_ttl() {
         registry.count("GET /v1/agent/service/web-1") >= 1,
         "the registered row was compared"
     );
-    assert_eq!(me.standing().registrations, 1);
+    assert_eq!(me.state().registrations, 1);
     client.shutdown().await;
     assert!(
         !registry.has("web-1"),
@@ -86,7 +86,7 @@ async fn a_lost_registration_is_restored_within_a_heartbeat() {
         "{:?}",
         before.elapsed()
     );
-    me.wait_for(|standing| standing.registrations == 2).await;
+    me.wait_for(|state| state.registrations == 2).await;
     drop(me);
     registry
         .until(|state| state.instances().next().is_none())
@@ -133,7 +133,7 @@ async fn registration_is_retried_for_as_long_as_the_fault_lasts() {
         registry.lose_data();
         registry.fault("", "/", fault);
         tokio::time::sleep(Duration::from_secs(600)).await;
-        assert!(me.standing().error.is_some(), "{fault:?}");
+        assert!(me.state().error.is_some(), "{fault:?}");
         registry.heal();
         let before = Instant::now();
         registry
@@ -144,7 +144,7 @@ async fn registration_is_retried_for_as_long_as_the_fault_lasts() {
             "{fault:?} {:?}",
             before.elapsed()
         );
-        me.wait_for(|standing| standing.phase == Phase::Registered && standing.error.is_none())
+        me.wait_for(|state| state.phase == Phase::Registered && state.error.is_none())
             .await;
         client.shutdown().await;
     }
@@ -184,10 +184,9 @@ async fn register_waits_as_long_as_the_caller_chooses() {
     );
     assert!(before.elapsed() < Duration::from_secs(6));
     let me = client.register(web().in_background()).await.unwrap();
-    assert_ne!(me.standing().phase, Phase::Registered);
+    assert_ne!(me.state().phase, Phase::Registered);
     registry.heal();
-    me.wait_for(|standing| standing.phase == Phase::Registered)
-        .await;
+    me.wait_for(|state| state.phase == Phase::Registered).await;
     client.shutdown().await;
 }
 
@@ -397,7 +396,7 @@ async fn a_watch_of_the_own_service_replaces_the_periodic_comparison() {
         compared + 1,
         "the row is compared before it is written"
     );
-    me.wait_for(|standing| standing.registrations == 2).await;
+    me.wait_for(|state| state.registrations == 2).await;
     client.shutdown().await;
 }
 
@@ -418,11 +417,10 @@ async fn registration_at_an_unavailable_registry_backs_off_to_a_limit() {
             (360..=840).contains(&tried),
             "{fault:?}: {tried} attempts in ten minutes; the limit is four per heartbeat interval"
         );
-        assert!(me.standing().error.is_some());
+        assert!(me.state().error.is_some());
         registry.heal();
         let before = Instant::now();
-        me.wait_for(|standing| standing.phase == Phase::Registered)
-            .await;
+        me.wait_for(|state| state.phase == Phase::Registered).await;
         assert!(
             before.elapsed() <= Duration::from_secs(4),
             "{fault:?}: {:?}",
@@ -456,7 +454,7 @@ async fn all_instances_register_at_an_empty_replacement_within_a_heartbeat() {
         before.elapsed()
     );
     for me in &all {
-        me.wait_for(|standing| standing.phase == Phase::Registered && standing.registrations == 2)
+        me.wait_for(|state| state.phase == Phase::Registered && state.registrations == 2)
             .await;
     }
     client.shutdown().await;
@@ -491,7 +489,7 @@ async fn a_row_from_an_old_backup_is_corrected_within_a_heartbeat() {
             "{:?}",
             before.elapsed()
         );
-        me.wait_for(|standing| standing.registrations == 2).await;
+        me.wait_for(|state| state.registrations == 2).await;
         client.shutdown().await;
     }
 }
@@ -565,7 +563,7 @@ async fn the_row_contains_the_start_time_of_the_process() {
     // The start time is part of the row: when it is removed, the same time is written again.
     tokio::time::sleep(Duration::from_secs(5)).await;
     registry.change(|state| state.alter("web-1", |row| row.instance.meta = Meta::default()));
-    me.wait_for(|standing| standing.registrations == 2).await;
+    me.wait_for(|state| state.registrations == 2).await;
     assert_eq!(started(), first);
     client.shutdown().await;
 }

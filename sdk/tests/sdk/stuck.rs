@@ -64,7 +64,7 @@ async fn a_stuck_runtime_is_critical_but_stays_registered() {
         "the instance stays registered"
     );
     // The runtime runs again.
-    me.wait_for(|standing| standing.status == Some(CheckStatus::Passing))
+    me.wait_for(|state| state.status == Some(CheckStatus::Passing))
         .await;
     assert!(registry.look(|state| state.instance("web-1").unwrap().output().is_empty()));
     while me.lag().is_none() {

@@ -112,7 +112,7 @@ pub(crate) async fn a_status_and_a_missed_heartbeat_are_visible(server: &mut dyn
     until(&client, &name, is(CheckStatus::Warning)).await;
     me.set_status(CheckStatus::Passing, "");
     until(&client, &name, is(CheckStatus::Passing)).await;
-    in_time("beats", me.wait_for(|standing| standing.beats >= 4)).await;
+    in_time("beats", me.wait_for(|state| state.beats >= 4)).await;
     assert!(is(CheckStatus::Passing)(&rows(&client, &name).await));
     drop(me);
     until(&client, &name, <[ServiceEntry]>::is_empty).await;
@@ -156,7 +156,7 @@ pub(crate) async fn a_lost_registration_is_repeated(server: &mut dyn Server) {
     until(&client, &name, |rows| rows.len() == 1).await;
     in_time(
         "the second registration",
-        me.wait_for(|standing| standing.registrations >= 2),
+        me.wait_for(|state| state.registrations >= 2),
     )
     .await;
     client.shutdown().await;

@@ -432,7 +432,7 @@ fn a_strict_agent_keeps_an_application_passing() {
             begun.elapsed()
         );
         // At a third of the TTL, 18 heartbeats take a minute.
-        let minute = me.wait_for(|standing| standing.beats >= 18);
+        let minute = me.wait_for(|state| state.beats >= 18);
         tokio::time::timeout(Duration::from_secs(120), minute)
             .await
             .expect("the heartbeats are sent in time");

@@ -3,7 +3,7 @@
 #![no_main]
 
 use callboard_proto::dns::{
-    Found, InstanceRow, Lookup, NodeRow, Order, Query, RecordType, Settings, Transport, View, Zone,
+    LookupResult, InstanceRow, Lookup, NodeRow, Order, Query, RecordType, Settings, Transport, View, Zone,
     answer,
 };
 use callboard_proto::text::Meta;
@@ -23,9 +23,9 @@ fuzz_target!(|input: (&str, &str, u16, u64, u16)| {
         meta: &meta,
     };
     let found = match &asked.lookup {
-        Lookup::Node { .. } => Found::Node(node),
-        Lookup::Apex | Lookup::NameServers => Found::Servers(vec![node]),
-        Lookup::Reverse(_) => Found::Names {
+        Lookup::Node { .. } => LookupResult::Node(node),
+        Lookup::Apex | Lookup::NameServers => LookupResult::Servers(vec![node]),
+        Lookup::Reverse(_) => LookupResult::Names {
             nodes: vec![host],
             services: vec![name],
         },
@@ -44,7 +44,7 @@ fuzz_target!(|input: (&str, &str, u16, u64, u16)| {
                     ..own
                 },
             ];
-            Found::Instances {
+            LookupResult::Instances {
                 rows,
                 order: Order::Shuffled,
                 ttl: 0,

@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::kv::exclusive;
 use crate::api::Api;
-use crate::audit_log::{AuditLine, Verdict};
+use crate::audit_log::{AuditLine, AuditResult};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
@@ -183,7 +183,7 @@ fn audit(api: &Api, target: String, decision: String) {
             route: Some(PATH),
             target,
             operations,
-            result: Verdict::Ok,
+            result: AuditResult::Ok,
             ..AuditLine::default()
         });
     }

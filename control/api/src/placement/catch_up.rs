@@ -24,23 +24,25 @@ const TOKEN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What this node could not learn about the permissions of a caller.
 #[derive(Clone, Copy)]
-pub(crate) enum Doubt {
+pub(crate) enum UnconfirmedAccess {
     Token,
     DefaultPolicy,
 }
 
-impl Doubt {
-    /// Replaces a response that may be wrong because of the doubt.
+impl UnconfirmedAccess {
+    /// Replaces a response that may be wrong because of what is unconfirmed.
     pub(crate) fn apply(self, call: &Call<'_>, route: &Route, response: Response) -> Response {
         let is_refusal = response.status() == StatusCode::FORBIDDEN;
         // A stream does not say what it leaves out.
         let may_omit = response.headers().contains_key(FILTERED_BY_ACLS) || call.accept_changes;
         let unknown = match self {
-            Doubt::Token if is_refusal => "this token",
-            Doubt::DefaultPolicy if is_refusal || route.is(Mark::FollowsPolicy) || may_omit => {
+            UnconfirmedAccess::Token if is_refusal => "this token",
+            UnconfirmedAccess::DefaultPolicy
+                if is_refusal || route.is(Mark::FollowsPolicy) || may_omit =>
+            {
                 "the default policy"
             }
-            Doubt::Token | Doubt::DefaultPolicy => return response,
+            UnconfirmedAccess::Token | UnconfirmedAccess::DefaultPolicy => return response,
         };
         reply::text(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -50,7 +52,10 @@ impl Doubt {
 }
 
 /// Waits if the request needs it.
-pub(crate) async fn catch_up(call: &Call<'_>, route: &Route) -> Result<Option<Doubt>, Failure> {
+pub(crate) async fn catch_up(
+    call: &Call<'_>,
+    route: &Route,
+) -> Result<Option<UnconfirmedAccess>, Failure> {
     let cluster = &call.api.cluster;
     let acl = &call.api.acl;
     if route.is(Mark::Referring) {
@@ -58,11 +63,11 @@ pub(crate) async fn catch_up(call: &Call<'_>, route: &Route) -> Result<Option<Do
     } else if let Some(token) = &call.token
         && !learn_token(call.api, token).await
     {
-        return Ok(Some(Doubt::Token));
+        return Ok(Some(UnconfirmedAccess::Token));
     }
     let never_waits = route.host == Host::Any && route.is(Mark::Leaderless);
     let is_unknown = acl.denies_provisionally() && (never_waits || !acl.until_informed().await);
-    Ok(is_unknown.then_some(Doubt::DefaultPolicy))
+    Ok(is_unknown.then_some(UnconfirmedAccess::DefaultPolicy))
 }
 
 /// Asks for a token that this node does not know. Returns false if no leader has said whether it

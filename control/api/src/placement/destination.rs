@@ -8,7 +8,7 @@ use crate::route::{Host, Mark, Place, Route};
 
 /// What the choice needs to know of this node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Standing {
+pub(crate) struct NodeState {
     pub(crate) role: Role,
     pub(crate) is_leader: bool,
     /// Whether the leader has access control.
@@ -17,7 +17,7 @@ pub(crate) struct Standing {
 
 /// What a request is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum About {
+pub(crate) enum RequestScope {
     /// This datacenter or this node.
     Own,
     /// Another node, by `?node=`.
@@ -47,8 +47,8 @@ pub(crate) enum Destination {
 
 pub(crate) fn destination(
     route: &Route,
-    node: Standing,
-    about: About,
+    node: NodeState,
+    scope: RequestScope,
     link: Option<FromLink>,
 ) -> Destination {
     let is_server = node.role == Role::Server;
@@ -60,19 +60,19 @@ pub(crate) fn destination(
         Destination::Leader
     };
     let here_if = |can: bool| if can { Destination::Here } else { upstream };
-    match about {
+    match scope {
         _ if route.place == Place::Local && link.is_some() => Destination::Nowhere,
-        About::OtherDatacenter if link.is_some() => Destination::Nowhere,
-        About::OtherDatacenter if !is_server => upstream,
-        About::OtherDatacenter if route.is(Mark::Copied) => Destination::Copy,
-        About::OtherDatacenter => Destination::Datacenter,
-        About::Global if link == Some(FromLink::ForPrimary) => Destination::Nowhere,
-        About::Global if !is_server => Destination::Leader,
-        About::Global => Destination::Primary,
-        About::Own | About::OtherNode | About::Wan => match route.host {
+        RequestScope::OtherDatacenter if link.is_some() => Destination::Nowhere,
+        RequestScope::OtherDatacenter if !is_server => upstream,
+        RequestScope::OtherDatacenter if route.is(Mark::Copied) => Destination::Copy,
+        RequestScope::OtherDatacenter => Destination::Datacenter,
+        RequestScope::Global if link == Some(FromLink::ForPrimary) => Destination::Nowhere,
+        RequestScope::Global if !is_server => Destination::Leader,
+        RequestScope::Global => Destination::Primary,
+        RequestScope::Own | RequestScope::OtherNode | RequestScope::Wan => match route.host {
             Host::Any => Destination::Here,
-            Host::Agent => here_if(has_registry || about != About::OtherNode),
-            Host::Member => here_if(is_server || about != About::Wan),
+            Host::Agent => here_if(has_registry || scope != RequestScope::OtherNode),
+            Host::Member => here_if(is_server || scope != RequestScope::Wan),
             Host::Reader => here_if(has_registry),
             Host::Writer if is_server || (has_registry && !node.is_guarded) => Destination::Here,
             Host::Writer => Destination::Leader,
@@ -112,7 +112,7 @@ mod tests {
         ("/ui/", "HHHHH", ""),
     ];
 
-    fn by_role(route: &Route, about: About, link: Option<FromLink>) -> String {
+    fn by_role(route: &Route, scope: RequestScope, link: Option<FromLink>) -> String {
         let nodes = [
             (Role::Server, true, true),
             (Role::Server, false, true),
@@ -123,12 +123,12 @@ mod tests {
         let chosen = nodes.map(|(role, is_leader, is_guarded)| {
             destination(
                 route,
-                Standing {
+                NodeState {
                     role,
                     is_leader,
                     is_guarded,
                 },
-                about,
+                scope,
                 link,
             )
         });
@@ -147,7 +147,7 @@ mod tests {
                 .find(|(path, ..)| route.template.starts_with(path))
                 .unwrap();
             assert_eq!(
-                by_role(route, About::Own, None),
+                by_role(route, RequestScope::Own, None),
                 if route.writes() { *writes } else { *reads },
                 "{name}"
             );
@@ -158,7 +158,7 @@ mod tests {
             assert_eq!(route.is(Mark::Unlimited), is_about_node, "{name}");
             if route.place == Place::Local {
                 assert_eq!(
-                    by_role(route, About::Own, Some(FromLink::Named)),
+                    by_role(route, RequestScope::Own, Some(FromLink::Named)),
                     "NNNNN",
                     "{name}"
                 );
@@ -173,22 +173,22 @@ mod tests {
                 _ => "DDLLS",
             };
             assert_eq!(
-                by_role(route, About::OtherDatacenter, None),
+                by_role(route, RequestScope::OtherDatacenter, None),
                 abroad,
                 "{name}"
             );
             assert_eq!(
-                by_role(route, About::OtherDatacenter, Some(FromLink::Named)),
+                by_role(route, RequestScope::OtherDatacenter, Some(FromLink::Named)),
                 "NNNNN",
                 "{name}"
             );
             assert_eq!(
-                by_role(route, About::Global, Some(FromLink::Named)),
+                by_role(route, RequestScope::Global, Some(FromLink::Named)),
                 "PPLLL",
                 "{name}"
             );
             assert_eq!(
-                by_role(route, About::Global, Some(FromLink::ForPrimary)),
+                by_role(route, RequestScope::Global, Some(FromLink::ForPrimary)),
                 "NNNNN",
                 "{name}"
             );
@@ -230,15 +230,19 @@ mod tests {
     fn an_agent_passes_on_what_it_does_not_know() {
         let route = |path| &route_table::find(path).unwrap().0.routes[0];
         assert_eq!(
-            by_role(route("/v1/agent/members"), About::Wan, None),
+            by_role(route("/v1/agent/members"), RequestScope::Wan, None),
             "HHLLS"
         );
         assert_eq!(
-            by_role(route("/v1/agent/services"), About::OtherNode, None),
+            by_role(route("/v1/agent/services"), RequestScope::OtherNode, None),
             "HHHHS"
         );
         assert_eq!(
-            by_role(route("/v1/agent/service/register"), About::OtherNode, None),
+            by_role(
+                route("/v1/agent/service/register"),
+                RequestScope::OtherNode,
+                None
+            ),
             "HHHHL"
         );
     }

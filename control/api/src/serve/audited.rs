@@ -15,7 +15,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 
 use crate::api::Api;
-use crate::audit_log::{AuditLine, AuditLog, Verdict};
+use crate::audit_log::{AuditLine, AuditLog, AuditResult};
 use crate::guard::input::clip;
 use crate::placement::catch_up::learn_token;
 use crate::request::call::FromAgent;
@@ -142,12 +142,12 @@ impl<'a> Audited<'a> {
             _ if !self.writes
                 && (is_result || status == StatusCode::NOT_FOUND || status.is_redirection()) =>
             {
-                Verdict::Ok
+                AuditResult::Ok
             }
-            _ if is_false || status == StatusCode::CONFLICT => Verdict::Conflict,
-            _ if status.is_success() => Verdict::Ok,
-            _ if status.is_server_error() => Verdict::Failed,
-            _ => Verdict::Refused,
+            _ if is_false || status == StatusCode::CONFLICT => AuditResult::Conflict,
+            _ if status.is_success() => AuditResult::Ok,
+            _ if status.is_server_error() => AuditResult::Failed,
+            _ => AuditResult::Refused,
         };
     }
 
@@ -171,7 +171,7 @@ impl<'a> Audited<'a> {
     fn is_logged(&self) -> bool {
         let is_routine = self.operation.is_some_and(|route| route.is(Mark::Routine));
         let is_wanted = self.writes && (!is_routine || self.api.audits_heartbeats);
-        is_wanted || self.line.result == Verdict::Refused
+        is_wanted || self.line.result == AuditResult::Refused
     }
 }
 

@@ -6,7 +6,7 @@ use callboard_proto::api::agent::NODE_PARAM;
 
 use crate::placement::catch_up::catch_up;
 use crate::placement::copy_read;
-use crate::placement::destination::{About, Destination, Standing, destination};
+use crate::placement::destination::{Destination, NodeState, RequestScope, destination};
 use crate::placement::forward::{to_datacenter, to_leader, to_primary};
 use crate::placement::{moving, server_read};
 use crate::read::blocking::{prepare, read};
@@ -27,7 +27,7 @@ pub(crate) async fn run(
 ) -> Result<Response, Failure> {
     let role = call.api.cluster.role();
     let is_leader = route.host == Host::Leader && call.api.cluster.is_leader();
-    let node = Standing {
+    let node = NodeState {
         role,
         is_leader,
         is_guarded: role == Role::ReadReplica && call.api.acl.is_leader_guarded(),
@@ -36,19 +36,19 @@ pub(crate) async fn run(
         .other_datacenter()
         .filter(|_| route.place != Place::Local)
         .unwrap_or_default();
-    let mut about = if datacenter.is_empty() {
-        about(call, route)
+    let mut scope = if datacenter.is_empty() {
+        scope(call, route)
     } else {
-        About::OtherDatacenter
+        RequestScope::OtherDatacenter
     };
     loop {
         // Boxed, because the state of the largest branch is copied for every request.
-        match destination(route, node, about, call.link) {
+        match destination(route, node, scope, call.link) {
             // The body, or the object that it changes, can show that the request belongs elsewhere.
             Destination::Here => match at_home(call, of_path, route, target).await {
-                Err(Failure::NotPrimary) => about = About::Global,
+                Err(Failure::NotPrimary) => scope = RequestScope::Global,
                 Err(Failure::Elsewhere(named)) => {
-                    about = About::OtherDatacenter;
+                    scope = RequestScope::OtherDatacenter;
                     datacenter = named;
                 }
                 response => return response,
@@ -62,25 +62,31 @@ pub(crate) async fn run(
                 return Box::pin(to_datacenter(call, route, &datacenter, target)).await;
             }
             Destination::Primary => return Box::pin(to_primary(call, route, target)).await,
-            Destination::Nowhere => return Err(refusal(about)),
+            Destination::Nowhere => return Err(refusal(scope)),
         }
     }
 }
 
-fn about(call: &Call<'_>, route: &Route) -> About {
+fn scope(call: &Call<'_>, route: &Route) -> RequestScope {
     let is_other = |node: &str| !node.eq_ignore_ascii_case(call.api.identity.node_name.as_str());
     match route.host {
-        _ if route.place == Place::Primary && call.api.replication.is_secondary() => About::Global,
-        Host::Agent if call.params.filled(NODE_PARAM).is_some_and(is_other) => About::OtherNode,
-        Host::Member if matches!(call.params.get("wan"), Some("" | "1" | "true")) => About::Wan,
-        _ => About::Own,
+        _ if route.place == Place::Primary && call.api.replication.is_secondary() => {
+            RequestScope::Global
+        }
+        Host::Agent if call.params.filled(NODE_PARAM).is_some_and(is_other) => {
+            RequestScope::OtherNode
+        }
+        Host::Member if matches!(call.params.get("wan"), Some("" | "1" | "true")) => {
+            RequestScope::Wan
+        }
+        _ => RequestScope::Own,
     }
 }
 
-fn refusal(about: About) -> Failure {
-    match about {
-        About::OtherDatacenter => Failure::Datacenter,
-        About::Global => Failure::NotPrimary,
+fn refusal(scope: RequestScope) -> Failure {
+    match scope {
+        RequestScope::OtherDatacenter => Failure::Datacenter,
+        RequestScope::Global => Failure::NotPrimary,
         _ => Failure::Forbidden(
             "Permission denied: other datacenters cannot call this route".to_owned(),
         ),
@@ -124,14 +130,14 @@ async fn at_home(
 }
 
 async fn here(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<Response, Failure> {
-    let doubt = catch_up(call, route).await?;
+    let unconfirmed = catch_up(call, route).await?;
     let mut response = match respond(call, of_path, route).await {
         elsewhere @ Err(Failure::NotPrimary | Failure::Elsewhere(_)) => return elsewhere,
         response => response.unwrap_or_else(Failure::into_response),
     };
     call.report_unknown(&mut response);
-    Ok(match doubt {
-        Some(doubt) => doubt.apply(call, route, response),
+    Ok(match unconfirmed {
+        Some(unconfirmed) => unconfirmed.apply(call, route, response),
         None => response,
     })
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::client::{Api, Target};
 use crate::error::Failure;
-use crate::sight::{Sight, Source as _};
+use crate::report_source::{ReadResult, Source as _};
 
 /// The DNS server of a node.
 #[derive(Debug)]
@@ -67,8 +67,8 @@ impl DnsServer {
             None
         };
         Ok(match by_node {
-            Some(Sight::Seen { value, .. }) => Ok(value),
-            Some(Sight::Denied(reason) | Sight::Failed(reason)) => Err(reason),
+            Some(ReadResult::Seen { value, .. }) => Ok(value),
+            Some(ReadResult::Denied(reason) | ReadResult::Failed(reason)) => Err(reason),
             None => {
                 ask(
                     &self.host,

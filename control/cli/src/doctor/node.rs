@@ -7,23 +7,23 @@ use serde_json::Value;
 use super::dns::{DnsServer, Reply};
 use crate::client::{Api, ClientFlags, Target};
 use crate::error::Failure;
-use crate::sight::{Sight, Source as _};
+use crate::report_source::{ReadResult, Source as _};
 
 /// The facts about the contacted node.
 #[derive(Debug)]
 pub(super) struct NodeFacts {
     /// Its settings and statistics.
-    pub(super) own: Sight<Value>,
+    pub(super) own: ReadResult<Value>,
     /// The flag or variable that sets the token; `None` without a token.
     pub(super) token_source: Option<String>,
     /// The token.
-    pub(super) token: Sight<Value>,
+    pub(super) token: ReadResult<Value>,
     /// The services that were registered with its agent, by id.
-    pub(super) registered: Sight<BTreeMap<String, Value>>,
+    pub(super) registered: ReadResult<BTreeMap<String, Value>>,
     /// The node with its services in the registry.
-    pub(super) catalogued: Option<Sight<Value>>,
+    pub(super) catalogued: Option<ReadResult<Value>>,
     /// Memory and disk of its host.
-    pub(super) host: Sight<Value>,
+    pub(super) host: ReadResult<Value>,
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
     /// The DNS response for the node's own service; none if it has no DNS server, or its port is

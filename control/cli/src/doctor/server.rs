@@ -14,7 +14,7 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::certificate::{Certificate, presented};
 use crate::client::{ClientFlags, Target, decode, success};
 use crate::error::Failure;
-use crate::sight::{Sight, Source as _};
+use crate::report_source::{ReadResult, Source as _};
 
 /// The timeout for opening a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -42,7 +42,7 @@ pub(super) struct Answer {
     /// send its time.
     pub(super) clock_ahead: Option<i64>,
     /// The members that it knows.
-    pub(super) members: Sight<Vec<Member>>,
+    pub(super) members: ReadResult<Vec<Member>>,
 }
 
 /// Examines one address.

@@ -14,8 +14,8 @@ use super::server::connect;
 use crate::check_output::fill_outputs;
 use crate::client::{Api, Target};
 use crate::error::Failure;
+use crate::report_source::{ReadResult, Source as _};
 use crate::resolve::{nearest_service, rule_entries};
-use crate::sight::{Sight, Source as _};
 
 /// The maximum number of ports to try, in total and concurrently.
 const PORTS_MAX: usize = 200;
@@ -26,7 +26,7 @@ const CONNECTIONS: usize = 16;
 pub(super) struct ServiceFacts {
     pub(super) name: String,
     /// Its instances, with the result of a connection to each. At most 200 are tried.
-    pub(super) instances: Sight<Vec<Instance>>,
+    pub(super) instances: ReadResult<Vec<Instance>>,
     /// A known service with a similar name, if it has no instance.
     pub(super) near: Option<String>,
     /// Why its rules cannot be followed, if so.
@@ -54,7 +54,7 @@ pub(super) async fn examine(
     name: &str,
     dns_server: Option<&dns::DnsServer>,
 ) -> Result<ServiceFacts, Failure> {
-    let mut entries: Sight<Vec<ServiceEntry>> =
+    let mut entries: ReadResult<Vec<ServiceEntry>> =
         api.look(Target::of("/v1/health/service/", name)).await?;
     fill_outputs(
         api,
@@ -66,20 +66,20 @@ pub(super) async fn examine(
     )
     .await?;
     let instances = match entries {
-        Sight::Seen { value, is_filtered } => {
+        ReadResult::Seen { value, is_filtered } => {
             let tried = stream::iter(value.into_iter().enumerate())
                 .map(|(place, entry)| instance(entry, place < PORTS_MAX))
                 .buffered(CONNECTIONS);
-            Sight::Seen {
+            ReadResult::Seen {
                 value: tried.collect::<Vec<Instance>>().await,
                 is_filtered,
             }
         }
-        Sight::Denied(reason) => Sight::Denied(reason),
-        Sight::Failed(reason) => Sight::Failed(reason),
+        ReadResult::Denied(reason) => ReadResult::Denied(reason),
+        ReadResult::Failed(reason) => ReadResult::Failed(reason),
     };
     let near = match &instances {
-        Sight::Seen { value, .. } if value.is_empty() => nearest_service(api, name).await?,
+        ReadResult::Seen { value, .. } if value.is_empty() => nearest_service(api, name).await?,
         _ => None,
     };
     let (entries, _) = rule_entries(api).await?;

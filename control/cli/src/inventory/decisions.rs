@@ -55,7 +55,7 @@ fn positive_time(text: &str) -> Result<String, &'static str> {
 
 /// A kind of decision.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum About {
+pub(super) enum DecisionKind {
     Maintenance,
     Weight,
 }
@@ -76,12 +76,12 @@ pub(super) struct Decision {
     forget_after: String,
 }
 
-impl About {
+impl DecisionKind {
     /// The path of this decision about an instance, or about the node if `instance` is empty.
     pub(super) fn target(self, node: &str, instance: &str) -> Target {
         let kind = match self {
-            About::Maintenance => "maintenance",
-            About::Weight => "weight",
+            DecisionKind::Maintenance => "maintenance",
+            DecisionKind::Weight => "weight",
         };
         Target::of(&format!("{PATH}/{kind}/"), node).maybe("instance", Some(instance))
     }

@@ -12,7 +12,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use tokio::signal::unix::SignalKind;
 
-use super::decisions::{self, About, Expiry};
+use super::decisions::{self, DecisionKind, Expiry};
 use super::maintenance::{Maintenance, Subject, end_for_deregistered};
 use super::model::{Node, status, unknown};
 use crate::client::{Api, ClientFlags, Target};
@@ -153,7 +153,7 @@ impl Which {
             Err(failure) => self.node_of_deregistered(failure).await?,
         };
         let doing = format!("resetting the weight of {id}");
-        let target = About::Weight.target(&node, id);
+        let target = DecisionKind::Weight.target(&node, id);
         print_line(
             if decisions::end(&self.client.api()?, &doing, target).await? {
                 format!("{id} has its registered weight again")
@@ -283,7 +283,7 @@ impl Instance {
         expiry: &Expiry,
     ) -> Result<(), Failure> {
         let doing = format!("setting the weight of {}", self.id);
-        let target = About::Weight
+        let target = DecisionKind::Weight
             .target(&self.node.name, &self.id)
             .parameter("passing", passing);
         let target = target.maybe(

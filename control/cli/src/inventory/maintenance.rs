@@ -5,7 +5,7 @@
 
 use clap::Args;
 
-use super::decisions::{self, About, Expiry};
+use super::decisions::{self, DecisionKind, Expiry};
 use super::model::Node;
 use crate::client::{Api, Target};
 use crate::error::Failure;
@@ -62,7 +62,7 @@ pub(super) async fn end_for_deregistered(
     decisions::end(
         api,
         &format!("ending the maintenance of {name}"),
-        About::Maintenance.target(node, instance),
+        DecisionKind::Maintenance.target(node, instance),
     )
     .await?;
     print_line(format!("The maintenance of {name} has ended"))
@@ -125,7 +125,7 @@ impl Subject<'_> {
     }
 
     fn decision(&self) -> Target {
-        About::Maintenance.target(&self.node.name, self.instance)
+        DecisionKind::Maintenance.target(&self.node.name, self.instance)
     }
 
     fn consul_route(&self, enable: bool) -> Target {

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::check_output::fill_outputs;
 use crate::client::{Api, Target, decode};
 use crate::error::{Failure, Kind};
-use crate::sight::{Sight, Source as _};
+use crate::report_source::{ReadResult, Source as _};
 
 /// Reads the config entries that clients follow. Also returns whether some may be missing.
 ///
@@ -24,15 +24,15 @@ pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), 
     let mut entries = Vec::new();
     let mut is_incomplete = false;
     for kind in RULE_KINDS {
-        let shown: Sight<Vec<ConfigShown>> =
+        let shown: ReadResult<Vec<ConfigShown>> =
             api.look(Target::new(format!("/v1/config/{kind}"))).await?;
         match shown {
-            Sight::Seen { value, is_filtered } => {
+            ReadResult::Seen { value, is_filtered } => {
                 is_incomplete |= is_filtered;
                 entries.extend(value.into_iter().map(|shown| shown.entry));
             }
-            Sight::Denied(_) => is_incomplete = true,
-            Sight::Failed(reason) => {
+            ReadResult::Denied(_) => is_incomplete = true,
+            ReadResult::Failed(reason) => {
                 return Err(Failure::new(
                     Kind::Failed,
                     format!("reading the entries of {kind}: {reason}"),
@@ -94,7 +94,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
             .look::<Vec<ServiceEntry>>(Target::of("/v1/health/service/", &name))
             .await?
         {
-            Sight::Seen {
+            ReadResult::Seen {
                 mut value,
                 is_filtered: some,
             } => {
@@ -102,13 +102,13 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
                 is_filtered |= some;
                 instances.insert(name, value);
             }
-            Sight::Denied(reason) => {
+            ReadResult::Denied(reason) => {
                 return Err(Failure::new(
                     Kind::Denied,
                     format!("reading {name:?}: {reason}"),
                 ));
             }
-            Sight::Failed(reason) => {
+            ReadResult::Failed(reason) => {
                 return Err(Failure::new(
                     Kind::Failed,
                     format!("reading {name:?}: {reason}"),
@@ -136,7 +136,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
 
 /// The service with the most similar name.
 pub(crate) async fn nearest_service(api: &Api, name: &str) -> Result<Option<String>, Failure> {
-    let services: Sight<BTreeMap<String, Value>> =
+    let services: ReadResult<BTreeMap<String, Value>> =
         api.look(Target::new("/v1/catalog/services")).await?;
     let names = services
         .value()

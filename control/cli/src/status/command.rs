@@ -1,6 +1,6 @@
 //! The flags and exit codes of `status`.
 
-use callboard_node::problems::{Report, Sight, gather, judge};
+use callboard_node::problems::{ReadResult, Report, gather, judge};
 use clap::Args;
 
 use super::screen::screen;
@@ -50,7 +50,7 @@ pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
         facts
             .checks
             .iter_mut()
-            .filter_map(Sight::value_mut)
+            .filter_map(ReadResult::value_mut)
             .flatten(),
     )
     .await?;

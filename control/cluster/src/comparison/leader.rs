@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
+use super::majority::{Majority, count_votes};
 use super::member::{PATH, RELEASE, Report, Request};
-use super::verdict::{Verdict, verdict};
 use crate::handle::Cluster;
 use crate::rpc::{decode, encode};
 use crate::write::log_entry;
@@ -141,13 +141,13 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
             differing.push(&member.peer);
         }
     }
-    match verdict(own, &hashes, silent) {
+    match count_votes(own, &hashes, silent) {
         _ if differing.is_empty() => return Ok(!reports.contains(&Report::Unknown)),
-        Verdict::Open => warn!(
+        Majority::Open => warn!(
             log_index,
             silent, "the registries differ; waiting for the hashes of more voters"
         ),
-        Verdict::Outvoted(by) => {
+        Majority::Outvoted(by) => {
             error!(
                 log_index,
                 "the registry of this leader differs from that of most voters; handing leadership \
@@ -155,7 +155,7 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
             );
             cluster.transfer_leadership(Some(by)).await;
         }
-        Verdict::Confirmed => {
+        Majority::Confirmed => {
             let nodes: Vec<String> = differing
                 .iter()
                 .map(|peer| cluster.address_of(peer))

@@ -2,9 +2,9 @@
 //! copy.
 //!
 //! The `leader` writes a log entry at which every `member` hashes its registry, collects the
-//! hashes, and acts on the `verdict`.
+//! hashes, and acts on the `majority`.
 
 pub(crate) mod leader;
+mod majority;
 pub(crate) mod member;
 pub(crate) mod state_hash;
-mod verdict;

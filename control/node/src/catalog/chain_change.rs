@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use callboard_proto::api::discovery_chain::ChainRequest;
 use callboard_proto::config_entry::chain::{self, Entries};
-use callboard_proto::config_entry::compile::{Asked, compile};
+use callboard_proto::config_entry::compile::{CompileRequest, compile};
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use callboard_registry::Registry;
 
@@ -54,7 +54,7 @@ impl ChainChange<'_> {
         let affected = self.affected();
         let request = &ChainRequest::default();
         let broken = affected.iter().find_map(|service| {
-            let asked = || Asked {
+            let asked = || CompileRequest {
                 service,
                 datacenter,
                 trust_domain: "",

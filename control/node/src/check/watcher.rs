@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::check::schedule::Reap;
-use callboard::check::{Context, Runner, Verdict, ttl};
+use callboard::check::{CheckResult, Context, Runner, ttl};
 use callboard_cluster::Error;
 use callboard_cluster::ttl_timers::sleep_until;
 use callboard_proto::definition::Probe;
@@ -112,7 +112,7 @@ struct Watcher {
     /// The alias checks.
     aliases: HashSet<Key>,
     context: Context,
-    verdicts: mpsc::Sender<(Key, Verdict)>,
+    verdicts: mpsc::Sender<(Key, CheckResult)>,
 }
 
 impl Watcher {
@@ -464,7 +464,7 @@ fn report(result: Result<(), Error>) {
 }
 
 /// Writes the results of probes; results that arrive together share one proposal.
-async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, Verdict)>) {
+async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, CheckResult)>) {
     let mut verdicts = Vec::new();
     while found.recv_many(&mut verdicts, VERDICTS_MAX).await > 0 {
         let registry = checks.shared.cluster.registry();

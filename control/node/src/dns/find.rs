@@ -11,7 +11,9 @@ use std::sync::Arc;
 use callboard_cluster::acl::{Access, Secret};
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, RecordType, Settings};
+use callboard_proto::dns::{
+    InstanceRow, Lookup, LookupResult, NodeRow, Order, RecordType, Settings,
+};
 use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName, ports};
 use callboard_registry::prepared_query::{Asker, Fit, matching_instances, sort_near};
 use callboard_registry::{Registry, Resolved};
@@ -290,7 +292,7 @@ pub(super) fn find_rows<'a>(
     healthy: &'a [HealthyInstance],
     asker: Asker<'_>,
     dice: &mut fastrand::Rng,
-) -> Found<'a> {
+) -> LookupResult<'a> {
     // An address that is tagged with the requested family takes the place of the main one.
     let tag = match record_type {
         RecordType::A => Some("lan_ipv4"),
@@ -299,17 +301,19 @@ pub(super) fn find_rows<'a>(
     };
     let instance_row = |row| instance_row(row, tag);
     match lookup {
-        Lookup::Apex | Lookup::NameServers => Found::Servers(servers(healthy, tag)),
+        Lookup::Apex | Lookup::NameServers => LookupResult::Servers(servers(healthy, tag)),
         Lookup::Node { name } => {
             let node = NodeName::parse(name)
                 .ok()
                 .and_then(|name| registry.node(&name));
             let node = node.filter(|node| may_see_node(access, node));
-            node.map_or(Found::Nothing, |node| Found::Node(node_row(node, tag)))
+            node.map_or(LookupResult::Nothing, |node| {
+                LookupResult::Node(node_row(node, tag))
+            })
         }
         Lookup::Service { service, .. }
         | Lookup::Connect { service }
-        | Lookup::Ingress { service } => Found::Instances {
+        | Lookup::Ingress { service } => LookupResult::Instances {
             rows: healthy.iter().map(instance_row).collect(),
             order: Order::Shuffled,
             ttl: settings.service_ttl.of(ports::split(service).0),
@@ -323,7 +327,7 @@ pub(super) fn find_rows<'a>(
                     dice.shuffle(&mut rows);
                     sort_near(registry, near, &mut rows, |row| &row.node.name);
                 }
-                Found::Instances {
+                LookupResult::Instances {
                     rows: rows.into_iter().map(instance_row).collect(),
                     order: if near.is_some() {
                         Order::Given
@@ -335,16 +339,15 @@ pub(super) fn find_rows<'a>(
                         .unwrap_or_else(|| settings.service_ttl.of(&query.service.service)),
                 }
             }
-            Ok(None) | Err(_) => Found::Nothing,
+            Ok(None) | Err(_) => LookupResult::Nothing,
         },
         Lookup::Reverse(address) => names(registry, access, *address),
-        Lookup::Virtual { service } => {
-            virtual_address(registry, access, service).map_or(Found::Nothing, Found::Address)
-        }
+        Lookup::Virtual { service } => virtual_address(registry, access, service)
+            .map_or(LookupResult::Nothing, LookupResult::Address),
         // The name itself contains the address.
-        Lookup::Address(_) => Found::Nothing,
+        Lookup::Address(_) => LookupResult::Nothing,
         Lookup::ForeignDatacenter { .. } | Lookup::Unknown | Lookup::OutsideDomain => {
-            Found::Nothing
+            LookupResult::Nothing
         }
     }
 }
@@ -388,7 +391,7 @@ fn servers<'a>(healthy: &'a [HealthyInstance], tag: Option<&str>) -> Vec<NodeRow
         .collect()
 }
 
-fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> Found<'a> {
+fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> LookupResult<'a> {
     let is_at = |text: &str| text.parse() == Ok(address);
     let nodes = registry
         .nodes()
@@ -407,5 +410,5 @@ fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> Found<
             .map(|row| row.name.as_str())
             .collect();
     }
-    Found::Names { nodes, services }
+    LookupResult::Names { nodes, services }
 }

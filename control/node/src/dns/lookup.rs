@@ -11,7 +11,7 @@ use callboard_cluster::acl::{Acl, Secret};
 use callboard_cluster::links::{LinkHandler, whole_body};
 use callboard_cluster::{AgentResponse, Cluster, NameLookup};
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
-use callboard_proto::dns::{Found, Lookup, Settings};
+use callboard_proto::dns::{Lookup, LookupResult, Settings};
 use callboard_proto::{NodeName, ServiceName, ports};
 use callboard_registry::prepared_query::Asker;
 use futures_util::future::join_all;
@@ -350,12 +350,12 @@ impl Search<'_> {
                 asker,
                 &mut dice.clone(),
             ) {
-                Found::Node(row) if translates => {
+                LookupResult::Node(row) if translates => {
                     let node = NodeName::parse(row.name)
                         .ok()
                         .and_then(|name| rows.seen().registry.node(&name));
                     node.map_or(FoundRows::Nothing, |node| {
-                        Found::Node(node_row(&node_for_wan(node), None)).into()
+                        LookupResult::Node(node_row(&node_for_wan(node), None)).into()
                     })
                 }
                 found => found.into(),

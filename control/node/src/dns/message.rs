@@ -4,7 +4,9 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, RecordType, ServiceTtl};
+use callboard_proto::dns::{
+    InstanceRow, Lookup, LookupResult, NodeRow, Order, RecordType, ServiceTtl,
+};
 use callboard_proto::text::{Meta, Text};
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +49,7 @@ pub(super) enum FoundIn {
     Unreachable,
 }
 
-/// The rows that a server found; see [`Found`].
+/// The rows that a server found; see [`LookupResult`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum FoundRows {
@@ -147,7 +149,7 @@ impl RowsByType {
         })
     }
 
-    pub(super) fn of(&self, record_type: RecordType) -> Found<'_> {
+    pub(super) fn of(&self, record_type: RecordType) -> LookupResult<'_> {
         self.rows(record_type).as_found()
     }
 
@@ -192,21 +194,21 @@ impl FoundRows {
         }
     }
 
-    /// Borrows the rows as a [`Found`].
-    pub(super) fn as_found(&self) -> Found<'_> {
+    /// Borrows the rows as a [`LookupResult`].
+    pub(super) fn as_found(&self) -> LookupResult<'_> {
         match self {
-            FoundRows::Nothing => Found::Nothing,
-            FoundRows::Node(node) => Found::Node(node.as_row()),
-            FoundRows::Instances { rows, order, ttl } => Found::Instances {
+            FoundRows::Nothing => LookupResult::Nothing,
+            FoundRows::Node(node) => LookupResult::Node(node.as_row()),
+            FoundRows::Instances { rows, order, ttl } => LookupResult::Instances {
                 rows: rows.iter().map(FoundInstance::as_row).collect(),
                 order: *order,
                 ttl: *ttl,
             },
             FoundRows::Servers(nodes) => {
-                Found::Servers(nodes.iter().map(FoundNode::as_row).collect())
+                LookupResult::Servers(nodes.iter().map(FoundNode::as_row).collect())
             }
-            FoundRows::Address(address) => Found::Address(*address),
-            FoundRows::Names { nodes, services } => Found::Names {
+            FoundRows::Address(address) => LookupResult::Address(*address),
+            FoundRows::Names { nodes, services } => LookupResult::Names {
                 nodes: nodes.iter().map(|name| &**name).collect(),
                 services: services.iter().map(|name| &**name).collect(),
             },
@@ -214,21 +216,21 @@ impl FoundRows {
     }
 }
 
-impl From<Found<'_>> for FoundRows {
-    fn from(found: Found<'_>) -> FoundRows {
+impl From<LookupResult<'_>> for FoundRows {
+    fn from(found: LookupResult<'_>) -> FoundRows {
         match found {
-            Found::Nothing => FoundRows::Nothing,
-            Found::Node(node) => FoundRows::Node(node.into()),
-            Found::Instances { rows, order, ttl } => FoundRows::Instances {
+            LookupResult::Nothing => FoundRows::Nothing,
+            LookupResult::Node(node) => FoundRows::Node(node.into()),
+            LookupResult::Instances { rows, order, ttl } => FoundRows::Instances {
                 rows: rows.into_iter().map(FoundInstance::from).collect(),
                 order,
                 ttl,
             },
-            Found::Servers(nodes) => {
+            LookupResult::Servers(nodes) => {
                 FoundRows::Servers(nodes.into_iter().map(FoundNode::from).collect())
             }
-            Found::Address(address) => FoundRows::Address(address),
-            Found::Names { nodes, services } => FoundRows::Names {
+            LookupResult::Address(address) => FoundRows::Address(address),
+            LookupResult::Names { nodes, services } => FoundRows::Names {
                 nodes: nodes.into_iter().map(Text::from).collect(),
                 services: services.into_iter().map(Text::from).collect(),
             },

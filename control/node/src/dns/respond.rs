@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use callboard_proto::dns::{
-    Asked, Found, Lookup, Query, RecordType, Reply, Transport, Zone, answer,
+    Lookup, LookupResult, ParsedName, Query, RecordType, Reply, Transport, Zone, answer,
 };
 use callboard_registry::prepared_query::{Asker, has_failover};
 
@@ -360,7 +360,7 @@ impl Responder {
 }
 
 /// What a name means where its rows were found, and the zone that names their nodes.
-fn asked_for<'z>(own: &'z Zone, name: &str, rows: &RowsByType) -> (Asked<'z>, Zone) {
+fn asked_for<'z>(own: &'z Zone, name: &str, rows: &RowsByType) -> (ParsedName<'z>, Zone) {
     let mut asked = own.lookup(name);
     let FoundIn::Datacenter(origin) = &rows.place else {
         return (asked, own.clone());
@@ -377,13 +377,13 @@ fn compose(
     zone: &Zone,
     request: &Request<'_>,
     carrier: Carrier,
-    asked: &Asked<'_>,
-    found: Found<'_>,
+    asked: &ParsedName<'_>,
+    found: LookupResult<'_>,
     random: u64,
 ) -> Result<Reply, Step> {
     let recurses = !options.recursors.is_empty();
     if recurses
-        && matches!(&found, Found::Names { nodes, services } if nodes.is_empty() && services.is_empty())
+        && matches!(&found, LookupResult::Names { nodes, services } if nodes.is_empty() && services.is_empty())
     {
         return Err(Step::Forward);
     }

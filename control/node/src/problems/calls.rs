@@ -5,8 +5,8 @@ use callboard_proto::api::traffic::FailureCount;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::problem::{Kind, Severity};
+use super::read_result::{ReadResult, Source};
 use super::report::{Calls, Report};
-use super::sight::{Sight, Source};
 use crate::api_target::Target;
 use crate::traffic::{CallProblem, TrafficReport};
 
@@ -20,12 +20,12 @@ const ROUTE: &str = "/v1/traffic";
 pub(super) async fn read<S: Source>(
     api: &S,
     requests: usize,
-) -> Result<Option<Sight<TrafficReport>>, S::Error> {
-    let mut seen: Option<Sight<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
+) -> Result<Option<ReadResult<TrafficReport>>, S::Error> {
+    let mut seen: Option<ReadResult<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
     // A leader of an earlier release has the metrics, but no verdict.
     let Some(traffic) = seen
         .as_mut()
-        .and_then(Sight::value_mut)
+        .and_then(ReadResult::value_mut)
         .filter(|traffic| traffic.problems.is_none())
     else {
         return Ok(seen);
@@ -52,7 +52,7 @@ pub(super) async fn read<S: Source>(
 }
 
 /// Adds the success rate, and a problem for each service whose calls need attention.
-pub(super) fn judge(report: &mut Report, seen: &Sight<TrafficReport>) {
+pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
     report.note_optional("calls", seen);
     let Some(traffic) = seen.value() else { return };
     let (rate, error_share) = traffic.total();

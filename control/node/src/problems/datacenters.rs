@@ -1,8 +1,8 @@
 //! Reads and judges the links to other datacenters, their copies and replication.
 
 use super::problem::{Kind, Severity};
+use super::read_result::{ReadResult, Source};
 use super::report::Report;
-use super::sight::{Sight, Source};
 use crate::api_target::Target;
 use crate::datacenter_report::{DatacenterReport, LinkState};
 use crate::text::timestamp::age;
@@ -14,7 +14,7 @@ const STALE_GRACE: f64 = 10.0;
 /// Reads the datacenters; none if there is only one.
 pub(super) async fn read<S: Source>(
     api: &S,
-) -> Result<Option<Sight<Vec<DatacenterReport>>>, S::Error> {
+) -> Result<Option<ReadResult<Vec<DatacenterReport>>>, S::Error> {
     // The names need no permission.
     let (seen, names) = tokio::try_join!(
         api.look_if_known::<Vec<DatacenterReport>>(Target::new("/v1/operator/datacenters")),
@@ -23,7 +23,7 @@ pub(super) async fn read<S: Source>(
     Ok(seen.filter(|seen| seen.value().map(Vec::len).or(names.value().map(Vec::len)) > Some(1)))
 }
 
-pub(super) fn judge(report: &mut Report, seen: &Sight<Vec<DatacenterReport>>) {
+pub(super) fn judge(report: &mut Report, seen: &ReadResult<Vec<DatacenterReport>>) {
     report.note("other datacenters", seen);
     for row in seen.value().into_iter().flatten() {
         if let Some((severity, text, remedy)) = link_problem(row) {

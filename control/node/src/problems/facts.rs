@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::sight::{Sight, Source};
+use super::read_result::{ReadResult, Source};
 use super::{calls, datacenters};
 use crate::api_target::Target;
 use crate::datacenter_report::DatacenterReport;
@@ -29,30 +29,30 @@ pub struct Facts {
     /// The time, in seconds since 1970.
     pub(super) now: i64,
     /// The settings and statistics of the contacted node.
-    pub(super) node: Sight<Value>,
+    pub(super) node: ReadResult<Value>,
     /// The leader's address; empty if there is none.
-    pub(super) leader: Sight<String>,
+    pub(super) leader: ReadResult<String>,
     /// The addresses of the voters.
-    pub(super) voters: Sight<Vec<String>>,
-    pub(super) members: Sight<Vec<Member>>,
+    pub(super) voters: ReadResult<Vec<String>>,
+    pub(super) members: ReadResult<Vec<Member>>,
     /// The leader's view of the servers.
-    pub(super) servers: Sight<AutopilotHealth>,
+    pub(super) servers: ReadResult<AutopilotHealth>,
     /// The checks that do not pass.
-    pub checks: [Sight<Vec<HealthCheck>>; 2],
+    pub checks: [ReadResult<Vec<HealthCheck>>; 2],
     /// All services.
-    pub(super) services: Sight<BTreeMap<String, Value>>,
+    pub(super) services: ReadResult<BTreeMap<String, Value>>,
     /// The instances of the services that have a check that does not pass.
-    pub(super) unhealthy: BTreeMap<String, Sight<Vec<ServiceEntry>>>,
+    pub(super) unhealthy: BTreeMap<String, ReadResult<Vec<ServiceEntry>>>,
     /// The calls between services; none without a leader that collects them.
-    pub(super) traffic: Option<Sight<TrafficReport>>,
+    pub(super) traffic: Option<ReadResult<TrafficReport>>,
     /// The datacenters; none if there is only one.
-    pub(super) datacenters: Option<Sight<Vec<DatacenterReport>>>,
+    pub(super) datacenters: Option<ReadResult<Vec<DatacenterReport>>>,
     /// The leader's scheduled snapshots; none without a leader that reports them.
-    pub(super) snapshots: Option<Sight<SnapshotReport>>,
+    pub(super) snapshots: Option<ReadResult<SnapshotReport>>,
     /// What xDS clients have rejected; none if the node does not report it.
-    pub(super) rejections: Option<Sight<RejectionReport>>,
+    pub(super) rejections: Option<ReadResult<RejectionReport>>,
     /// The roots of the service mesh.
-    pub(super) roots: Sight<CaRoots>,
+    pub(super) roots: ReadResult<CaRoots>,
     /// The certificates that the contacted node presents, by address. Only a caller over the
     /// network adds them.
     pub certificates: Vec<(String, Result<Certificate, String>)>,
@@ -110,7 +110,7 @@ impl Member {
 /// If the node cannot be reached.
 pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
     // An unreachable node fails here, once.
-    let leader: Sight<String> = api.look(Target::new("/v1/status/leader")).await?;
+    let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
     let (
         (node, voters, members, services),
@@ -188,11 +188,11 @@ async fn of_leader<T: DeserializeOwned, S: Source>(
     api: &S,
     has_leader: bool,
     path: &str,
-) -> Result<Sight<T>, S::Error> {
+) -> Result<ReadResult<T>, S::Error> {
     if has_leader {
         api.look(Target::new(path)).await
     } else {
-        Ok(Sight::Failed("there is no leader".to_owned()))
+        Ok(ReadResult::Failed("there is no leader".to_owned()))
     }
 }
 
@@ -200,9 +200,13 @@ async fn of_leader<T: DeserializeOwned, S: Source>(
 /// pass.
 async fn unhealthy<S: Source>(
     api: &S,
-    checks: &[Sight<Vec<HealthCheck>>],
-) -> Result<BTreeMap<String, Sight<Vec<ServiceEntry>>>, S::Error> {
-    let checks: Vec<&HealthCheck> = checks.iter().filter_map(Sight::value).flatten().collect();
+    checks: &[ReadResult<Vec<HealthCheck>>],
+) -> Result<BTreeMap<String, ReadResult<Vec<ServiceEntry>>>, S::Error> {
+    let checks: Vec<&HealthCheck> = checks
+        .iter()
+        .filter_map(ReadResult::value)
+        .flatten()
+        .collect();
     let mut names: BTreeSet<String> = checks
         .iter()
         .map(|check| check.service.to_string())

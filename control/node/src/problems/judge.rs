@@ -9,8 +9,8 @@ use callboard_proto::check::{
 
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
+use super::read_result::ReadResult;
 use super::report::{Report, Server, Service, Voters};
-use super::sight::Sight;
 use super::{calls, datacenters, upkeep};
 use crate::catalog::explain::first_line;
 
@@ -53,7 +53,7 @@ fn leader(report: &mut Report, facts: &Facts) {
         .count();
     let alive = matches!(
         facts.members,
-        Sight::Seen {
+        ReadResult::Seen {
             is_filtered: false,
             ..
         }
@@ -66,15 +66,15 @@ fn leader(report: &mut Report, facts: &Facts) {
     };
     let Voters { known, quorum, .. } = report.voters;
     match &facts.leader {
-        Sight::Seen { value, .. } if !value.is_empty() => {
+        ReadResult::Seen { value, .. } if !value.is_empty() => {
             report.leader =
                 Some(at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
         }
-        Sight::Seen { .. } => {
+        ReadResult::Seen { .. } => {
             let (text, remedy) = no_leader(&report.voters);
             report.add((Severity::Critical, Kind::Leader), "leader", text, remedy);
         }
-        Sight::Denied(_) | Sight::Failed(_) => report.note("the leader", &facts.leader),
+        ReadResult::Denied(_) | ReadResult::Failed(_) => report.note("the leader", &facts.leader),
     }
     if let Some(alive) =
         alive.filter(|alive| report.leader.is_some() && known > 2 && *alive == quorum)
@@ -189,7 +189,7 @@ fn members(report: &mut Report, facts: &Facts) {
     report.note("members", &facts.members);
     match &facts.servers {
         // Only the leader knows this, and a missing leader is reported separately.
-        Sight::Failed(_) => {}
+        ReadResult::Failed(_) => {}
         seen => report.note("how far the servers are behind", seen),
     }
 }
@@ -285,7 +285,7 @@ fn checks(report: &mut Report, facts: &Facts) {
     let found: Vec<&HealthCheck> = facts
         .checks
         .iter()
-        .filter_map(Sight::value)
+        .filter_map(ReadResult::value)
         .flatten()
         .collect();
     for check in found {
@@ -353,8 +353,8 @@ mod tests {
 
     use super::*;
 
-    fn seen<T: DeserializeOwned>(value: Value) -> Sight<T> {
-        Sight::Seen {
+    fn seen<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
+        ReadResult::Seen {
             value: serde_json::from_value(value).unwrap(),
             is_filtered: false,
         }
@@ -372,7 +372,7 @@ mod tests {
             leader: seen(json!(leader)),
             voters: seen(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"])),
             members: seen(statuses.into_iter().enumerate().map(member).collect()),
-            servers: Sight::Failed("no leader".into()),
+            servers: ReadResult::Failed("no leader".into()),
             checks: [seen(json!([])), seen(json!([]))],
             services: seen(json!({"consul": [], "web": []})),
             unhealthy: [].into(),
@@ -380,7 +380,7 @@ mod tests {
             datacenters: None,
             snapshots: None,
             rejections: None,
-            roots: Sight::Failed("off".into()),
+            roots: ReadResult::Failed("off".into()),
             certificates: Vec::new(),
         }
     }
@@ -444,8 +444,8 @@ mod tests {
     #[test]
     fn what_the_token_may_not_see_is_named() {
         let mut facts = facts([1, 1, 1], "10.0.0.1:0");
-        facts.servers = Sight::Denied("lacks permission 'operator:read'".into());
-        facts.services = Sight::Seen {
+        facts.servers = ReadResult::Denied("lacks permission 'operator:read'".into());
+        facts.services = ReadResult::Seen {
             value: [].into(),
             is_filtered: true,
         };

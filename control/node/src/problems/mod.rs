@@ -12,8 +12,8 @@ mod facts;
 mod judge;
 mod metrics;
 mod problem;
+mod read_result;
 mod report;
-mod sight;
 mod upkeep;
 
 pub use cache::ProblemCache;
@@ -21,5 +21,5 @@ pub use facts::{Facts, Member, gather};
 pub use judge::{judge, missing_heartbeats};
 pub use metrics::series;
 pub use problem::{Area, Kind, Problem, Severity};
+pub use read_result::{ReadResult, Source};
 pub use report::{Calls, Hidden, Report};
-pub use sight::{Sight, Source};

@@ -5,7 +5,7 @@
 use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity};
-use super::sight::Sight;
+use super::read_result::ReadResult;
 use crate::datacenter_report::DatacenterReport;
 use crate::text::success_rate::success_rate;
 
@@ -159,25 +159,25 @@ impl Report {
     }
 
     /// Notes what a response leaves out.
-    pub(super) fn note<T>(&mut self, what: &'static str, seen: &Sight<T>) {
+    pub(super) fn note<T>(&mut self, what: &'static str, seen: &ReadResult<T>) {
         match seen {
-            Sight::Seen {
+            ReadResult::Seen {
                 is_filtered: false, ..
             } => {}
-            Sight::Seen { .. } => self.hide(what, "the token may read only a part".to_owned()),
+            ReadResult::Seen { .. } => self.hide(what, "the token may read only a part".to_owned()),
             // The first sentence names the permission.
-            Sight::Denied(reason) => self.hide(
+            ReadResult::Denied(reason) => self.hide(
                 what,
                 reason.split(". ").next().unwrap_or_default().to_owned(),
             ),
-            Sight::Failed(reason) => self.unreadable(Severity::Critical, what, reason),
+            ReadResult::Failed(reason) => self.unreadable(Severity::Critical, what, reason),
         }
     }
 
     /// As [`Self::note`], for a part without which the cluster works.
-    pub(super) fn note_optional<T>(&mut self, what: &'static str, seen: &Sight<T>) {
+    pub(super) fn note_optional<T>(&mut self, what: &'static str, seen: &ReadResult<T>) {
         match seen {
-            Sight::Failed(reason) => self.unreadable(Severity::Warning, what, reason),
+            ReadResult::Failed(reason) => self.unreadable(Severity::Warning, what, reason),
             _ => self.note(what, seen),
         }
     }

@@ -7,8 +7,8 @@ use callboard_cluster::tls::{Certificate, Validity};
 
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Area, Kind, Problem, Severity};
+use super::read_result::ReadResult;
 use super::report::Report;
-use super::sight::Sight;
 use crate::telemetry::Rejection;
 use crate::text::timestamp::age;
 
@@ -195,7 +195,7 @@ fn releases(report: &mut Report) {
 }
 
 fn rejections(report: &mut Report, facts: &Facts) {
-    let Some(Sight::Seen { value, is_filtered }) = &facts.rejections else {
+    let Some(ReadResult::Seen { value, is_filtered }) = &facts.rejections else {
         return facts
             .rejections
             .iter()

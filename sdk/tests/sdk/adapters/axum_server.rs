@@ -301,7 +301,7 @@ async fn a_critical_instance_is_not_ready() {
         .set_status(CheckStatus::Critical, "no database");
     serving
         .registered()
-        .wait_for(|standing| standing.status == Some(CheckStatus::Critical))
+        .wait_for(|state| state.status == Some(CheckStatus::Critical))
         .await;
     assert!(
         get_text(address, "/readyz", close)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use callboard_proto::acl::rows::{NodeIdentityRow, ServiceIdentityRow, Sources, TemplatedRow};
 use callboard_proto::acl::templates::Template;
 use callboard_proto::api::acl::{
-    Given, Link, NodeIdentity, ServiceIdentity, TemplateVariables, TemplatedPolicy,
+    Link, NodeIdentity, PolicySources, ServiceIdentity, TemplateVariables, TemplatedPolicy,
 };
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::text::Text;
@@ -135,7 +135,7 @@ pub(crate) fn ids<'a>(
 }
 
 /// Validates the permissions in a request and converts them to registry rows.
-pub(crate) fn sources(registry: &Registry, given: &Given) -> Result<Sources, Failure> {
+pub(crate) fn sources(registry: &Registry, given: &PolicySources) -> Result<Sources, Failure> {
     bounded("ServiceIdentities", given.services.len())?;
     bounded("NodeIdentities", given.nodes.len())?;
     bounded("TemplatedPolicies", given.templated.len())?;

@@ -6,7 +6,7 @@ use callboard_cluster::acl::Access;
 use callboard_cluster::acl::digest;
 use callboard_proto::Index;
 use callboard_proto::acl::rows::{RoleRow, Sources};
-use callboard_proto::api::acl::{Given, Role, RoleRequest};
+use callboard_proto::api::acl::{PolicySources, Role, RoleRequest};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::shapes::Roles;
 use callboard_proto::text::Text;
@@ -136,7 +136,7 @@ async fn put_role(
     write: Write,
 ) -> Result<Response, Failure> {
     let registry = call.api.cluster.registry();
-    let given = Given {
+    let given = PolicySources {
         policies: request.policies,
         services: request.service_identities,
         nodes: request.node_identities,

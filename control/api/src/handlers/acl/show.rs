@@ -4,7 +4,7 @@ use callboard_cluster::acl::digest;
 use callboard_proto::acl::rows::{PolicyRow, RoleRow, Sources, TokenRow};
 use callboard_proto::acl::templates::{Template, hcl};
 use callboard_proto::api::acl::{
-    Expanded, Given, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplateVariables,
+    Expanded, Link, NodeIdentity, Policy, PolicySources, Role, ServiceIdentity, TemplateVariables,
     TemplatedPolicy, Token, timestamp,
 };
 use callboard_proto::text::Text;
@@ -13,12 +13,12 @@ use callboard_registry::Registry;
 use crate::api::Api;
 
 /// The permissions of a token or role.
-pub(crate) fn given(registry: &Registry, sources: &Sources) -> Given {
+pub(crate) fn given(registry: &Registry, sources: &Sources) -> PolicySources {
     let policies = sources
         .policies
         .iter()
         .filter_map(|id| registry.acl_policy(id));
-    Given {
+    PolicySources {
         policies: policies
             .map(|policy| Link {
                 id: policy.id.to_string(),
@@ -76,7 +76,7 @@ pub(crate) fn shown_policy(row: &PolicyRow) -> Policy {
 
 /// A role.
 pub(crate) fn shown_role(registry: &Registry, row: &RoleRow) -> Role {
-    let Given {
+    let PolicySources {
         policies,
         services,
         nodes,
@@ -98,7 +98,7 @@ pub(crate) fn shown_role(registry: &Registry, row: &RoleRow) -> Role {
 
 /// A token.
 pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token {
-    let Given {
+    let PolicySources {
         policies,
         services,
         nodes,

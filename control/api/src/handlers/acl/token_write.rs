@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use callboard_cluster::acl::{Secret, now, seed};
 use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
-use callboard_proto::api::acl::{Given, HIDDEN, Link, TokenRequest, parse_timestamp};
+use callboard_proto::api::acl::{HIDDEN, Link, PolicySources, TokenRequest, parse_timestamp};
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, Command, Registry, Write};
 use serde::Deserialize;
@@ -93,8 +93,8 @@ fn roles(registry: &Registry, links: &[Link]) -> Result<Vec<Text>, Failure> {
     })
 }
 
-fn split(request: &TokenRequest) -> Given {
-    Given {
+fn split(request: &TokenRequest) -> PolicySources {
+    PolicySources {
         policies: request.policies.clone(),
         services: request.service_identities.clone(),
         nodes: request.node_identities.clone(),

@@ -4,7 +4,7 @@ use callboard_node::connect::{Error, domain};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::discovery_chain::{ChainAnswer, ChainRequest};
-use callboard_proto::config_entry::compile::Asked;
+use callboard_proto::config_entry::compile::CompileRequest;
 use callboard_registry::{CHAIN_KINDS, Topic};
 use http::StatusCode;
 
@@ -79,7 +79,7 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
         .collect();
     let query = Query::new(topics, move |registry, _, pretty| {
         let trust_domain = &domain(registry.trust_domain());
-        match registry.chain(Asked {
+        match registry.chain(CompileRequest {
             service: &service,
             datacenter: &datacenter,
             trust_domain,

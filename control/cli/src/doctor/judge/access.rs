@@ -6,7 +6,7 @@ use callboard_proto::api::acl::parse_timestamp;
 use crate::doctor::dns::Reply;
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::node::NodeFacts;
-use crate::sight::Sight;
+use crate::report_source::ReadResult;
 
 const DAY: i64 = 86_400;
 
@@ -26,7 +26,7 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&R
 fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
     let source = node.token_source.as_deref();
     match (&node.token, source) {
-        (Sight::Denied(reason) | Sight::Failed(reason), _)
+        (ReadResult::Denied(reason) | ReadResult::Failed(reason), _)
             if reason.contains("ACL support disabled") =>
         {
             findings.ok(
@@ -34,12 +34,12 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
                 "access control is off: every request may do everything",
             );
         }
-        (Sight::Seen { .. }, None) => findings.warning(
+        (ReadResult::Seen { .. }, None) => findings.warning(
             Part::Token,
             "no token is set: requests have the permissions of the anonymous token",
             "set CONSUL_HTTP_TOKEN or -token-file",
         ),
-        (Sight::Seen { value, .. }, Some(source)) => {
+        (ReadResult::Seen { value, .. }, Some(source)) => {
             let accessor = value["AccessorID"].as_str().unwrap_or_default();
             let end = value["ExpirationTime"].as_str().and_then(parse_timestamp);
             let end = end.map(|end| i64::try_from(end.as_secs()).unwrap_or(i64::MAX));
@@ -58,17 +58,17 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
                 ),
             }
         }
-        (Sight::Denied(reason), Some(source)) => findings.failed(
+        (ReadResult::Denied(reason), Some(source)) => findings.failed(
             Part::Token,
             format!("the token set by {source} is not accepted: {reason}"),
             "it expired, was deleted, or belongs to another cluster: set a valid one",
         ),
-        (Sight::Denied(reason), None) => findings.failed(
+        (ReadResult::Denied(reason), None) => findings.failed(
             Part::Token,
             format!("no token is set, and one is needed: {reason}"),
             "set CONSUL_HTTP_TOKEN or -token-file",
         ),
-        (Sight::Failed(reason), _) => {
+        (ReadResult::Failed(reason), _) => {
             findings.warning(
                 Part::Token,
                 format!("the token cannot be read: {reason}"),

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::node::NodeFacts;
-use crate::sight::Sight;
+use crate::report_source::ReadResult;
 
 /// The usage, in percent, from which a resource gets a warning, and from which it counts as nearly
 /// exhausted.
@@ -32,7 +32,7 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts) {
 fn services(findings: &mut Findings, node: &NodeFacts) {
     let (Some(registered), Some(Some(listed))) = (
         node.registered.value(),
-        node.catalogued.as_ref().map(Sight::value),
+        node.catalogued.as_ref().map(ReadResult::value),
     ) else {
         return findings.skipped(
             Part::Node,
@@ -74,7 +74,7 @@ fn services(findings: &mut Findings, node: &NodeFacts) {
     }
 }
 
-fn host(findings: &mut Findings, host: &Sight<Value>) {
+fn host(findings: &mut Findings, host: &ReadResult<Value>) {
     let Some(host) = host.value() else {
         return findings.skipped(
             Part::Node,

@@ -13,13 +13,13 @@ use crate::doctor::dns::Reply;
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::server::reason;
 use crate::doctor::service::{Instance, ServiceFacts};
-use crate::sight::Sight;
+use crate::report_source::ReadResult;
 
 pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
     let name = &service.name;
     let instances = match &service.instances {
-        Sight::Seen { value, .. } => value,
-        Sight::Denied(reason) | Sight::Failed(reason) => {
+        ReadResult::Seen { value, .. } => value,
+        ReadResult::Denied(reason) | ReadResult::Failed(reason) => {
             return findings.failed(
                 Part::Service,
                 format!("the instances of {name} cannot be read: {reason}"),

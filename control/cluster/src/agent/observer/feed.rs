@@ -36,7 +36,7 @@ const LEAVE_AFTER: Duration = Duration::from_secs(3);
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
 
 /// Whether a server that responded is of use.
-enum Standing {
+enum ServerContact {
     /// It has a leader, or an election has just begun.
     InContact,
     CutOff,
@@ -69,7 +69,7 @@ impl Feed {
                 None => Err("no server is known".to_owned()),
             };
             match (asked, server) {
-                (Ok(Standing::CutOff), Some(server)) => {
+                (Ok(ServerContact::CutOff), Some(server)) => {
                     failures = 0;
                     contact = Instant::now();
                     left = false;
@@ -195,7 +195,7 @@ impl Feed {
         server: SocketAddr,
         wait: Duration,
         log_index: u64,
-    ) -> Result<Standing, String> {
+    ) -> Result<ServerContact, String> {
         let (mut tokens, version) = {
             let tokens = self.tokens.lock();
             (
@@ -228,9 +228,9 @@ impl Feed {
         let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
         self.take(cluster, response, version)?;
         Ok(if is_cut_off {
-            Standing::CutOff
+            ServerContact::CutOff
         } else {
-            Standing::InContact
+            ServerContact::InContact
         })
     }
 

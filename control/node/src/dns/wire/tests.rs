@@ -1,8 +1,8 @@
 //! Messages compared with hickory-proto, and with random damage.
 
 use callboard_proto::dns::{
-    Found, InstanceRow, NodeRow, Order, Query as Ask, Record, RecordData, RecordType, Settings,
-    Transport, Zone, answer,
+    InstanceRow, LookupResult, NodeRow, Order, Query as Ask, Record, RecordData, RecordType,
+    Settings, Transport, Zone, answer,
 };
 use callboard_proto::text::{Meta, Text};
 use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode};
@@ -198,7 +198,7 @@ fn converted(record: &hickory_proto::rr::Record) -> Record {
 fn round_trip(
     name: &str,
     record_type: RecordType,
-    found: Found<'_>,
+    found: LookupResult<'_>,
     compress: bool,
 ) -> (usize, Message) {
     let zone = Zone::new("consul", None, "dc1");
@@ -274,7 +274,7 @@ fn compressed_responses_have_the_expected_size() {
             weight: 1,
         })
         .collect();
-    let found = || Found::Instances {
+    let found = || LookupResult::Instances {
         rows: rows.clone(),
         order: Order::Given,
         ttl: 0,
@@ -332,6 +332,6 @@ proptest! {
             })
             .collect();
         let name = format!("{name}.service.consul");
-        round_trip(&name, record_type, Found::Instances { rows, order: Order::Shuffled, ttl: 5 }, compress);
+        round_trip(&name, record_type, LookupResult::Instances { rows, order: Order::Shuffled, ttl: 5 }, compress);
     }
 }

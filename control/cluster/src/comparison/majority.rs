@@ -2,7 +2,7 @@
 //! Pure.
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Majority {
     /// No other registry has more voters.
     Confirmed,
     /// More voters agree with this one than with the leader.
@@ -13,7 +13,7 @@ pub(super) enum Verdict {
 
 /// `others` has the identity and the hash of each other voter that sent one; `silent` voters did
 /// not respond.
-pub(super) fn verdict(own: u64, others: &[(u64, u64)], silent: usize) -> Verdict {
+pub(super) fn count_votes(own: u64, others: &[(u64, u64)], silent: usize) -> Majority {
     let count = |wanted: u64| others.iter().filter(|(_, hash)| *hash == wanted).count();
     let rival = others
         .iter()
@@ -23,11 +23,11 @@ pub(super) fn verdict(own: u64, others: &[(u64, u64)], silent: usize) -> Verdict
     let agreeing = count(own) + 1;
     let (opposed, rival) = rival.unwrap_or_default();
     if opposed > agreeing + silent {
-        Verdict::Outvoted(rival)
+        Majority::Outvoted(rival)
     } else if opposed + silent > agreeing {
-        Verdict::Open
+        Majority::Open
     } else {
-        Verdict::Confirmed
+        Majority::Confirmed
     }
 }
 
@@ -37,12 +37,12 @@ mod tests {
 
     #[test]
     fn the_most_voters_are_right_and_the_leader_breaks_a_tie() {
-        assert_eq!(verdict(7, &[], 0), Verdict::Confirmed);
-        assert_eq!(verdict(7, &[(2, 8)], 0), Verdict::Confirmed);
-        assert_eq!(verdict(7, &[(2, 8), (3, 7)], 0), Verdict::Confirmed);
-        assert_eq!(verdict(7, &[(2, 8), (3, 9)], 0), Verdict::Confirmed);
-        assert_eq!(verdict(7, &[(2, 8), (3, 8)], 0), Verdict::Outvoted(3));
-        assert_eq!(verdict(7, &[(2, 8)], 1), Verdict::Open);
-        assert_eq!(verdict(7, &[(2, 8), (3, 8)], 2), Verdict::Open);
+        assert_eq!(count_votes(7, &[], 0), Majority::Confirmed);
+        assert_eq!(count_votes(7, &[(2, 8)], 0), Majority::Confirmed);
+        assert_eq!(count_votes(7, &[(2, 8), (3, 7)], 0), Majority::Confirmed);
+        assert_eq!(count_votes(7, &[(2, 8), (3, 9)], 0), Majority::Confirmed);
+        assert_eq!(count_votes(7, &[(2, 8), (3, 8)], 0), Majority::Outvoted(3));
+        assert_eq!(count_votes(7, &[(2, 8)], 1), Majority::Open);
+        assert_eq!(count_votes(7, &[(2, 8), (3, 8)], 2), Majority::Open);
     }
 }

@@ -9,7 +9,7 @@ use crate::api_target::Target;
 
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Sight<T> {
+pub enum ReadResult<T> {
     /// A response.
     Seen {
         /// Its body.
@@ -23,20 +23,20 @@ pub enum Sight<T> {
     Failed(String),
 }
 
-impl<T> Sight<T> {
+impl<T> ReadResult<T> {
     /// The response, if there is one.
     pub fn value(&self) -> Option<&T> {
         match self {
-            Sight::Seen { value, .. } => Some(value),
-            Sight::Denied(_) | Sight::Failed(_) => None,
+            ReadResult::Seen { value, .. } => Some(value),
+            ReadResult::Denied(_) | ReadResult::Failed(_) => None,
         }
     }
 
     /// The response, mutably.
     pub fn value_mut(&mut self) -> Option<&mut T> {
         match self {
-            Sight::Seen { value, .. } => Some(value),
-            Sight::Denied(_) | Sight::Failed(_) => None,
+            ReadResult::Seen { value, .. } => Some(value),
+            ReadResult::Denied(_) | ReadResult::Failed(_) => None,
         }
     }
 }
@@ -56,7 +56,7 @@ pub trait Source: Sync {
     fn look<T: DeserializeOwned>(
         &self,
         target: Target,
-    ) -> impl Future<Output = Result<Sight<T>, Self::Error>> + Send {
+    ) -> impl Future<Output = Result<ReadResult<T>, Self::Error>> + Send {
         async { self.fetch(target.flag("stale", true)).await.map(decode) }
     }
 
@@ -65,7 +65,7 @@ pub trait Source: Sync {
     fn look_if_known<T: DeserializeOwned>(
         &self,
         target: Target,
-    ) -> impl Future<Output = Result<Option<Sight<T>>, Self::Error>> + Send {
+    ) -> impl Future<Output = Result<Option<ReadResult<T>>, Self::Error>> + Send {
         async {
             let response = self.fetch(target.flag("stale", true)).await?;
             let is_unknown = response
@@ -76,24 +76,25 @@ pub trait Source: Sync {
     }
 }
 
-fn decode<T: DeserializeOwned>(response: Result<Response<Bytes>, String>) -> Sight<T> {
+fn decode<T: DeserializeOwned>(response: Result<Response<Bytes>, String>) -> ReadResult<T> {
     let (head, body) = match response {
         Ok(response) => response.into_parts(),
-        Err(reason) => return Sight::Failed(reason),
+        Err(reason) => return ReadResult::Failed(reason),
     };
     let text = || String::from_utf8_lossy(&body).trim().to_owned();
     let is_filtered = head
         .headers
         .get(FILTERED_BY_ACLS)
         .is_some_and(|value| value == "true");
-    let seen = || serde_json::from_slice(&body).map(|value| Sight::Seen { value, is_filtered });
+    let seen =
+        || serde_json::from_slice(&body).map(|value| ReadResult::Seen { value, is_filtered });
     match head.status {
         status if status.is_success() => {
-            seen().unwrap_or_else(|error| Sight::Failed(error.to_string()))
+            seen().unwrap_or_else(|error| ReadResult::Failed(error.to_string()))
         }
         // The server health route responds with 429 if a server is unhealthy.
-        StatusCode::TOO_MANY_REQUESTS => seen().unwrap_or_else(|_| Sight::Failed(text())),
-        StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => Sight::Denied(text()),
-        _ => Sight::Failed(text()),
+        StatusCode::TOO_MANY_REQUESTS => seen().unwrap_or_else(|_| ReadResult::Failed(text())),
+        StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => ReadResult::Denied(text()),
+        _ => ReadResult::Failed(text()),
     }
 }
