@@ -5,26 +5,39 @@
 
 use std::time::{Duration, Instant};
 
+use crate::caller_kind::{CallerKind, PerCaller};
 use crate::instance::Behavior;
 
 /// The calls at the healthy instance, of each kind of caller, after which the two are compared.
-const WINDOW: u64 = 20;
+const WINDOW_CALLS: u64 = 20;
 
-/// The calls that have arrived so far, by kind of caller.
+/// The calls that have arrived at the faulty instance and at a healthy one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Arrivals {
-    pub(crate) faulty: [u64; 2],
-    pub(crate) healthy: [u64; 2],
+    pub(crate) faulty: PerCaller<u64>,
+    pub(crate) healthy: PerCaller<u64>,
 }
 
 impl Arrivals {
     fn since(self, earlier: Self) -> Self {
-        let minus =
-            |now: [u64; 2], then: [u64; 2]| [0, 1].map(|way| now[way].saturating_sub(then[way]));
         Self {
-            faulty: minus(self.faulty, earlier.faulty),
-            healthy: minus(self.healthy, earlier.healthy),
+            faulty: self.faulty.since(earlier.faulty),
+            healthy: self.healthy.since(earlier.healthy),
         }
+    }
+
+    /// Whether both kinds of caller gave the faulty instance less than a quarter of its share.
+    fn avoid_faulty(self) -> bool {
+        CallerKind::ALL
+            .into_iter()
+            .all(|kind| self.faulty[kind] * 4 < self.healthy[kind])
+    }
+
+    /// Whether both kinds of caller gave the faulty instance at least half of its share.
+    fn use_faulty(self) -> bool {
+        CallerKind::ALL
+            .into_iter()
+            .all(|kind| self.faulty[kind] * 2 >= self.healthy[kind])
     }
 }
 
@@ -33,15 +46,25 @@ impl Arrivals {
 pub(crate) struct Fault {
     pub(crate) id: &'static str,
     pub(crate) behavior: Behavior,
-    begun: (Instant, Arrivals),
-    /// The start of the current comparison.
-    window: Arrivals,
-    /// When the instance recovered, how long the fault lasted, and the calls in that time.
-    pub(crate) ended: Option<(Instant, Duration, Arrivals)>,
-    /// Whether the instance got less than a quarter of its share from both kinds of caller.
+    begun_at: Instant,
+    calls_at_start: Arrivals,
+    /// The counts at the start of the current comparison.
+    window_start: Arrivals,
+    pub(crate) recovery: Option<Recovery>,
+    /// Whether the traffic has left the instance.
     pub(crate) left: bool,
-    /// The time from its recovery until it got half of its share from both.
+    /// The time from its recovery until the traffic was back.
     pub(crate) returned: Option<Duration>,
+}
+
+/// The end of a fault.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Recovery {
+    at: Instant,
+    /// How long the fault lasted.
+    pub(crate) lasted: Duration,
+    /// The calls in that time.
+    pub(crate) calls: Arrivals,
 }
 
 impl Fault {
@@ -54,40 +77,44 @@ impl Fault {
         Self {
             id,
             behavior,
-            begun: (now, calls),
-            window: calls,
-            ended: None,
+            begun_at: now,
+            calls_at_start: calls,
+            window_start: calls,
+            recovery: None,
             left: false,
             returned: None,
         }
     }
 
     pub(crate) fn end(&mut self, calls: Arrivals, now: Instant) {
-        self.ended = Some((now, now - self.begun.0, calls.since(self.begun.1)));
-        self.window = calls;
+        self.recovery = Some(Recovery {
+            at: now,
+            lasted: now - self.begun_at,
+            calls: calls.since(self.calls_at_start),
+        });
+        self.window_start = calls;
     }
 
     /// Whether the instance has recovered and still waits for the traffic that left it.
     pub(crate) fn awaits_traffic(&self) -> bool {
-        self.left && self.ended.is_some() && self.returned.is_none()
+        self.left && self.recovery.is_some() && self.returned.is_none()
     }
 
     /// Records new counts. Returns the change in the traffic, if there is one.
     pub(crate) fn observe(&mut self, calls: Arrivals, now: Instant) -> Option<String> {
-        let Arrivals { faulty, healthy } = calls.since(self.window);
-        if healthy.iter().any(|calls| *calls < WINDOW) {
+        let window = calls.since(self.window_start);
+        if window.healthy.sdk.min(window.healthy.sidecar) < WINDOW_CALLS {
             return None;
         }
-        self.window = calls;
-        match self.ended {
-            None if !self.left && (0..2).all(|way| faulty[way] * 4 < healthy[way]) => {
+        self.window_start = calls;
+
+        match self.recovery {
+            None if !self.left && window.avoid_faulty() => {
                 self.left = true;
                 Some(format!("traffic has left {}", self.id))
             }
-            Some((recovered, ..))
-                if self.awaits_traffic() && (0..2).all(|way| faulty[way] * 2 >= healthy[way]) =>
-            {
-                self.returned = Some(now - recovered);
+            Some(recovery) if self.awaits_traffic() && window.use_faulty() => {
+                self.returned = Some(now - recovery.at);
                 Some(format!("traffic has returned to {}", self.id))
             }
             _ => None,
@@ -102,9 +129,12 @@ mod tests {
     #[test]
     fn traffic_has_moved_when_both_kinds_of_caller_have() {
         let now = Instant::now();
-        let calls = |faulty, healthy| Arrivals {
-            faulty,
-            healthy: [healthy; 2],
+        let calls = |[sdk, sidecar]: [u64; 2], healthy| Arrivals {
+            faulty: PerCaller { sdk, sidecar },
+            healthy: PerCaller {
+                sdk: healthy,
+                sidecar: healthy,
+            },
         };
         let mut fault = Fault::begin("b", Behavior::Hangs, calls([100, 100], 100), now);
         assert_eq!(

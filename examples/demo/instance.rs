@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-use crate::tally::Way;
-use crate::{Error, stage, told};
+use crate::caller_kind::{CallerKind, PerCaller};
+use crate::{Error, deployment, stop_signal};
 
 /// The response header with the id of the instance.
 pub(crate) const HEADER: &str = "x-instance";
@@ -49,7 +49,7 @@ impl Behavior {
         }
     }
 
-    pub(crate) fn words(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Behavior::Works => "works",
             Behavior::Fails => "returns 500",
@@ -61,89 +61,97 @@ impl Behavior {
 struct Shared {
     id: String,
     behavior: Mutex<Behavior>,
-    /// The calls so far, by kind of caller.
-    arrived: Mutex<[u64; 2]>,
+    /// The calls so far.
+    arrived: Mutex<PerCaller<u64>>,
 }
 
-/// Serves until SIGTERM.
+/// Serves until SIGTERM or the end of the demo's process, and then exits.
 pub(crate) async fn run(id: &str) -> Result<(), Error> {
+    // It serves before it registers, so that callers can reach it as soon as they find it.
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     tokio::spawn(axum::serve(listener, router(id)).into_future());
 
-    let version = if id == stage::RELEASED { "2" } else { "1" };
+    let version = if id == deployment::RELEASED { "2" } else { "1" };
+    let service = Service::new(deployment::SERVICE)
+        .id(id)
+        .address("127.0.0.1")
+        .port(port)
+        .tags(["demo"])
+        .meta("version", version)
+        .ttl(TTL);
     let client = Client::from_env()?;
-    let me = client
-        .register(
-            Service::new(stage::SERVICE)
-                .id(id)
-                .address("127.0.0.1")
-                .port(port)
-                .tags(["demo"])
-                .meta("version", version)
-                .ttl(TTL),
-        )
-        .await?;
-    let mut line = serde_json::json!({"id": id, "port": port}).to_string();
-    line.push('\n');
-    std::io::stdout().write_all(line.as_bytes())?;
+    let registered = client.register(service).await?;
 
-    let orphaned = async {
-        let mut stdin = tokio::io::stdin();
-        let mut part = [0; 64];
-        while stdin.read(&mut part).await.is_ok_and(|count| count > 0) {}
-    };
+    // The demo waits for this line.
+    writeln!(
+        std::io::stdout(),
+        "{}",
+        serde_json::json!({"id": id, "port": port})
+    )?;
+
     tokio::select! {
-        () = told() => {}
-        () = orphaned => {}
+        () = stop_signal() => {}
+        () = parent_exit() => {}
     }
-    // The demo stops its instances after the last call, so there is none to wait for.
-    let _ = me
-        .drain(Drain {
-            settle: Duration::ZERO,
-            grace: Duration::from_secs(1),
-        })
-        .await;
+
+    // The demo stops its instances after the last call, so there is none to wait for. The registry
+    // is removed next, so it does not matter whether the deregistration succeeds.
+    let drain = Drain {
+        settle: Duration::ZERO,
+        grace: Duration::from_secs(1),
+    };
+    _ = registered.drain(drain).await;
     client.shutdown().await;
+
     // The blocked read of standard input would keep the runtime from ending.
     std::process::exit(0);
 }
 
+/// Waits until standard input ends. It is a pipe that the demo's process holds open.
+async fn parent_exit() {
+    let mut stdin = tokio::io::stdin();
+    let mut buffer = [0; 64];
+    while stdin.read(&mut buffer).await.is_ok_and(|count| count > 0) {}
+}
+
 fn router(id: &str) -> Router {
-    let arrived = async |State(shared): State<Arc<Shared>>| {
-        serde_json::json!(*shared.arrived.lock()).to_string()
-    };
     let mut router = Router::new()
         .route("/", get(hello))
         .route("/arrived", get(arrived));
     for behavior in [Behavior::Works, Behavior::Fails, Behavior::Hangs] {
-        let select = move |State(shared): State<Arc<Shared>>| async move {
-            *shared.behavior.lock() = behavior
-        };
-        router = router.route(behavior.path(), put(select));
+        router = router.route(behavior.path(), put(move |state| select(state, behavior)));
     }
-    let shared = Shared {
+
+    router.with_state(Arc::new(Shared {
         id: id.to_owned(),
         behavior: Mutex::new(Behavior::Works),
         arrived: Mutex::default(),
-    };
-    router.with_state(Arc::new(shared))
+    }))
+}
+
+async fn arrived(State(shared): State<Arc<Shared>>) -> String {
+    serde_json::json!(*shared.arrived.lock()).to_string()
+}
+
+async fn select(State(shared): State<Arc<Shared>>, behavior: Behavior) {
+    *shared.behavior.lock() = behavior;
 }
 
 async fn hello(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response {
-    let way = if headers.contains_key(BY_SDK) {
-        Way::Sdk
+    let kind = if headers.contains_key(BY_SDK) {
+        CallerKind::Sdk
     } else {
-        Way::Sidecar
+        CallerKind::Sidecar
     };
-    shared.arrived.lock()[way as usize] += 1;
+    shared.arrived.lock()[kind] += 1;
+
     let behavior = *shared.behavior.lock();
     match behavior {
-        Behavior::Works => (
-            [(HEADER, shared.id.clone())],
-            format!("hello from {}\n", shared.id),
-        )
-            .into_response(),
+        Behavior::Works => {
+            let body = format!("hello from {}\n", shared.id);
+            ([(HEADER, shared.id.clone())], body).into_response()
+        }
         Behavior::Fails => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         Behavior::Hangs => std::future::pending().await,
     }

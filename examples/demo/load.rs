@@ -18,14 +18,15 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::Error;
+use crate::caller_kind::CallerKind;
+use crate::deployment::{Handles, SERVICE};
 use crate::instance::{BY_SDK, HEADER};
-use crate::stage::{Open, SERVICE};
-use crate::tally::{Tally, Way};
+use crate::tally::Tally;
 
 /// The time limit of a call; exceeding it counts as a failure.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -40,53 +41,44 @@ const REPEATED: u16 = 500;
 /// The configuration by which the sidecar repeats calls as the SDK does.
 pub(crate) fn sidecar_configuration() -> serde_json::Value {
     let try_timeout = format!("{}ms", TRY_LIMIT.as_millis());
-    serde_json::json!({"calls": {"attempts": TRIES, "retry_statuses": [REPEATED], "try_timeout": try_timeout}})
+    serde_json::json!({
+        "calls": {"attempts": TRIES, "retry_statuses": [REPEATED], "try_timeout": try_timeout}
+    })
 }
 
-/// Starts the callers. After `stop`, each finishes its current call.
-pub(crate) fn start(
-    open: &Open,
-    callers: u32,
-    every: Duration,
-    tally: &Arc<Tally>,
-    stop: &CancellationToken,
-) -> Result<JoinSet<()>, Error> {
+fn sdk_settings() -> HttpSettings {
     let retry = RetryPolicy {
         attempts_max: TRIES,
         on_statuses: vec![REPEATED],
         per_try_timeout: Some(TRY_LIMIT),
         ..RetryPolicy::default()
     };
-    let settings = HttpSettings {
+    HttpSettings {
         retry,
         ..HttpSettings::default()
-    };
-    let sdk = open
-        .client
-        .http_with(SERVICE, Policy::default(), settings, Arc::default())?;
+    }
+}
+
+/// Starts this many callers of each kind. After `stop`, each finishes its current call.
+pub(crate) fn start(
+    handles: &Handles,
+    callers: u32,
+    every: Duration,
+    tally: &Arc<Tally>,
+    stop: &CancellationToken,
+) -> Result<JoinSet<()>, Error> {
+    let client = &handles.client;
+    let sdk = client.http_with(SERVICE, Policy::default(), sdk_settings(), Arc::default())?;
+
     let mut tasks = JoinSet::new();
-    for caller in 0..callers {
+    for number in 0..callers {
         // Spread over the interval, so that the load is even.
-        let first = Instant::now() + every * caller / callers;
-        for way in [Way::Sdk, Way::Sidecar] {
-            let mut caller = match way {
-                Way::Sdk => Caller::Sdk(sdk.clone()),
-                Way::Sidecar => Caller::Plain(Plain::new(&open.upstream)),
-            };
-            let tally = Arc::clone(tally);
-            let stop = stop.clone();
-            tasks.spawn(async move {
-                let mut pace = interval_at(first, every);
-                // A delayed caller does not catch up with a burst.
-                pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                while stop.run_until_cancelled(pace.tick()).await.is_some() {
-                    let outcome = match timeout(CALL_LIMIT, caller.call()).await {
-                        Ok(outcome) => outcome.map_err(|error| error.to_string()),
-                        Err(_) => Err(format!("no response within {CALL_LIMIT:?}")),
-                    };
-                    tally.count(way, outcome);
-                }
-            });
+        let first_call = Instant::now() + every * number / callers;
+        let sidecar = PlainClient::new(&handles.upstream);
+
+        for caller in [Caller::Sdk(sdk.clone()), Caller::Sidecar(sidecar)] {
+            let pace = interval_at(first_call, every);
+            tasks.spawn(caller.run(pace, Arc::clone(tally), stop.clone()));
         }
     }
     Ok(tasks)
@@ -94,41 +86,57 @@ pub(crate) fn start(
 
 /// Whether the sidecar is ready.
 pub(crate) async fn is_ready(admin: &str) -> bool {
-    matches!(Plain::new(admin).get("/ready").await, Ok((head, _)) if head.status() == StatusCode::OK)
+    let response = PlainClient::new(admin).get("/ready").await;
+    response.is_ok_and(|(head, _)| head.status() == StatusCode::OK)
 }
 
 enum Caller {
     Sdk(HttpService<Empty<Bytes>>),
-    Plain(Plain),
+    Sidecar(PlainClient),
 }
 
 impl Caller {
+    /// Makes a call at each tick of `pace` and counts it, until `stop`.
+    async fn run(mut self, mut pace: Interval, tally: Arc<Tally>, stop: CancellationToken) {
+        let kind = match self {
+            Caller::Sdk(_) => CallerKind::Sdk,
+            Caller::Sidecar(_) => CallerKind::Sidecar,
+        };
+        // A delayed caller does not catch up with a burst.
+        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        while stop.run_until_cancelled(pace.tick()).await.is_some() {
+            let outcome = match timeout(CALL_LIMIT, self.call()).await {
+                Ok(outcome) => outcome,
+                Err(_elapsed) => Err(format!("no response within {CALL_LIMIT:?}").into()),
+            };
+            tally.count(kind, outcome);
+        }
+    }
+
     /// Makes a call and returns the id of the instance that responded.
     async fn call(&mut self) -> Result<String, Error> {
-        match self {
+        let head = match self {
             Caller::Sdk(service) => {
-                let answer = service
-                    .clone()
-                    .oneshot(
-                        Request::get("/")
-                            .header(BY_SDK, "true")
-                            .body(Empty::new())?,
-                    )
-                    .await?;
-                let (head, body) = answer.into_parts();
+                let request = Request::get("/")
+                    .header(BY_SDK, "true")
+                    .body(Empty::new())?;
+                let (head, body) = service.clone().oneshot(request).await?.into_parts();
                 body.collect().await?;
-                who(&Response::from_parts(head, ()))
+                Response::from_parts(head, ())
             }
-            Caller::Plain(plain) => who(&plain.get("/").await?.0),
-        }
+            Caller::Sidecar(client) => client.get("/").await?.0,
+        };
+        responding_instance(&head)
     }
 }
 
-fn who(answer: &Response<()>) -> Result<String, Error> {
-    if !answer.status().is_success() {
-        return Err(format!("responded with {}", answer.status()).into());
+fn responding_instance(response: &Response<()>) -> Result<String, Error> {
+    if !response.status().is_success() {
+        return Err(format!("responded with {}", response.status()).into());
     }
-    let header = answer
+
+    let header = response
         .headers()
         .get(HEADER)
         .ok_or("the response does not contain the id of the instance")?;
@@ -136,12 +144,12 @@ fn who(answer: &Response<()>) -> Result<String, Error> {
 }
 
 /// An HTTP client without discovery, balancing and retries, as in an application with a sidecar.
-pub(crate) struct Plain {
+pub(crate) struct PlainClient {
     address: String,
     connection: Option<SendRequest<Empty<Bytes>>>,
 }
 
-impl Plain {
+impl PlainClient {
     pub(crate) fn new(address: &str) -> Self {
         Self {
             address: address.to_owned(),
@@ -159,22 +167,8 @@ impl Plain {
         method: Method,
         path: &str,
     ) -> Result<(Response<()>, Bytes), Error> {
-        let mut kept = self.connection.take();
-        if let Some(sender) = &mut kept
-            && sender.ready().await.is_err()
-        {
-            // The server closed the idle connection; nothing was sent on it.
-            kept = None;
-        }
-        let mut sender = match kept {
-            Some(sender) => sender,
-            None => {
-                let (sender, connection) =
-                    handshake(TokioIo::new(TcpStream::connect(&self.address).await?)).await?;
-                tokio::spawn(connection);
-                sender
-            }
-        };
+        let mut sender = self.take_connection().await?;
+
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -182,7 +176,23 @@ impl Plain {
             .body(Empty::new())?;
         let (head, body) = sender.send_request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
+
+        // Only a connection whose response was read to its end can be used again.
         self.connection = Some(sender);
         Ok((Response::from_parts(head, ()), body))
+    }
+
+    async fn take_connection(&mut self) -> Result<SendRequest<Empty<Bytes>>, Error> {
+        // An error means that the server closed the idle connection. Nothing was sent on it.
+        if let Some(mut sender) = self.connection.take()
+            && sender.ready().await.is_ok()
+        {
+            return Ok(sender);
+        }
+
+        let stream = TcpStream::connect(&self.address).await?;
+        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(sender)
     }
 }

@@ -2,19 +2,21 @@
 //! instance is killed, one returns 500, one hangs, another one joins, a bad version is released,
 //! and failed calls are counted.
 //!
-//! This file parses the command line; `play` defines the sequence of events, `stage` manages the
-//! processes, `load` makes the calls, `tally` counts them, `meter` counts their attempts at the
-//! instances, `dead` observes the killed instance, `fault` the broken ones, and `screen` prints.
+//! This file parses the command line. `scenario` defines the sequence of events, and `deployment`
+//! manages the processes. `load` makes the calls, `tally` counts them, and `meter` counts their
+//! attempts at the instances. `kill_observer` follows the killed instance, `fault` the broken ones,
+//! and `screen` prints.
 
-mod dead;
+mod caller_kind;
+mod deployment;
 mod fault;
 mod instance;
+mod kill_observer;
 mod load;
 mod meter;
-mod play;
 mod programs;
+mod scenario;
 mod screen;
-mod stage;
 mod tally;
 
 use std::process::ExitCode;
@@ -24,7 +26,7 @@ use callboard_proto::duration::GoDuration;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::stage::Stage;
+use crate::deployment::Deployment;
 
 /// An error that ends the demo.
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -61,49 +63,53 @@ enum Role {
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-    {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&error.into()),
-    };
-    let outcome = match &flags.role {
-        Some(Role::Instance { id }) => runtime.block_on(instance::run(id)).map(|()| true),
-        None => runtime.block_on(demo(&flags)),
-    };
-    match outcome {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => failed(&error),
+    match run(&Flags::parse()) {
+        Ok(code) => code,
+        Err(error) => {
+            screen::print_error(&format!("error: {error}"));
+            ExitCode::FAILURE
+        }
     }
 }
 
-/// Runs the demo. Returns whether no call failed.
-async fn demo(flags: &Flags) -> Result<bool, Error> {
-    let programs = programs::build()?;
-    let mut stage = Stage::new(programs)?;
-    let opened = tokio::select! {
-        opened = stage.open() => opened,
-        () = told() => Err("stopped before the first call".into()),
-    };
-    let outcome = match opened {
-        Ok(()) => play::run(&mut stage, flags, told()).await,
-        Err(error) => Err(error),
-    };
-    if outcome.is_err() {
-        stage.show_logs();
+#[tokio::main]
+async fn run(flags: &Flags) -> Result<ExitCode, Error> {
+    if let Some(Role::Instance { id }) = &flags.role {
+        instance::run(id).await?;
+        return Ok(ExitCode::SUCCESS);
     }
-    stage.close().await;
-    outcome
+
+    let mut deployment = Deployment::new(programs::build()?)?;
+    let outcome = demo(&mut deployment, flags).await;
+
+    // The logs are in the deployment's directory, which is removed when it stops.
+    if outcome.is_err() {
+        deployment.show_logs();
+    }
+    deployment.stop().await;
+
+    Ok(if outcome? {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+/// Starts the processes and runs the scenario. Returns whether no call failed.
+async fn demo(deployment: &mut Deployment, flags: &Flags) -> Result<bool, Error> {
+    let handles = tokio::select! {
+        started = deployment.start() => started?,
+        () = stop_signal() => return Err("stopped before the first call".into()),
+    };
+    scenario::run(deployment, handles, flags, stop_signal()).await
 }
 
 /// Waits for Ctrl-C or SIGTERM.
-async fn told() {
+async fn stop_signal() {
     let terminated = async {
         match signal(SignalKind::terminate()) {
             Ok(mut terminate) => drop(terminate.recv().await),
+            // Without a handler, SIGTERM ends the process at once.
             Err(_) => std::future::pending().await,
         }
     };
@@ -113,14 +119,8 @@ async fn told() {
     }
 }
 
-fn failed(error: &Error) -> ExitCode {
-    screen::print_error(&format!("error: {error}"));
-    ExitCode::FAILURE
-}
-
 /// Parses a positive duration, in the notation of the configuration.
-fn time(text: &str) -> Result<Duration, String> {
-    let time = GoDuration::parse(text).map_err(|error| error.to_string())?;
-    time.positive()
-        .ok_or_else(|| "must be more than 0".to_owned())
+fn time(text: &str) -> Result<Duration, Error> {
+    let time = GoDuration::parse(text)?;
+    Ok(time.positive().ok_or("must be more than 0")?)
 }

@@ -8,8 +8,9 @@ use http::Method;
 use tokio::time::timeout;
 
 use crate::Error;
+use crate::caller_kind::PerCaller;
 use crate::instance::Behavior;
-use crate::load::Plain;
+use crate::load::PlainClient;
 
 /// The time over which a rate is measured.
 const RATE_OVER: Duration = Duration::from_secs(1);
@@ -23,23 +24,35 @@ pub(crate) struct Meter {
 }
 
 struct Metered {
-    client: Plain,
+    client: PlainClient,
     behavior: Behavior,
-    /// The arrived calls by kind of caller, oldest first.
-    samples: VecDeque<(Instant, [u64; 2])>,
+    /// Oldest first.
+    samples: VecDeque<Sample>,
+}
+
+/// The calls that had arrived at an instance at some time.
+struct Sample {
+    at: Instant,
+    arrived: PerCaller<u64>,
+}
+
+impl Sample {
+    fn now(arrived: PerCaller<u64>) -> Self {
+        Self {
+            at: Instant::now(),
+            arrived,
+        }
+    }
 }
 
 impl Meter {
     pub(crate) fn add(&mut self, id: &'static str, address: &str) {
-        let samples = [(Instant::now(), [0; 2])].into();
-        self.instances.insert(
-            id,
-            Metered {
-                client: Plain::new(address),
-                behavior: Behavior::Works,
-                samples,
-            },
-        );
+        let instance = Metered {
+            client: PlainClient::new(address),
+            behavior: Behavior::Works,
+            samples: [Sample::now(PerCaller::default())].into(),
+        };
+        self.instances.insert(id, instance);
     }
 
     pub(crate) fn remove(&mut self, id: &str) {
@@ -48,18 +61,15 @@ impl Meter {
 
     /// Reads the counts of all instances.
     pub(crate) async fn sample(&mut self) -> Result<(), Error> {
-        for (
-            id,
-            Metered {
-                client, samples, ..
-            },
-        ) in &mut self.instances
-        {
-            let arrived = serde_json::from_slice(&ask(id, client, Method::GET, "/arrived").await?)?;
-            samples.push_back((Instant::now(), arrived));
+        for (id, instance) in &mut self.instances {
+            let body = ask(id, &mut instance.client, Method::GET, "/arrived").await?;
+            let samples = &mut instance.samples;
+            samples.push_back(Sample::now(serde_json::from_slice(&body)?));
+
+            // One sample from before the period stays, as its beginning.
             while samples
                 .get(1)
-                .is_some_and(|(at, _)| at.elapsed() >= RATE_OVER)
+                .is_some_and(|sample| sample.at.elapsed() >= RATE_OVER)
             {
                 samples.pop_front();
             }
@@ -83,35 +93,37 @@ impl Meter {
         self.instances.get(id).map(|instance| instance.behavior)
     }
 
-    /// The calls that have arrived at an instance, by kind of caller.
-    pub(crate) fn arrived(&self, id: &str) -> [u64; 2] {
-        self.instances
+    /// The calls that have arrived at an instance.
+    pub(crate) fn arrived(&self, id: &str) -> PerCaller<u64> {
+        let last = self
+            .instances
             .get(id)
-            .and_then(|instance| instance.samples.back())
-            .map_or([0; 2], |(_, calls)| *calls)
+            .and_then(|instance| instance.samples.back());
+        last.map(|sample| sample.arrived).unwrap_or_default()
     }
 
     /// The calls per second that arrive at an instance.
     pub(crate) fn rate(&self, id: &str) -> f64 {
-        let ends = self
-            .instances
-            .get(id)
-            .and_then(|instance| instance.samples.front().zip(instance.samples.back()));
-        let Some(((then, before), (now, after))) = ends else {
+        let Some(Metered { samples, .. }) = self.instances.get(id) else {
             return 0.0;
         };
-        let calls = after.iter().sum::<u64>() - before.iter().sum::<u64>();
+        let (Some(first), Some(last)) = (samples.front(), samples.back()) else {
+            return 0.0;
+        };
+
+        // With a single sample, no time has passed either.
+        let calls = last.arrived.since(first.arrived).total();
         if calls == 0 {
-            0.0
-        } else {
-            calls as f64 / (*now - *then).as_secs_f64()
+            return 0.0;
         }
+        calls as f64 / (last.at - first.at).as_secs_f64()
     }
 }
 
+/// Sends a request to an instance, and returns the body of its response.
 async fn ask(
     id: &str,
-    client: &mut Plain,
+    client: &mut PlainClient,
     method: Method,
     path: &str,
 ) -> Result<bytes::Bytes, Error> {

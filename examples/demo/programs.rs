@@ -1,10 +1,10 @@
 //! The programs of the demo: building, starting and stopping them.
 //!
-//! They are built with the cargo, profile and target directory of the demo itself. `stage` defines
+//! They are built with the cargo, profile and target directory of the demo itself. `deployment` defines
 //! their arguments.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command as Build, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -39,48 +39,46 @@ impl Programs {
 /// Builds the control node and the sidecar into the directory above that of this binary. Without
 /// cargo, they must already be there.
 pub(crate) fn build() -> Result<Programs, Error> {
-    let own = std::env::current_exe()?;
-    let folder = own
+    // This binary is `target/PROFILE/examples/demo`, and the programs are in `target/PROFILE`.
+    let demo = std::env::current_exe()?;
+    let folder = demo
         .ancestors()
         .nth(2)
         .ok_or("the directory of this binary is unknown")?
         .to_path_buf();
-    let programs = Programs { folder, demo: own };
+    let programs = Programs { folder, demo };
+
     if let Some(cargo) = std::env::var_os("CARGO") {
         build_with(Path::new(&cargo), &programs.folder)?;
     }
+
     for path in [programs.control(), programs.sidecar()] {
         if !path.is_file() {
             let path = path.display();
-            return Err(format!(
-                "{path} is missing; start the demo with `cargo demo`, which builds it"
-            )
-            .into());
+            let text =
+                format!("{path} is missing; start the demo with `cargo demo`, which builds it");
+            return Err(text.into());
         }
     }
     Ok(programs)
 }
 
+/// Builds the programs into `folder`, which is the directory of a profile such as `target/debug`.
 fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
+    // Only this profile has a directory of another name.
     let profile = match folder.file_name().and_then(|name| name.to_str()) {
         Some("debug") | None => "dev",
         Some(profile) => profile,
     };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .ok_or("the workspace of the examples is unknown")?;
-    let mut command = Build::new(cargo);
+
+    let mut command = std::process::Command::new(cargo);
     command
-        .current_dir(root)
-        .args([
-            "build",
-            "--profile",
-            profile,
-            "--bin",
-            "callboard",
-            "--bin",
-            "callboard-sidecar",
-        ])
+        .current_dir(workspace)
+        .args(["build", "--profile", profile])
+        .args(["--bin", "callboard", "--bin", "callboard-sidecar"])
         // These give the dependencies the features of the demo's own build, so that none is
         // compiled again.
         .args(["--workspace", "--example", "demo"])
@@ -88,20 +86,23 @@ fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
     if let Some(target) = folder.parent() {
         command.arg("--target-dir").arg(target);
     }
-    // `cargo run` sets these for this package; if they reached the build below, cargo would rebuild
-    // packages.
+
+    // `cargo run` sets these for this package. In another build, they would make cargo compile
+    // packages again.
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| {
-            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
-        }) {
+        if name.to_str().is_some_and(describes_package) {
             command.env_remove(name);
         }
     }
-    if command.status()?.success() {
-        Ok(())
-    } else {
-        Err("building the control node and the sidecar failed".into())
+
+    if !command.status()?.success() {
+        return Err("building the control node and the sidecar failed".into());
     }
+    Ok(())
+}
+
+fn describes_package(variable: &str) -> bool {
+    variable.starts_with("CARGO_PKG_") || variable.starts_with("CARGO_MANIFEST_")
 }
 
 /// A running program, killed when dropped.
@@ -127,6 +128,7 @@ impl Program {
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| format!("starting {name}: {error}"))?;
+
         let stdin = child.stdin.take();
         let stdout = child.stdout.take().ok_or("standard output is not piped")?;
         let lines = BufReader::new(stdout).lines();
@@ -139,7 +141,7 @@ impl Program {
     }
 
     /// Waits for the line of JSON that every program prints when it has started.
-    pub(crate) async fn said(&mut self) -> Result<serde_json::Value, Error> {
+    pub(crate) async fn startup_line(&mut self) -> Result<serde_json::Value, Error> {
         let name = &self.name;
         match tokio::time::timeout(START_LIMIT, self.lines.next_line()).await {
             Ok(Ok(Some(line))) => Ok(serde_json::from_str(&line)?),
@@ -164,19 +166,16 @@ impl Program {
 
     /// Stops the program with SIGTERM, and kills it if that takes too long.
     pub(crate) async fn end(mut self) {
-        if let Some(pid) = self
-            .child
-            .id()
-            .and_then(|id| Pid::from_raw(id.cast_signed()))
-        {
+        let id = self.child.id();
+        if let Some(pid) = id.and_then(|id| Pid::from_raw(id.cast_signed())) {
             // Fails if the process has already exited.
-            let _ = kill_process(pid, Signal::TERM);
+            _ = kill_process(pid, Signal::TERM);
         }
-        if tokio::time::timeout(END_LIMIT, self.child.wait())
-            .await
-            .is_err()
-        {
-            let _ = self.child.kill().await;
+
+        let exited = tokio::time::timeout(END_LIMIT, self.child.wait()).await;
+        if exited.is_err() {
+            // Fails if the process has exited since.
+            _ = self.child.kill().await;
         }
     }
 }

@@ -4,22 +4,24 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use crate::dead::Afterlife;
+use crate::caller_kind::{CallerKind, PerCaller};
+use crate::deployment::{FIRST, HEALTHY, KILLED, NEW, RELEASED};
 use crate::fault::Fault;
 use crate::instance::Behavior;
-use crate::stage::{FIRST, HEALTHY, KILLED, NEW, RELEASED};
+use crate::kill_observer::Reaction;
 use crate::tally::Counts;
 
 /// The width of the bar of the busiest instance.
-const BAR: f64 = 12.0;
+const BAR_WIDTH: f64 = 12.0;
 
 /// A row of the table: one instance.
-pub(crate) struct RowShown {
+pub(crate) struct InstanceRow {
     pub(crate) id: &'static str,
     /// The calls per second that arrive at it, failed ones included.
     pub(crate) rate: f64,
-    /// Its successful responses, by kind of caller.
-    pub(crate) calls: [u64; 2],
+    /// Its successful responses.
+    pub(crate) calls: PerCaller<u64>,
+    /// Its health as the registry lists it.
     pub(crate) registry: &'static str,
     /// The instance's behavior; `None` if it was killed.
     pub(crate) behavior: Option<Behavior>,
@@ -37,7 +39,8 @@ pub(crate) struct Joined {
 pub(crate) struct Report<'a> {
     pub(crate) ran_for: Duration,
     pub(crate) counts: &'a Counts,
-    pub(crate) afterlife: Option<[Afterlife; 2]>,
+    /// The reactions to the kill, if the run came that far.
+    pub(crate) reactions: Option<PerCaller<Reaction>>,
     pub(crate) faults: &'a [Fault],
     pub(crate) joined: Option<Joined>,
     /// Why the release was aborted.
@@ -48,13 +51,14 @@ pub(crate) struct Report<'a> {
 pub(crate) struct Screen {
     console: String,
     run_for: Option<Duration>,
-    terminal: bool,
-    // The number of lines of the last table, which the next one replaces.
-    drawn: usize,
-    notes: Vec<String>,
-    greeted: bool,
-    // The number of the last interval in which the state was printed.
-    interval: u128,
+    is_terminal: bool,
+    /// The number of lines of the last table, which the next one replaces.
+    lines_drawn: usize,
+    /// The events so far, which a terminal shows below the table.
+    events: Vec<String>,
+    has_heading: bool,
+    /// The number of the last interval in which the state was printed.
+    last_interval: u128,
 }
 
 impl Screen {
@@ -62,243 +66,286 @@ impl Screen {
         Self {
             console: format!("http://{control}/ui/"),
             run_for,
-            terminal: io::stdout().is_terminal(),
-            drawn: 0,
-            notes: Vec::new(),
-            greeted: false,
-            interval: 0,
+            is_terminal: io::stdout().is_terminal(),
+            lines_drawn: 0,
+            events: Vec::new(),
+            has_heading: false,
+            last_interval: 0,
         }
     }
 
     /// Whether the next update is due; true once in each interval.
-    pub(crate) fn is_due(&mut self, ran: Duration) -> bool {
-        let interval = ran.as_millis() / if self.terminal { 200 } else { 1000 };
-        std::mem::replace(&mut self.interval, interval) != interval
+    pub(crate) fn is_due(&mut self, elapsed: Duration) -> bool {
+        let interval_ms = if self.is_terminal { 200 } else { 1000 };
+        let interval = elapsed.as_millis() / interval_ms;
+
+        let is_due = interval != self.last_interval;
+        self.last_interval = interval;
+        is_due
     }
 
     /// Prints an event.
     pub(crate) fn say(&mut self, event: &str) -> io::Result<()> {
-        if self.terminal {
-            self.notes.push(event.to_owned());
+        if self.is_terminal {
+            self.events.push(event.to_owned());
             return Ok(());
         }
-        self.greet()?;
+        self.print_heading_once()?;
         write(&format!("{event}\n"))
     }
 
     /// Prints the current state.
     pub(crate) fn draw(
         &mut self,
-        ran: Duration,
-        rows: &[RowShown],
+        elapsed: Duration,
+        rows: &[InstanceRow],
         counts: &Counts,
     ) -> io::Result<()> {
-        if self.terminal {
-            self.table(ran, rows, counts)
-        } else {
-            self.line(ran, rows, counts)
+        if self.is_terminal {
+            let table = self.table(elapsed, rows, counts);
+            return self.redraw(&table);
         }
+        self.print_heading_once()?;
+        write(&line(elapsed, rows, counts))
     }
 
-    fn table(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
-        let of = self
-            .run_for
-            .map_or(String::new(), |time| format!(" of {} s", time.as_secs()));
+    /// Returns the lines that a terminal shows.
+    fn table(&self, elapsed: Duration, rows: &[InstanceRow], counts: &Counts) -> Vec<String> {
+        let of_total = match self.run_for {
+            Some(run_for) => format!(" of {} s", run_for.as_secs()),
+            None => String::new(),
+        };
         let mut lines = vec![
-            format!("console {}    {} s{of}", self.console, ran.as_secs()),
+            format!(
+                "console {}    {} s{of_total}",
+                self.console,
+                elapsed.as_secs()
+            ),
             format!(
                 "{:<8} {:>8} {:<12} {:>8} {:>11}   {:<11} process",
                 "instance", "calls/s", "", "by SDK", "by sidecar", "registry"
             ),
         ];
-        let busiest = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
-        for RowShown {
-            id,
-            rate,
-            calls: [sdk, sidecar],
-            registry,
-            behavior,
-        } in rows
-        {
-            let bar = "#".repeat((rate / busiest * BAR).round() as usize);
-            let process = behavior.map_or("killed", Behavior::words);
-            lines.push(format!(
-                "{id:<8} {rate:>8.0} {bar:<12} {sdk:>8} {sidecar:>11}   {registry:<11} {process}"
-            ));
-        }
+
+        // At least 1, because the bars are relative to it.
+        let highest_rate = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
+        lines.extend(rows.iter().map(|row| row.table_line(highest_rate)));
+
         lines.push(format!(
             "calls {}, failed {}",
-            counts.made_in_all(),
-            counts.failed_in_all()
+            counts.made.total(),
+            counts.failed.total()
         ));
-        lines.extend(self.notes.iter().map(|note| format!("- {note}")));
+        lines.extend(self.events.iter().map(|event| format!("- {event}")));
+        lines
+    }
+
+    /// Writes the lines over those of the last table.
+    fn redraw(&mut self, lines: &[String]) -> io::Result<()> {
+        const CLEAR_LINE: &str = "\r\x1b[2K";
+
         let mut text = String::new();
-        if self.drawn > 0 {
-            // Moves the cursor to the first line of the last table.
-            text.push_str(&format!("\x1b[{}A", self.drawn));
+        if self.lines_drawn > 0 {
+            let cursor_up = format!("\x1b[{}A", self.lines_drawn);
+            text.push_str(&cursor_up);
         }
-        for line in &lines {
-            // Clears each line before writing it.
-            text.push_str(&format!("\r\x1b[2K{line}\n"));
+        for line in lines {
+            text.push_str(&format!("{CLEAR_LINE}{line}\n"));
         }
-        self.drawn = lines.len();
+
+        self.lines_drawn = lines.len();
         write(&text)
     }
 
-    /// Prints the heading of the lines, once.
-    fn greet(&mut self) -> io::Result<()> {
-        if std::mem::replace(&mut self.greeted, true) {
+    /// Prints the heading of the lines that are not for a terminal.
+    fn print_heading_once(&mut self) -> io::Result<()> {
+        if self.has_heading {
             return Ok(());
         }
-        let ids: Vec<String> = FIRST
-            .into_iter()
-            .chain([NEW, RELEASED])
-            .map(|id| format!("{id:>10}"))
-            .collect();
+        self.has_heading = true;
+
+        let ids = FIRST.into_iter().chain([NEW, RELEASED]);
+        let columns: String = ids.map(|id| format!("{id:>10}")).collect();
         let legend = "per instance: the calls a second that arrive at it, failed tries included";
         write(&format!(
-            "console {}\n{legend}\n time   calls  failed {}\n",
-            self.console,
-            ids.concat()
+            "console {}\n{legend}\n time   calls  failed {columns}\n",
+            self.console
         ))
     }
 
-    fn line(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
-        self.greet()?;
-        let mut text = format!(
-            "{:>3} s {:>7} {:>7} ",
-            ran.as_secs(),
-            counts.made_in_all(),
-            counts.failed_in_all()
-        );
-        for RowShown {
-            rate,
-            registry,
-            behavior,
-            ..
-        } in rows
-        {
-            text.push_str(&match behavior {
-                None => format!("{:>10}", "killed"),
-                Some(_) if *registry != "passing" => format!(" {registry:>9}"),
-                Some(Behavior::Works) => format!("{rate:>10.0}"),
-                Some(Behavior::Fails) => format!("{:>10}", format!("(500) {rate:.0}")),
-                Some(Behavior::Hangs) => format!(" {:>9}", format!("(hang) {rate:.0}")),
-            });
+    /// Prints the report, with a part for each event that has happened.
+    pub(crate) fn report(&self, report: &Report<'_>) -> io::Result<()> {
+        let mut lines = vec![String::new()];
+        lines.extend(describe_calls(report.counts, report.ran_for));
+
+        if let Some(reactions) = &report.reactions {
+            lines.extend(describe_kill(reactions));
         }
-        write(&(text + "\n"))
+        lines.extend(report.faults.iter().flat_map(describe_fault));
+        if let Some(joined) = &report.joined {
+            lines.extend(describe_join(joined, report.counts));
+        }
+        if let Some(reason) = &report.aborted {
+            lines.push("release of version 2: aborted by itself".to_owned());
+            lines.push(format!("  {reason}"));
+        }
+
+        write(&(lines.join("\n") + "\n"))
+    }
+}
+
+impl InstanceRow {
+    fn table_line(&self, highest_rate: f64) -> String {
+        let Self {
+            id, rate, registry, ..
+        } = self;
+        let PerCaller { sdk, sidecar } = self.calls;
+        let bar = "#".repeat((rate / highest_rate * BAR_WIDTH).round() as usize);
+        let process = self.behavior.map_or("killed", Behavior::description);
+        format!("{id:<8} {rate:>8.0} {bar:<12} {sdk:>8} {sidecar:>11}   {registry:<11} {process}")
     }
 
-    /// Prints the report.
-    pub(crate) fn report(&self, report: &Report<'_>) -> io::Result<()> {
-        let counts = report.counts;
-        let made = counts.made_in_all();
-        let seconds = report.ran_for.as_secs_f64();
-        let mut text = format!(
-            "\ncalls made    {made} in {seconds:.1} s: {} by SDK, {} by sidecar\ncalls failed  \
-             {}: {} by SDK, {} by sidecar\n",
-            counts.made[0],
-            counts.made[1],
-            counts.failed_in_all(),
-            counts.failed[0],
-            counts.failed[1]
-        );
-        for why in &counts.failures {
-            text.push_str(&format!("  {why}\n"));
+    /// The instance's column in a line that is not for a terminal.
+    fn cell(&self) -> String {
+        let Self { rate, registry, .. } = self;
+        match self.behavior {
+            None => format!("{:>10}", "killed"),
+            Some(_) if *registry != "passing" => format!(" {registry:>9}"),
+            Some(Behavior::Works) => format!("{rate:>10.0}"),
+            Some(Behavior::Fails) => format!("{:>10}", format!("(500) {rate:.0}")),
+            Some(Behavior::Hangs) => format!(" {:>9}", format!("(hang) {rate:.0}")),
         }
-        text.push_str("spread        by SDK + by sidecar\n");
-        for (id, row) in &counts.instances {
-            let [sdk, sidecar] = row.calls;
-            text.push_str(&format!("  {id}     {sdk} + {sidecar}\n"));
-        }
-        if let Some([sdk, sidecar]) = report.afterlife {
-            text.push_str(&format!(
-                "killed instance {KILLED}: last call after its end\n"
-            ));
-            let last = sdk
-                .chosen_last
-                .map_or("never".to_owned(), |last| format!("until {}", since(last)));
-            text.push_str(&format!(
-                "  by SDK      {last} ({} calls); {}\n",
-                sdk.calls,
-                fate(&sdk)
-            ));
-            let last = sidecar.out.map_or("until the end".to_owned(), |out| {
-                format!("at most until {}", since(out))
-            });
-            text.push_str(&format!("  by sidecar  {last}; {}\n", fate(&sidecar)));
-            text.push_str(
-                "  an ejected instance is probed with single calls; if one fails, it is retried \
-                 on another instance
-",
-            );
-        }
-        text.extend(report.faults.iter().map(course));
-        if let Some(joined) = &report.joined {
-            let registered = since(joined.registered.duration_since(joined.begun));
-            text.push_str(&format!(
-                "new instance {NEW}: registered {registered} after the start of its process
-"
-            ));
-            let first = counts
-                .instances
-                .get(NEW)
-                .map_or([None, None], |row| row.first);
-            for (way, first) in ["SDK    ", "sidecar"].into_iter().zip(first) {
-                let first = first.map_or("none".to_owned(), |first| {
-                    format!(
-                        "{} after its registration",
-                        since(first.saturating_duration_since(joined.registered))
-                    )
-                });
-                text.push_str(&format!("  by {way}  first call {first}\n"));
-            }
-        }
-        text.extend(
-            report
-                .aborted
-                .iter()
-                .map(|reason| format!("release of version 2: aborted by itself\n  {reason}\n")),
-        );
-        write(&text)
     }
+}
+
+/// Returns the state as one line, for output that is not a terminal.
+fn line(elapsed: Duration, rows: &[InstanceRow], counts: &Counts) -> String {
+    let seconds = elapsed.as_secs();
+    let made = counts.made.total();
+    let failed = counts.failed.total();
+    let cells: String = rows.iter().map(InstanceRow::cell).collect();
+    format!("{seconds:>3} s {made:>7} {failed:>7} {cells}\n")
+}
+
+fn describe_calls(counts: &Counts, ran_for: Duration) -> Vec<String> {
+    let Counts { made, failed, .. } = counts;
+    let seconds = ran_for.as_secs_f64();
+
+    let mut lines = vec![
+        format!(
+            "calls made    {} in {seconds:.1} s: {}",
+            made.total(),
+            by_caller(*made)
+        ),
+        format!("calls failed  {}: {}", failed.total(), by_caller(*failed)),
+    ];
+    lines.extend(counts.failures.iter().map(|failure| format!("  {failure}")));
+
+    lines.push("spread        by SDK + by sidecar".to_owned());
+    for (id, responses) in &counts.instances {
+        let PerCaller { sdk, sidecar } = responses.calls;
+        lines.push(format!("  {id}     {sdk} + {sidecar}"));
+    }
+    lines
+}
+
+fn by_caller(calls: PerCaller<u64>) -> String {
+    format!("{} by SDK, {} by sidecar", calls.sdk, calls.sidecar)
+}
+
+fn describe_kill(PerCaller { sdk, sidecar }: &PerCaller<Reaction>) -> [String; 4] {
+    let sdk_last_call = match sdk.last_call {
+        Some(last_call) => format!("until {}", duration(last_call)),
+        None => "never".to_owned(),
+    };
+    // The sidecar does not report single calls, but it sends none to a critical instance.
+    let sidecar_last_call = match sidecar.critical {
+        Some(critical) => format!("at most until {}", duration(critical)),
+        None => "until the end".to_owned(),
+    };
+
+    [
+        format!("killed instance {KILLED}: last call after its end"),
+        format!("  by SDK      {sdk_last_call} ({} calls); {}", sdk.calls, describe_reaction(sdk)),
+        format!("  by sidecar  {sidecar_last_call}; {}", describe_reaction(sidecar)),
+        "  an ejected instance is probed with single calls; if one fails, it is retried on another \
+         instance"
+            .to_owned(),
+    ]
+}
+
+fn describe_reaction(reaction: &Reaction) -> String {
+    let ejected = after(reaction.ejected);
+    let critical = after(reaction.critical);
+    format!("ejected {ejected}, critical in the registry {critical}")
 }
 
 /// Describes how the traffic moved during and after a fault.
-fn course(fault: &Fault) -> String {
-    let title = format!("instance {} that {}", fault.id, fault.behavior.words());
-    let Some((_, lasted, calls)) = fault.ended else {
-        return format!("{title}: not recovered yet\n");
+fn describe_fault(fault: &Fault) -> Vec<String> {
+    let title = format!(
+        "instance {} that {}",
+        fault.id,
+        fault.behavior.description()
+    );
+    let Some(recovery) = fault.recovery else {
+        return vec![format!("{title}: not recovered yet")];
     };
-    let mut text = format!("{title}: calls in those {}\n", since(lasted));
-    for (way, name) in ["SDK    ", "sidecar"].into_iter().enumerate() {
-        text.push_str(&format!(
-            "  by {name}  {}, while {HEALTHY} got {}\n",
-            calls.faulty[way], calls.healthy[way]
+
+    let mut lines = vec![format!(
+        "{title}: calls in those {}",
+        duration(recovery.lasted)
+    )];
+    for kind in CallerKind::ALL {
+        let name = kind.name();
+        let faulty = recovery.calls.faulty[kind];
+        let healthy = recovery.calls.healthy[kind];
+        lines.push(format!(
+            "  by {name:<7}  {faulty}, while {HEALTHY} got {healthy}"
         ));
     }
-    text + &match fault.returned {
-        Some(after) => format!(
-            "  traffic left it, and was back {} after its recovery\n",
-            since(after)
+
+    lines.push(match fault.returned {
+        Some(time) => format!(
+            "  traffic left it, and was back {} after its recovery",
+            duration(time)
         ),
-        None if fault.left => "  traffic left it, and is not back yet\n".to_owned(),
-        None => "  traffic was not seen to leave it; a longer run has more calls to compare\n"
-            .to_owned(),
+        None if fault.left => "  traffic left it, and is not back yet".to_owned(),
+        None => {
+            "  traffic was not seen to leave it; a longer run has more calls to compare".to_owned()
+        }
+    });
+    lines
+}
+
+fn describe_join(joined: &Joined, counts: &Counts) -> Vec<String> {
+    let startup = duration(joined.registered.duration_since(joined.begun));
+    let mut lines = vec![format!(
+        "new instance {NEW}: registered {startup} after the start of its process"
+    )];
+
+    let responses = counts.responses_of(NEW);
+    for kind in CallerKind::ALL {
+        let first_call = match responses.first[kind] {
+            Some(at) => {
+                // A call may arrive before the demo has read that the instance is registered.
+                let delay = at.saturating_duration_since(joined.registered);
+                format!("{} after its registration", duration(delay))
+            }
+            None => "none".to_owned(),
+        };
+        lines.push(format!("  by {:<7}  first call {first_call}", kind.name()));
+    }
+    lines
+}
+
+fn after(time: Option<Duration>) -> String {
+    match time {
+        Some(time) => format!("after {}", duration(time)),
+        None => "never".to_owned(),
     }
 }
 
-fn fate(life: &Afterlife) -> String {
-    let told =
-        |at: Option<Duration>| at.map_or("never".to_owned(), |at| format!("after {}", since(at)));
-    format!(
-        "ejected {}, critical in the registry {}",
-        told(life.aside_first),
-        told(life.out)
-    )
-}
-
-fn since(time: Duration) -> String {
+fn duration(time: Duration) -> String {
     if time < Duration::from_secs(1) {
         format!("{} ms", time.as_millis())
     } else {

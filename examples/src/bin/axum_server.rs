@@ -24,19 +24,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // The handler is installed first, so a signal during the start is not lost.
     let signal = callboard::signal::shutdown();
 
+    // With `--once` there are no other callers that need time to notice the end.
+    let mut drain = Drain::default();
+    if once {
+        drain.settle = Duration::ZERO;
+    }
+
     // It serves before it registers, so that callers can reach it as soon as they find it. Address,
     // port and id come from the listener; `/live` and `/ready` are added.
     let client = Client::from_env()?;
-    let settle = if once {
-        Duration::ZERO
-    } else {
-        Drain::default().settle
-    };
     let serving = serve(listener, app)
-        .drain(Drain {
-            settle,
-            ..Drain::default()
-        })
+        .drain(drain)
         .register(&client, Service::new("greeter").tags(["axum"]))
         .start()
         .await?;

@@ -19,21 +19,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // A balancer picks an endpoint for any protocol.
     let balancer = client.balancer("greeter", Policy::default())?;
-    println!(
-        "picked {}",
-        balancer.pick(&PickRequest::any())?.endpoint().id()
-    );
+    let picked = balancer.pick(&PickRequest::any())?;
+    println!("picked {}", picked.endpoint().id());
+    drop(picked);
 
     // HTTP calls pick and retry by themselves.
-    print!(
-        "{}",
-        client
-            .service("greeter")?
-            .get("/hello")
-            .send()?
-            .error_for_status()?
-            .text()?
-    );
+    let response = client.service("greeter")?.get("/hello").send()?;
+    print!("{}", response.error_for_status()?.text()?);
 
     let runs = client.kv_update("batch/runs", |runs: Option<u64>| runs.unwrap_or(0) + 1)?;
     println!("run number {runs}");

@@ -16,7 +16,7 @@ use callboard::balance::Policy;
 use callboard::call::HttpService;
 use callboard::{Client, Drain, Registered, Service};
 use http::{Method, Request};
-use http_body_util::{BodyExt, Empty};
+use http_body_util::Empty;
 use serde_json::{Value, json};
 
 #[tokio::main]
@@ -26,46 +26,53 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for (number, version) in ["v1", "v1", "v2"].into_iter().enumerate() {
         instances.push(instance(&client, number, version).await?);
     }
-    client
-        .watch("shop")?
+    let mut watch = client.watch("shop")?;
+    watch
         .ready(instances.len(), Duration::from_secs(10))
         .await?;
 
-    // Splits require the protocol HTTP; subsets select the versions.
-    write(
-        &client,
-        json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"}),
-    )
-    .await?;
-    let subsets = json!({"v1": {"Filter": "Service.Meta.version == v1"}, "v2": {"Filter": "Service.Meta.version == v2"}});
-    write(
-        &client,
-        json!({"Kind": "service-resolver", "Name": "shop", "Subsets": subsets}),
-    )
-    .await?;
+    define_versions(&client).await?;
     write(&client, split(100, 0)).await?;
 
     let shop = client.http::<Empty<Bytes>>("shop", Policy::RoundRobin)?;
     shop.rules_known(Duration::from_secs(10)).await;
     println!("canary at 0 %: {:?}", calls(&shop, 400).await?);
-    for (share, name) in [(5, "canary at 5 %"), (100, "canary at 100 %")] {
+
+    for share in [5, 100] {
         write(&client, split(100 - share, share)).await?;
-        // Callers receive the change within moments, without a restart.
+
+        // Callers receive the change within moments. The count begins when they have it.
         while !calls(&shop, 20).await?.contains_key("v2") {}
         while share == 100 && calls(&shop, 20).await?.contains_key("v1") {}
-        println!("{name}: {:?}", calls(&shop, 400).await?);
+        println!("canary at {share} %: {:?}", calls(&shop, 400).await?);
     }
     println!("failed calls: {}", shop.stats().counts().failures());
+
+    // No caller is left that needs time to notice.
+    let drain = Drain {
+        settle: Duration::ZERO,
+        ..Drain::default()
+    };
     for instance in instances {
-        let _ = instance
-            .drain(Drain {
-                settle: Duration::ZERO,
-                ..Drain::default()
-            })
-            .await;
+        // If deregistering fails, the registry removes the instance when its heartbeats stop.
+        _ = instance.drain(drain).await;
     }
     client.shutdown().await;
     Ok(())
+}
+
+/// Writes the config entries on which a split by version rests.
+async fn define_versions(client: &Client) -> Result<(), Box<dyn Error>> {
+    // Splits require the protocol HTTP.
+    let defaults = json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"});
+    write(client, defaults).await?;
+
+    let subsets = json!({
+        "v1": {"Filter": "Service.Meta.version == v1"},
+        "v2": {"Filter": "Service.Meta.version == v2"},
+    });
+    let resolver = json!({"Kind": "service-resolver", "Name": "shop", "Subsets": subsets});
+    write(client, resolver).await
 }
 
 fn split(v1: u32, v2: u32) -> Value {
@@ -74,18 +81,14 @@ fn split(v1: u32, v2: u32) -> Value {
 }
 
 async fn write(client: &Client, entry: Value) -> Result<(), Box<dyn Error>> {
-    let answer = client
+    let response = client
         .request(Method::PUT, "/v1/config", entry.to_string())
         .await?;
-    match answer.status.is_success() {
-        true => Ok(()),
-        false => Err(format!(
-            "{}: {}",
-            answer.status,
-            String::from_utf8_lossy(&answer.body)
-        )
-        .into()),
+    if !response.status.is_success() {
+        let text = String::from_utf8_lossy(&response.body);
+        return Err(format!("{}: {text}", response.status).into());
     }
+    Ok(())
 }
 
 /// Makes `count` calls and returns the number of responses per version.
@@ -95,11 +98,9 @@ async fn calls(
 ) -> Result<BTreeMap<String, usize>, Box<dyn Error>> {
     let mut versions = BTreeMap::new();
     for _ in 0..count {
-        let answer = shop.send(Request::get("/").body(Empty::new())?).await?;
-        let version = answer.into_body().collect().await?.to_bytes();
-        *versions
-            .entry(String::from_utf8_lossy(&version).into_owned())
-            .or_default() += 1;
+        let response = shop.send(Request::get("/").body(Empty::new())?).await?;
+        let version = response.into_body().text().await?;
+        *versions.entry(version).or_default() += 1;
     }
     Ok(versions)
 }
@@ -112,13 +113,9 @@ async fn instance(
 ) -> Result<Registered, Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
-    tokio::spawn(
-        axum::serve(
-            listener,
-            Router::new().route("/", get(move || async move { version })),
-        )
-        .into_future(),
-    );
+    let app = Router::new().route("/", get(move || async move { version }));
+    tokio::spawn(axum::serve(listener, app).into_future());
+
     let service = Service::new("shop")
         .id(format!("shop-{number}"))
         .address("127.0.0.1")

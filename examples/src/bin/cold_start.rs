@@ -27,17 +27,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client: Client = ClientBuilder::from_env().cache_dir(folder).build()?;
     let mut watch = client.watch(&service)?;
     let caller = client.http::<Empty<Bytes>>(&service, Policy::default())?;
+
     watch.ready(1, Duration::from_secs(10)).await?;
     let known = started.elapsed();
-    let answer = caller.send(Request::get("/").body(Empty::new())?).await?;
+    let response = caller.send(Request::get("/").body(Empty::new())?).await?;
     let called = started.elapsed();
+
     println!(
         "{} by {:?}; known after {:.1} ms, first call done after {:.1} ms",
-        answer.status(),
+        response.status(),
         watch.origin(),
         known.as_secs_f64() * 1e3,
         called.as_secs_f64() * 1e3
     );
+
     // Writes the cache file.
     client.shutdown().await;
     Ok(())

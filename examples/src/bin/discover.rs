@@ -5,9 +5,11 @@
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
+use std::sync::Arc;
 
 use callboard::Client;
-use callboard::catalog::{Change, Member};
+use callboard::catalog::{Change, Member, Snapshot};
+use callboard::watch::Watch;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -23,40 +25,44 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Waits for the first response, even if it is empty. Later calls wait for a change, by a
     // blocking query.
-    let mut before = watch.changed().await?;
+    let snapshot = watch.changed().await?;
     println!(
         "{name}: {} registered, {} healthy",
-        before.members().len(),
-        before.eligible_len()
+        snapshot.members().len(),
+        snapshot.eligible_len()
     );
-    for member in before.members() {
+    for member in snapshot.members() {
         show("present", member);
     }
 
-    if once {
-        client.shutdown().await;
-        return Ok(());
-    }
-    loop {
-        let now = tokio::select! {
-            now = watch.changed() => now?,
-            _ = tokio::signal::ctrl_c() => break,
-        };
-        // Snapshots are complete and immutable; the difference between two is what changed.
-        let change = Change::between(&before, &now);
-        change.added.iter().for_each(|member| show("came", member));
-        change
-            .updated
-            .iter()
-            .for_each(|member| show("changed", member));
-        change
-            .removed
-            .iter()
-            .for_each(|member| show("went", member));
-        before = now;
+    if !once {
+        show_changes(&mut watch, snapshot).await?;
     }
     client.shutdown().await;
     Ok(())
+}
+
+/// Prints every change after the snapshot `before`, until Ctrl-C.
+async fn show_changes(watch: &mut Watch, mut before: Arc<Snapshot>) -> Result<(), Box<dyn Error>> {
+    loop {
+        let now = tokio::select! {
+            now = watch.changed() => now?,
+            _ = tokio::signal::ctrl_c() => return Ok(()),
+        };
+
+        // Snapshots are complete and immutable; the difference between two is what changed.
+        let change = Change::between(&before, &now);
+        for member in &change.added {
+            show("came", member);
+        }
+        for member in &change.updated {
+            show("changed", member);
+        }
+        for member in &change.removed {
+            show("went", member);
+        }
+        before = now;
+    }
 }
 
 fn show(what: &str, member: &Member) {

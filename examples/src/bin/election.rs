@@ -34,9 +34,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let candidate = client.election("app/leader");
     let second = tokio::spawn(async move { candidate.campaign("10.0.0.8:8080").await });
     println!("leader: {}", leader(&mut observed, None).await?);
-    let before = Some(first.token());
+
+    let first_token = first.token();
     first.release().await?;
-    println!("leader: {}", leader(&mut observed, before).await?);
+    println!(
+        "leader: {}",
+        leader(&mut observed, Some(first_token)).await?
+    );
+
     second.await??.release().await?;
     client.shutdown().await;
     Ok(())
@@ -47,13 +52,11 @@ async fn leader(
     observed: &mut WatchedValue<Leadership>,
     after: Option<FencingToken>,
 ) -> Result<String, Box<dyn Error>> {
-    let is_later = |seen: &Leadership| {
-        seen.leader
-            .as_ref()
-            .is_some_and(|leader| Some(leader.token) > after)
-    };
-    let seen = observed.wait_for(is_later).await?;
-    let leader = seen.leader.as_ref().ok_or("waited for a leader")?;
+    // `None` is less than every token.
+    let leadership = observed
+        .wait_for(|now| now.leader.as_ref().map(|leader| leader.token) > after)
+        .await?;
+    let leader = leadership.leader.as_ref().ok_or("waited for a leader")?;
     Ok(String::from_utf8_lossy(&leader.value).into_owned())
 }
 

@@ -22,6 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // The handler is installed first, so a signal during the start is not lost.
     let shutdown = callboard::signal::shutdown();
     let client = Client::from_env()?;
+
     if std::env::args().any(|argument| argument == "--serve") {
         let server = start(&client).await?;
         println!("serving");
@@ -30,6 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         client.shutdown().await;
         return Ok(());
     }
+
     let servers = [start(&client).await?, start(&client).await?];
 
     // A channel for any client that tonic generates. Each call picks an instance, although
@@ -37,13 +39,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let channel = Channel::of(&client, "users", Policy::RoundRobin)?;
     let mut users = HealthClient::new(channel);
     for _ in 0..10 {
-        let answer = users
-            .check(HealthCheckRequest {
-                service: String::new(),
-            })
-            .await?;
-        println!("answer: {}", answer.into_inner().status().as_str_name());
+        let response = users.check(HealthCheckRequest::default()).await?;
+        println!("answer: {}", response.into_inner().status().as_str_name());
     }
+
     for server in servers {
         println!("a server handled {} calls", stop(server).await?);
     }
@@ -55,6 +54,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn start(client: &Client) -> Result<Serving, Box<dyn Error>> {
     let listener = TcpListener::bind("0.0.0.0:0").await?;
     let (_, health) = tonic_health::server::health_reporter();
+
     // Callers of a real service need the default time to learn that the instance leaves.
     let drain = Drain {
         settle: Duration::ZERO,

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::routing::get;
 use bytes::Bytes;
 use callboard::balance::{Policy, hash};
 use callboard::tower::{HashKey, HttpService};
 use callboard::{Client, Drain, Registered, Service};
 use http::Request;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::Empty;
 use parking_lot::Mutex;
 
 const CACHES: u32 = 5;
@@ -58,30 +58,32 @@ async fn compare_hits(
         .await?;
     let service = client.http(name, policy)?;
 
+    // The first round only fills the caches.
     read_all(&service).await?;
-    let before = read_all(&service).await?;
+    let hits_before = read_all(&service).await?;
 
-    if let Some(leaver) = caches.pop() {
-        let _ = leaver
-            .drain(Drain {
-                settle: Duration::ZERO,
-                ..Drain::default()
-            })
-            .await;
+    // The next round must not begin before this client knows that the cache is gone.
+    if let Some(cache) = caches.pop() {
+        remove(cache).await;
     }
     while watch.snapshot().eligible_len() >= CACHES {
         watch.changed().await?;
     }
-    let after = read_all(&service).await?;
+    let hits_after = read_all(&service).await?;
+
     for cache in caches {
-        let _ = cache
-            .drain(Drain {
-                settle: Duration::ZERO,
-                ..Drain::default()
-            })
-            .await;
+        remove(cache).await;
     }
-    Ok((before, after))
+    Ok((hits_before, hits_after))
+}
+
+async fn remove(cache: Registered) {
+    let drain = Drain {
+        settle: Duration::ZERO,
+        ..Drain::default()
+    };
+    // If deregistering fails, the registry removes the instance when its heartbeats stop.
+    _ = cache.drain(drain).await;
 }
 
 /// Reads every key once and returns the number of cache hits.
@@ -94,14 +96,11 @@ async fn read_all(service: &HttpService<Empty<Bytes>>) -> Result<u32, Box<dyn Er
         request
             .extensions_mut()
             .insert(HashKey(hash::key(key.as_bytes())));
-        let answer = service
-            .send(request)
-            .await?
-            .into_body()
-            .collect()
-            .await?
-            .to_bytes();
-        warm += u32::from(answer == "warm");
+
+        let response = service.send(request).await?;
+        if response.into_body().text().await? == "warm" {
+            warm += 1;
+        }
     }
     Ok(warm)
 }
@@ -110,18 +109,22 @@ async fn read_all(service: &HttpService<Empty<Bytes>>) -> Result<u32, Box<dyn Er
 async fn cache(client: &Client, name: &str, number: u32) -> Result<Registered, Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
-    let seen = Arc::new(Mutex::new(HashSet::new()));
-    let answer = move |Path(key): Path<String>| async move {
-        if seen.lock().insert(key) {
-            "cold"
-        } else {
-            "warm"
-        }
-    };
-    tokio::spawn(axum::serve(listener, Router::new().route("/{key}", get(answer))).into_future());
+    let app = Router::new()
+        .route("/{key}", get(read_key))
+        .with_state(Keys::default());
+    tokio::spawn(axum::serve(listener, app).into_future());
+
     let service = Service::new(name)
         .id(format!("{name}-{number}"))
         .address("127.0.0.1")
         .port(port);
     Ok(client.register(service).await?)
+}
+
+/// The keys that a cache has served.
+type Keys = Arc<Mutex<HashSet<String>>>;
+
+async fn read_key(State(keys): State<Keys>, Path(key): Path<String>) -> &'static str {
+    let is_new = keys.lock().insert(key);
+    if is_new { "cold" } else { "warm" }
 }

@@ -38,16 +38,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Draining: the check becomes critical, callers get time to notice, calls in flight finish,
     // then the instance is deregistered.
-    let drain = if once {
-        Drain {
-            settle: Duration::ZERO,
-            ..Drain::default()
-        }
-    } else {
-        Drain::default()
-    };
+    let mut drain = Drain::default();
+    if once {
+        drain.settle = Duration::ZERO;
+    }
     let drained = me.drain(drain).await;
     client.shutdown().await;
+
     if !drained.deregistered {
         return Err(
             "deregistering failed; the registry removes the instance when its heartbeats are \

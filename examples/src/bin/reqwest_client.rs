@@ -21,18 +21,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let web = ClientBuilder::new(reqwest::Client::new())
         .with(Balance::new(&client))
         .build();
+
     for turn in 1..=5 {
-        let answer = web
+        let response = web
             .get(format!("http://{name}/hello"))
             .send()
             .await?
             .error_for_status()?;
         println!(
             "call {turn}: {}, {}",
-            answer.status(),
-            answer.text().await?.trim_end()
+            response.status(),
+            response.text().await?.trim_end()
         );
     }
+
     client.shutdown().await;
     println!("done: 5 calls to {name}");
     Ok(())

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -32,14 +33,10 @@ async fn main() -> Result<()> {
     beside_pong.ready().await?;
 
     // The services would do the same: plain HTTP to a localhost port.
-    println!(
-        "ping calls its sidecar: {}",
-        call(&beside_ping.upstream, "/").await?.1.trim_end()
-    );
-    println!(
-        "pong calls its sidecar: {}",
-        call(&beside_pong.upstream, "/").await?.1.trim_end()
-    );
+    let (_, from_pong) = call(&beside_ping.upstream, "/").await?;
+    println!("ping calls its sidecar: {}", from_pong.trim_end());
+    let (_, from_ping) = call(&beside_pong.upstream, "/").await?;
+    println!("pong calls its sidecar: {}", from_ping.trim_end());
 
     beside_ping.stop().await?;
     beside_pong.stop().await?;
@@ -64,24 +61,15 @@ struct Sidecar {
 }
 
 impl Sidecar {
+    /// Starts a sidecar that registers `service`, and forwards a free local port to `upstream`.
     async fn start(service: &str, port: u16, upstream: &str) -> Result<Self> {
         let program = std::env::current_exe()?.with_file_name("callboard-sidecar");
         let mut child = Command::new(program)
-            .args([
-                "--service",
-                service,
-                "--port",
-                &port.to_string(),
-                "--address",
-                "127.0.0.1",
-                "--check-tcp",
-            ])
-            .args([
-                "--upstream",
-                &format!("{upstream}=127.0.0.1:0"),
-                "--settle",
-                "0s",
-            ])
+            .args(["--service", service, "--port", &port.to_string()])
+            .args(["--address", "127.0.0.1", "--check-tcp"])
+            .args(["--upstream", &format!("{upstream}=127.0.0.1:0")])
+            // At the end, no caller is left that needs time to notice.
+            .args(["--settle", "0s"])
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .kill_on_drop(true)
@@ -92,23 +80,16 @@ impl Sidecar {
                      callboard-sidecar`"
                 )
             })?;
-        // The first line of its output contains its addresses.
+
+        // The first line of its output contains the addresses that it has bound.
         let stdout = child.stdout.take().ok_or("standard output is not piped")?;
-        let line = BufReader::new(stdout)
-            .lines()
-            .next_line()
-            .await?
-            .ok_or("the sidecar exited at its start")?;
-        let said: Value = serde_json::from_str(&line)?;
-        let address = |value: &Value| {
-            value
-                .as_str()
-                .map(str::to_owned)
-                .ok_or("the sidecar printed no address")
-        };
+        let line = BufReader::new(stdout).lines().next_line().await?;
+        let addresses: Value =
+            serde_json::from_str(&line.ok_or("the sidecar exited at its start")?)?;
+
         Ok(Self {
-            admin: address(&said["admin"])?,
-            upstream: address(&said["upstreams"][upstream])?,
+            admin: address(&addresses["admin"])?,
+            upstream: address(&addresses["upstreams"][upstream])?,
             child,
         })
     }
@@ -126,37 +107,36 @@ impl Sidecar {
 
     /// Stops the sidecar, which drains first.
     async fn stop(&mut self) -> Result<()> {
-        if let Some(pid) = self
-            .child
-            .id()
-            .and_then(|id| rustix::process::Pid::from_raw(id.cast_signed()))
-        {
-            rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
+        let id = self.child.id();
+        if let Some(pid) = id.and_then(|id| Pid::from_raw(id.cast_signed())) {
+            kill_process(pid, Signal::TERM)?;
         }
-        let ended = self.child.wait().await?;
-        if ended.success() {
-            Ok(())
-        } else {
-            Err(format!("a sidecar exited with {ended}").into())
+
+        let status = self.child.wait().await?;
+        if !status.success() {
+            return Err(format!("a sidecar exited with {status}").into());
         }
+        Ok(())
     }
 }
 
+fn address(value: &Value) -> Result<String> {
+    let address = value.as_str().ok_or("the sidecar printed no address")?;
+    Ok(address.to_owned())
+}
+
+/// Sends a plain GET request, and returns the status and the body of the response.
 async fn call(address: &str, path: &str) -> Result<(StatusCode, String)> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(TcpStream::connect(address).await?))
-            .await?;
+    let stream = TokioIo::new(TcpStream::connect(address).await?);
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     tokio::spawn(connection);
-    let answer = sender
-        .send_request(
-            Request::get(path)
-                .header("host", address)
-                .body(Empty::<Bytes>::new())?,
-        )
-        .await?;
-    let status = answer.status();
-    Ok((
-        status,
-        String::from_utf8(answer.into_body().collect().await?.to_bytes().into())?,
-    ))
+
+    let request = Request::get(path)
+        .header("host", address)
+        .body(Empty::<Bytes>::new())?;
+    let response = sender.send_request(request).await?;
+
+    let status = response.status();
+    let body = response.into_body().collect().await?.to_bytes();
+    Ok((status, String::from_utf8(body.into())?))
 }

@@ -32,21 +32,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // registry.
     for turn in 1..=5 {
         let request = Request::get("/hello").body(Empty::new())?;
+        let ready = service.ready().await.map_err(text)?;
         // The error contains the endpoints that were tried, and why each attempt failed.
-        let answer = service
-            .ready()
-            .await
-            .map_err(text)?
-            .call(request)
-            .await
-            .map_err(text)?;
-        let status = answer.status();
-        let body = answer.into_body().collect().await?.to_bytes();
+        let response = ready.call(request).await.map_err(text)?;
+
+        let status = response.status();
+        let body = response.into_body().collect().await?.to_bytes();
         println!(
             "call {turn}: {status}, {}",
             String::from_utf8_lossy(&body).trim_end()
         );
     }
+
     client.shutdown().await;
     println!("done: 5 calls to {name}");
     Ok(())

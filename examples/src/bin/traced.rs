@@ -30,6 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     } else {
         checkout(&client).await
     };
+
     client.shutdown().await;
     // Sends the last batch.
     provider.shutdown()?;
@@ -43,6 +44,7 @@ fn export_spans(service: &'static str) -> Result<SdkTracerProvider, Box<dyn Erro
         .with_resource(Resource::builder().with_service_name(service).build())
         .with_batch_exporter(SpanExporter::builder().with_http().build()?)
         .build();
+
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer(service));
     let filter = EnvFilter::builder()
         .with_default_directive(LevelFilter::INFO.into())

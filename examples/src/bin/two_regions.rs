@@ -24,41 +24,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .ok_or("usage: two_regions HTTP_ADDRESS_IN_THE_OTHER_DATACENTER")?;
     let near = Client::from_env()?;
     let far = Client::builder().server(other).build()?;
-    let datacenter = far
-        .catalog_datacenters()
-        .await?
-        .into_iter()
-        .next()
-        .ok_or("no datacenter is listed")?;
-    let [first, second] = [
-        instance(&near, "near").await?,
-        instance(&near, "near").await?,
-    ];
+
+    // A node lists its own datacenter first.
+    let datacenters = far.catalog_datacenters().await?;
+    let far_datacenter = datacenters.first().ok_or("no datacenter is listed")?;
+
+    let first = instance(&near, "near").await?;
+    let second = instance(&near, "near").await?;
     let remote = [instance(&far, "far").await?, instance(&far, "far").await?];
+    spill_over_to(&near, far_datacenter).await?;
 
-    // A region needs two instances for all calls. Calls return within 3 s instead of the default 30
-    // s.
-    let rule = json!({"Kind": "service-resolver", "Name": "checkout", "Failover": {"*": {"Datacenters": [datacenter]}},
-        "Meta": {"callboard-spill-instances": "2", "callboard-spill-return-seconds": "3"}});
-    let answer = near
-        .request(Method::PUT, "/v1/config", rule.to_string())
-        .await?;
-    if !answer.status.is_success() {
-        return Err(String::from_utf8_lossy(&answer.body).into());
-    }
-    for name in [
-        "checkout".to_owned(),
-        format!("checkout.service.{datacenter}.consul"),
-    ] {
-        near.watch(&name)?.ready(2, Duration::from_secs(10)).await?;
-    }
-
+    // Each range is the share of the calls, in percent, that the other region should get.
     let checkout = near.http("checkout", Policy::default())?;
     call_until(&checkout, "two local instances", 0..=0).await?;
     drain(first).await;
     call_until(&checkout, "one local instance", 35..=65).await?;
     drain(second).await;
     call_until(&checkout, "no local instance", 100..=100).await?;
+
     let local = [
         instance(&near, "near").await?,
         instance(&near, "near").await?,
@@ -70,6 +53,32 @@ async fn main() -> Result<(), Box<dyn Error>> {
         drain(instance).await;
     }
     tokio::join!(near.shutdown(), far.shutdown());
+    Ok(())
+}
+
+/// Lets calls spill over to another datacenter, and waits until the client knows the instances of
+/// both.
+async fn spill_over_to(client: &Client, datacenter: &str) -> Result<(), Box<dyn Error>> {
+    // A region needs two instances for all calls. Calls return within 3 s; the default is 30 s.
+    let resolver = json!({
+        "Kind": "service-resolver",
+        "Name": "checkout",
+        "Failover": {"*": {"Datacenters": [datacenter]}},
+        "Meta": {"callboard-spill-instances": "2", "callboard-spill-return-seconds": "3"},
+    });
+    let response = client
+        .request(Method::PUT, "/v1/config", resolver.to_string())
+        .await?;
+    if !response.status.is_success() {
+        return Err(String::from_utf8_lossy(&response.body).into());
+    }
+
+    for name in ["checkout", &format!("checkout.service.{datacenter}.consul")] {
+        client
+            .watch(name)?
+            .ready(2, Duration::from_secs(10))
+            .await?;
+    }
     Ok(())
 }
 
@@ -96,28 +105,21 @@ async fn call_until(
 async fn instance(client: &Client, region: &'static str) -> Result<Registered, Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
-    tokio::spawn(
-        axum::serve(
-            listener,
-            Router::new().route("/", get(move || async move { region })),
-        )
-        .into_future(),
-    );
-    Ok(client
-        .register(
-            Service::new("checkout")
-                .id(format!("checkout-{port}"))
-                .address("127.0.0.1")
-                .port(port),
-        )
-        .await?)
+    let app = Router::new().route("/", get(move || async move { region }));
+    tokio::spawn(axum::serve(listener, app).into_future());
+
+    let service = Service::new("checkout")
+        .id(format!("checkout-{port}"))
+        .address("127.0.0.1")
+        .port(port);
+    Ok(client.register(service).await?)
 }
 
 async fn drain(instance: Registered) {
-    let _ = instance
-        .drain(Drain {
-            settle: Duration::from_millis(100),
-            ..Drain::default()
-        })
-        .await;
+    let drain = Drain {
+        settle: Duration::from_millis(100),
+        ..Drain::default()
+    };
+    // If deregistering fails, the registry removes the instance when its heartbeats stop.
+    _ = instance.drain(drain).await;
 }

@@ -47,6 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "kept: {:?}, because the new value is unreadable",
         kept.value
     );
+
     client.shutdown().await;
     Ok(())
 }

@@ -21,6 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let shutdown = callboard::signal::shutdown();
     let client = Client::from_env()?;
     let primary = web::Data::new(client.service("primary.stock.service.consul")?);
+
     let server = HttpServer::new(move || {
         App::new()
             .app_data(primary.clone())
@@ -33,14 +34,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let handle = server.handle();
     let serving = actix_web::rt::spawn(server);
 
-    let me = client
-        .register(
-            Service::new("shop")
-                .address("127.0.0.1")
-                .port(address.port()),
-        )
-        .await?;
+    let service = Service::new("shop")
+        .address("127.0.0.1")
+        .port(address.port());
+    let me = client.register(service).await?;
     println!("{address}");
+
     shutdown.await;
     me.drain_with(Drain::default(), async { handle.stop(true).await })
         .await;

@@ -54,10 +54,9 @@ async fn main() -> Result<(), Error> {
     let primary =
         Client::from_env()?.balancer("primary.redis.service.consul", Policy::default())?;
     // A replica is of no use for writes, so its connections end without a grace period.
-    let pool = Pool::builder(Primary(
-        Connector::new(primary).removed_grace(Duration::ZERO),
-    ))
-    .build()?;
+    let connector = Connector::new(primary).removed_grace(Duration::ZERO);
+    let pool = Pool::builder(Primary(connector)).build()?;
+
     loop {
         match visit(&pool).await {
             Ok(visits) => println!("visits: {visits}"),

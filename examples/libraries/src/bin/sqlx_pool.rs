@@ -49,14 +49,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let primary =
         Client::from_env()?.balancer("primary.postgres.service.consul", Policy::default())?;
     let primary = Connector::new(primary).removed_grace(Duration::ZERO);
+
+    // Only this user can reach the socket. PostgreSQL's clients derive its name from the port.
     let directory = tempfile::Builder::new()
         .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
         .tempdir()?;
     let listener = UnixListener::bind(directory.path().join(".s.PGSQL.5432"))?;
+
     // The pool tests a connection before it hands it out, and replaces those that the SDK has
     // ended.
     let pool =
         PgPool::connect_lazy_with(PgConnectOptions::new().socket(directory.path()).port(5432));
+
     tokio::select! {
         result = accept(listener, primary) => result?,
         () = query(pool) => {}

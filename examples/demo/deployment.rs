@@ -34,20 +34,21 @@ pub(crate) const RELEASED: &str = "hello-g";
 /// How long the sidecar and the SDK may take to find the instances.
 const READY_LIMIT: Duration = Duration::from_secs(30);
 /// How many bytes of each log are printed after a failure.
-const LOG_SHOWN: usize = 2_000;
+const LOG_BYTES_SHOWN: usize = 2_000;
 
 /// The running processes.
-pub(crate) struct Stage {
+pub(crate) struct Deployment {
     programs: Programs,
     folder: TempDir,
-    open: Option<Open>,
+    /// The SDK client of this process, once everything has started.
+    client: Option<Client>,
     // In the order of their start; they are stopped in reverse order.
     running: Vec<Program>,
 }
 
 /// The addresses and handles that the callers need.
 #[derive(Clone)]
-pub(crate) struct Open {
+pub(crate) struct Handles {
     /// The `host:port` of the control node.
     pub(crate) control: String,
     /// The `host:port` at which the sidecar forwards to the service.
@@ -62,7 +63,7 @@ pub(crate) struct Open {
     pub(crate) watch: Watch,
 }
 
-impl Stage {
+impl Deployment {
     pub(crate) fn new(programs: Programs) -> Result<Self, Error> {
         let folder = tempfile::Builder::new()
             .prefix("callboard-demo-")
@@ -70,132 +71,128 @@ impl Stage {
         Ok(Self {
             programs,
             folder,
-            open: None,
+            client: None,
             running: Vec::new(),
         })
     }
 
     /// Starts everything. Returns when the service is reachable through the SDK and through the
     /// sidecar.
-    pub(crate) async fn open(&mut self) -> Result<(), Error> {
-        let mut command = Command::new(self.programs.control());
-        command
-            .args([
-                "agent",
-                "-server",
-                "-bootstrap",
-                "-node",
-                "demo",
-                "-bind",
-                "127.0.0.1",
-            ])
-            .args([
-                "-server-port",
-                "0",
-                "-serf-lan-port",
-                "0",
-                "-serf-wan-port",
-                "-1",
-            ])
-            .args(["-http-port", "0", "-dns-port", "0", "-data-dir"])
-            .arg(self.folder.path().join("data"));
-        let said = self.start("control", command).await?;
-        let control = text(&said["http"])?;
-
+    pub(crate) async fn start(&mut self) -> Result<Handles, Error> {
+        // Every program chooses a free port, so each must run before those that need its address.
+        let control = self.start_control_node().await?;
         let mut instances = Vec::new();
         for id in FIRST {
-            instances.push((id, self.instance(id, &control).await?));
+            instances.push((id, self.start_instance(id, &control).await?));
         }
 
-        let configuration = self.folder.path().join("sidecar.json");
-        std::fs::write(&configuration, load::sidecar_configuration().to_string())?;
-        let mut command = Command::new(self.programs.sidecar());
-        command
-            .arg("--config")
-            .arg(configuration)
-            .env("CALLBOARD_CALLER", "by-sidecar");
-        command.args([
-            "--control",
-            &format!("http://{control}"),
-            "--upstream",
-            &format!("{SERVICE}=127.0.0.1:0"),
-        ]);
-        command.args(["--admin", "127.0.0.1:0", "--settle", "0s", "--drain", "1s"]);
-        let said = self.start("sidecar", command).await?;
-        let admin = text(&said["admin"])?;
-        let upstream = text(&said["upstreams"][SERVICE])?;
+        let addresses = self.start_sidecar(&control).await?;
+        let admin = address(&addresses["admin"])?;
+        let upstream = address(&addresses["upstreams"][SERVICE])?;
 
+        // The caller's name and the timing of calls are for the console.
         let client = Client::builder()
             .server(&control)
             .caller("by-sdk")
             .time_calls(true)
             .build()?;
         let mut watch = client.watch(SERVICE)?;
+
+        // A call that failed only because it came too early would count against the demo.
         watch.ready(FIRST.len(), READY_LIMIT).await?;
-        let ready = async {
-            while !load::is_ready(&admin).await {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        tokio::time::timeout(READY_LIMIT, ready)
+        tokio::time::timeout(READY_LIMIT, until_ready(&admin))
             .await
-            .map_err(|_| "the sidecar did not become ready")?;
-        self.open = Some(Open {
+            .map_err(|_elapsed| "the sidecar did not become ready")?;
+
+        self.client = Some(client.clone());
+        Ok(Handles {
             control,
             upstream,
             admin,
             instances,
             client,
             watch,
-        });
-        Ok(())
+        })
     }
 
-    /// Returns what the callers need.
-    pub(crate) fn ways(&self) -> Result<Open, Error> {
-        self.open
-            .clone()
-            .ok_or_else(|| "the demo has not started".into())
+    /// Starts a single server, and returns the `host:port` of its HTTP API.
+    async fn start_control_node(&mut self) -> Result<String, Error> {
+        let mut command = Command::new(self.programs.control());
+        command
+            .args(["agent", "-server", "-bootstrap"])
+            .args(["-node", "demo", "-bind", "127.0.0.1"])
+            .args(["-server-port", "0", "-serf-lan-port", "0"])
+            .args(["-serf-wan-port", "-1"])
+            .args(["-http-port", "0", "-dns-port", "0"])
+            .arg("-data-dir")
+            .arg(self.folder.path().join("data"));
+
+        let addresses = self.start_program("control", command).await?;
+        address(&addresses["http"])
+    }
+
+    /// Starts the sidecar, and returns the addresses that it prints.
+    async fn start_sidecar(&mut self, control: &str) -> Result<Value, Error> {
+        let configuration = self.folder.path().join("sidecar.json");
+        std::fs::write(&configuration, load::sidecar_configuration().to_string())?;
+
+        let mut command = Command::new(self.programs.sidecar());
+        command
+            .arg("--config")
+            .arg(configuration)
+            .args(["--control", &format!("http://{control}")])
+            .args(["--upstream", &format!("{SERVICE}=127.0.0.1:0")])
+            .args(["--admin", "127.0.0.1:0", "--settle", "0s", "--drain", "1s"])
+            .env("CALLBOARD_CALLER", "by-sidecar");
+        self.start_program("sidecar", command).await
     }
 
     /// Starts an instance. Returns its `host:port` when it is registered.
-    pub(crate) async fn instance(&mut self, id: &str, control: &str) -> Result<String, Error> {
+    pub(crate) async fn start_instance(
+        &mut self,
+        id: &str,
+        control: &str,
+    ) -> Result<String, Error> {
         let mut command = Command::new(&self.programs.demo);
         command
             .args(["instance", id])
             .env("CALLBOARD_HTTP_ADDR", control);
-        let port = self.start(id, command).await?["port"]
+
+        let printed = self.start_program(id, command).await?;
+        let port = printed["port"]
             .as_u64()
             .ok_or("an instance did not print its port")?;
         Ok(format!("127.0.0.1:{port}"))
     }
 
     /// Runs `callboard release` for the service.
-    pub(crate) async fn release(&self, subcommand: &str, flags: &str) -> Result<(), Error> {
+    pub(crate) async fn release(
+        &self,
+        control: &str,
+        subcommand: &str,
+        flags: &str,
+    ) -> Result<(), Error> {
         let mut command = Command::new(self.programs.control());
         command
-            .args([
-                "release",
-                subcommand,
-                SERVICE,
-                "-http-addr",
-                &self.ways()?.control,
-            ])
-            .args(flags.split(' '));
-        let output = command.env_clear().output().await?;
-        if output.status.success() {
-            Ok(())
-        } else {
-            Err(String::from_utf8_lossy(&output.stderr).into())
+            .args(["release", subcommand, SERVICE, "-http-addr", control])
+            .args(flags.split(' '))
+            // The user's variables, such as a token, are meant for another cluster.
+            .env_clear();
+
+        let output = command.output().await?;
+        if !output.status.success() {
+            return Err(String::from_utf8_lossy(&output.stderr).into());
         }
+        Ok(())
     }
 
-    async fn start(&mut self, name: &str, command: Command) -> Result<Value, Error> {
+    /// Starts a program, and returns the line of JSON that it prints when it is ready.
+    async fn start_program(&mut self, name: &str, command: Command) -> Result<Value, Error> {
         let mut program = Program::start(name, command, self.folder.path())?;
-        let said = program.said().await;
+        let printed = program.startup_line().await;
         // Added even if it printed nothing, so that it is stopped with the others.
         self.running.push(program);
-        said
+        printed
     }
 
     /// Kills a program with SIGKILL and returns the time.
@@ -219,17 +216,17 @@ impl Stage {
                 continue;
             };
             if !log.is_empty() {
-                let shown = String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_SHOWN)..])
-                    .into_owned();
-                screen::print_error(&format!("--- {}\n{}", program.name, shown.trim_end()));
+                let start = log.len().saturating_sub(LOG_BYTES_SHOWN);
+                let tail = String::from_utf8_lossy(&log[start..]);
+                screen::print_error(&format!("--- {}\n{}", program.name, tail.trim_end()));
             }
         }
     }
 
     /// Stops everything and removes the directory.
-    pub(crate) async fn close(mut self) {
-        if let Some(open) = self.open.take() {
-            open.client.shutdown().await;
+    pub(crate) async fn stop(mut self) {
+        if let Some(client) = self.client.take() {
+            client.shutdown().await;
         }
         while let Some(program) = self.running.pop() {
             program.end().await;
@@ -237,7 +234,13 @@ impl Stage {
     }
 }
 
-fn text(value: &Value) -> Result<String, Error> {
+async fn until_ready(admin: &str) {
+    while !load::is_ready(admin).await {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn address(value: &Value) -> Result<String, Error> {
     value
         .as_str()
         .map(str::to_owned)
