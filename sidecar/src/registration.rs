@@ -29,12 +29,12 @@ const OWN_META_MAX: usize = 59;
 
 /// Whether the application is ready; shared with the admin port.
 #[derive(Clone)]
-pub(crate) struct RegistrationState {
+pub(crate) struct ApplicationReadiness {
     reason: watch::Receiver<Option<String>>,
     is_critical: Arc<AtomicBool>,
 }
 
-impl RegistrationState {
+impl ApplicationReadiness {
     /// The reason why the application is not registered, if there is one.
     pub(crate) fn unready(&self) -> Option<String> {
         self.reason.borrow().clone()
@@ -123,8 +123,8 @@ impl Registration {
     }
 
     /// The state for the admin port.
-    pub(crate) fn state(&self) -> RegistrationState {
-        RegistrationState {
+    pub(crate) fn state(&self) -> ApplicationReadiness {
+        ApplicationReadiness {
             reason: self.reason.subscribe(),
             is_critical: Arc::clone(&self.is_critical),
         }

@@ -199,7 +199,7 @@ async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result
 /// Waits forever if the time is zero.
 async fn pause(time: Duration) {
     if time.is_zero() {
-        std::future::pending().await;
+        std::future::pending::<()>().await;
     } else {
         tokio::time::sleep(time).await;
     }

@@ -169,7 +169,7 @@ fn a_good_release_keeps_the_failover_and_leaves_nothing_behind() {
         (Some(own), "/release-old dc2/ dc2/release-old"),
     ] {
         let mut web = Web::with(&["1"]);
-        for entry in resolver {
+        if let Some(entry) = resolver {
             web.configure("resolver", entry);
         }
         let before = web.0.global_rows();

@@ -23,7 +23,7 @@ use super::response::{Body, json, text, with_type};
 use super::state;
 use crate::clients::request_body::RequestBody;
 use crate::ports::socket::{Listener, Socket};
-use crate::registration::RegistrationState;
+use crate::registration::ApplicationReadiness;
 use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
 use crate::worker::{ShutdownPhase, Worker};
@@ -42,7 +42,7 @@ pub(crate) struct Admin {
     /// The workers.
     pub(crate) workers: Vec<Arc<Worker>>,
     /// The local application's registration.
-    pub(crate) registration: RegistrationState,
+    pub(crate) registration: ApplicationReadiness,
     /// The phase of the shutdown.
     pub(crate) phase: watch::Receiver<ShutdownPhase>,
     /// User events, for the local application.

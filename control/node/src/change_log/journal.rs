@@ -112,7 +112,7 @@ impl CheckRows {
             None
         };
         self.by_id.insert(row.id, Arc::new(row));
-        for id in surplus {
+        if let Some(id) = surplus {
             self.remove(id);
         }
         while self.by_id.len() > CHECKS_MAX || self.bytes > OUTPUTS_MAX {
