@@ -53,7 +53,7 @@ pub enum Reply {
         meta: ReadMeta,
         /// Whether there was no row.
         empty: bool,
-        /// Whether the rows remove this many endpoints that the leader must confirm it and the
+        /// Whether the rows remove so many endpoints that the leader must confirm it and the
         /// removal must be checked.
         suspicious: bool,
     },
@@ -95,7 +95,7 @@ enum Mode {
     /// Wait for a change.
     Follow,
     /// Request the current rows: at the start, and after an error.
-    Look,
+    Fetch,
     /// Request the current rows from the leader, and publish them regardless of their index.
     Confirm,
 }
@@ -118,7 +118,7 @@ impl BlockingQuery {
         Self {
             settings,
             seen: Index::ZERO,
-            mode: Mode::Look,
+            mode: Mode::Fetch,
             failures: 0,
             ordered: true,
         }
@@ -148,21 +148,22 @@ impl BlockingQuery {
     /// Returns the parameters of the next request.
     #[must_use]
     pub fn question(&self) -> QueryParameters {
-        let default = if self.settings.stale {
+        let configured = if self.settings.stale {
             Consistency::Stale
         } else {
             Consistency::Leader
         };
+
         match self.mode {
             Mode::Follow => QueryParameters {
                 index: Some(self.seen),
                 wait: Some(self.settings.wait),
-                consistency: default,
+                consistency: configured,
             },
-            Mode::Look => QueryParameters {
+            Mode::Fetch => QueryParameters {
                 index: None,
                 wait: None,
-                consistency: default,
+                consistency: configured,
             },
             Mode::Confirm => QueryParameters {
                 index: None,
@@ -175,58 +176,53 @@ impl BlockingQuery {
     /// Decides what a response means. `holding`: whether endpoints are published. `random` is any
     /// random number.
     pub fn reply(&mut self, reply: Reply, holding: bool, random: u32) -> Step {
-        match reply {
-            Reply::Failed => self.fail(random),
-            Reply::Refused => {
-                self.failures = self.failures.saturating_add(1);
-                self.look();
-                let pause = self.settings.refused_pause;
-                Step::Retry(pause - pause.mul_f64(0.25 * f64::from(random) / f64::from(u32::MAX)))
-            }
-            Reply::Rows { meta, .. } if meta.index == Index::ZERO => self.fail(random),
-            // A lagging server without a leader cannot confirm anything, and another one may have a
-            // leader at any moment.
-            Reply::Rows { meta, .. }
-                if self.ordered && meta.index < self.seen && !meta.known_leader =>
-            {
-                self.failures = self.failures.saturating_add(1);
-                self.look();
-                Step::Retry(
-                    self.settings
-                        .backoff
-                        .delay(self.failures, random)
-                        .min(LEADERLESS_PAUSE_MAX),
-                )
+        let (meta, empty, suspicious) = match reply {
+            Reply::Failed => return Step::Retry(self.backoff_after_failure(random)),
+            Reply::Refused => return Step::Retry(self.pause_after_refusal(random)),
+            Reply::Rows {
+                meta,
+                empty,
+                suspicious,
+            } => (meta, empty, suspicious),
+        };
+
+        // A query with index 0 would not block.
+        if meta.index == Index::ZERO {
+            return Step::Retry(self.backoff_after_failure(random));
+        }
+
+        let went_backwards = self.ordered && meta.index < self.seen;
+        if !meta.known_leader {
+            // A lagging server without a leader cannot confirm anything. The pause is short,
+            // because another server may have a leader at any moment.
+            if went_backwards {
+                let backoff = self.backoff_after_failure(random);
+                return Step::Retry(backoff.min(LEADERLESS_PAUSE_MAX));
             }
             // A server without a leader may have lost its rows, or never had them.
-            Reply::Rows {
-                meta, empty: true, ..
-            } if holding && !meta.known_leader => self.fail(random),
-            Reply::Rows {
-                meta, suspicious, ..
-            } if ((self.ordered && meta.index < self.seen) || suspicious)
-                && self.mode != Mode::Confirm =>
-            {
-                self.failures = 0;
-                self.mode = Mode::Confirm;
-                Step::Confirm
-            }
-            Reply::Rows {
-                suspicious: true, ..
-            } => {
-                self.failures = 0;
-                Step::Doubt
-            }
-            Reply::Rows { meta, .. } => {
-                self.failures = 0;
-                self.mode = Mode::Follow;
-                if meta.index == self.seen {
-                    return Step::Unchanged;
-                }
-                self.seen = meta.index;
-                Step::Publish
+            if empty && holding {
+                return Step::Retry(self.backoff_after_failure(random));
             }
         }
+        self.failures = 0;
+
+        // Only the leader can tell a lagging server from a registry that lost data.
+        let is_from_leader = self.mode == Mode::Confirm;
+        if (went_backwards || suspicious) && !is_from_leader {
+            self.mode = Mode::Confirm;
+            return Step::Confirm;
+        }
+        // The mode and the index stay, so the leader is asked again unless `believe` is called.
+        if suspicious {
+            return Step::Doubt;
+        }
+
+        self.mode = Mode::Follow;
+        if meta.index == self.seen {
+            return Step::Unchanged;
+        }
+        self.seen = meta.index;
+        Step::Publish
     }
 
     /// Accepts the rows of this index after [`Step::Doubt`].
@@ -235,16 +231,26 @@ impl BlockingQuery {
         self.mode = Mode::Follow;
     }
 
-    fn fail(&mut self, random: u32) -> Step {
-        self.failures = self.failures.saturating_add(1);
-        self.look();
-        Step::Retry(self.settings.backoff.delay(self.failures, random))
+    /// Records a failure, and returns the wait before the next query.
+    fn backoff_after_failure(&mut self, random: u32) -> Duration {
+        self.record_failure();
+        self.settings.backoff.delay(self.failures, random)
     }
 
-    fn look(&mut self) {
+    /// Records a refusal, and returns the wait before the next query, with up to 25 % jitter.
+    fn pause_after_refusal(&mut self, random: u32) -> Duration {
+        self.record_failure();
+        let pause = self.settings.refused_pause;
+        pause - pause.mul_f64(0.25 * f64::from(random) / f64::from(u32::MAX))
+    }
+
+    fn record_failure(&mut self) {
+        self.failures = self.failures.saturating_add(1);
+
+        // The next query does not block, because another server may serve it.
         // A pending confirmation by the leader stays pending.
         if self.mode == Mode::Follow {
-            self.mode = Mode::Look;
+            self.mode = Mode::Fetch;
         }
     }
 }

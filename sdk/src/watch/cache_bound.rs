@@ -41,21 +41,28 @@ pub(super) fn prune(directory: &Path) -> io::Result<()> {
         .map(|file| Ok(file?.path()))
         .collect::<io::Result<_>>()?;
     unused.retain(|path| {
-        path.extension().is_some_and(|end| end == "last") && !IN_USE.lock().contains_key(path)
+        let is_cache_file = path.extension() == Some("last".as_ref());
+        is_cache_file && !IN_USE.lock().contains_key(path)
     });
     if unused.len() <= UNUSED_MAX {
         return Ok(());
     }
+
+    // The least useful files come first.
     unused.sort_by_cached_key(|path| {
-        path.metadata()
-            .ok()
-            .map(|file| (file.len() > EMPTY_BYTES, file.modified().ok()))
+        let file = path.metadata().ok()?;
+        let has_instances = file.len() > EMPTY_BYTES;
+        Some((has_instances, file.modified().ok()))
     });
     unused.truncate(unused.len() - UNUSED_MAX * 3 / 4);
-    unused
-        .iter()
-        .try_for_each(|path| match std::fs::remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        })
+
+    for path in &unused {
+        // Another process that shares the directory may have removed the file already.
+        if let Err(error) = std::fs::remove_file(path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }

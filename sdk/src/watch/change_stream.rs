@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::rows::endpoint;
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::registry::{LineStream, encode};
 
 /// The server sends a line at least every ten seconds.
@@ -67,18 +67,16 @@ impl ChangeStream {
         }
     }
 
-    /// Waits for the next change; none at the end of the stream.
+    /// Waits for the next change; none at the end of the stream. `doing` names the operation in
+    /// errors.
     pub(super) async fn next(&mut self, doing: &str) -> Result<Option<StreamedChange>, Error> {
-        let unusable = |source| Error::Answer {
-            doing: doing.to_owned(),
-            source,
+        let Ok(received) = tokio::time::timeout(SILENCE_MAX, self.lines.lines()).await else {
+            return Err(unusable(doing, format!("no line for {SILENCE_MAX:?}")));
         };
-        let lines = match tokio::time::timeout(SILENCE_MAX, self.lines.lines()).await {
-            Ok(Ok(Some(lines))) => lines,
-            Ok(Ok(None)) => return Ok(None),
-            Ok(Err(error)) => return Err(error),
-            Err(_) => return Err(unusable(format!("no line for {SILENCE_MAX:?}").into())),
+        let Some(lines) = received? else {
+            return Ok(None);
         };
+
         let mut change = StreamedChange {
             meta: self.meta,
             is_whole: false,
@@ -86,39 +84,36 @@ impl ChangeStream {
             gone: Vec::new(),
             body: None,
         };
-        for line in lines
-            .split(|byte| *byte == b'\n')
-            .filter(|line| !line.is_empty())
-        {
+        let lines = lines.split(|byte| *byte == b'\n');
+        for json in lines.filter(|json| !json.is_empty()) {
             let line: Line =
-                serde_json::from_slice(line).map_err(|error| unusable(error.into()))?;
-            self.meta.index = line.index;
-            if let Some(known_leader) = line.known_leader {
-                self.meta.known_leader = known_leader;
-                self.meta.last_contact = Duration::from_millis(line.last_contact);
-            }
-            // A server learns of changes only from a leader.
-            self.meta.known_leader |= !line.set.is_empty() || !line.gone.is_empty();
+                serde_json::from_slice(json).map_err(|error| unusable(doing, error))?;
+            self.update_meta(&line);
             change.add(&line);
             if let Some(rows) = &mut self.rows {
-                keep(rows, line, doing)?;
+                apply_to_rows(rows, line, doing)?;
             }
         }
         change.meta = self.meta;
-        if let Some(rows) = self
-            .rows
-            .as_ref()
-            .filter(|_| change.is_whole || !change.is_empty())
+
+        // Lines that only keep the stream alive need no write to the cache file.
+        if let Some(rows) = &self.rows
+            && (change.is_whole || !change.is_empty())
         {
-            let separated = rows.values().flat_map(|row| [&b","[..], row]).skip(1);
-            let parts: Vec<&[u8]> = [&b"["[..]]
-                .into_iter()
-                .chain(separated)
-                .chain([&b"]"[..]])
-                .collect();
-            change.body = Some(parts.concat().into());
+            change.body = Some(json_array(rows));
         }
         Ok(Some(change))
+    }
+
+    fn update_meta(&mut self, line: &Line) {
+        self.meta.index = line.index;
+        if let Some(known_leader) = line.known_leader {
+            self.meta.known_leader = known_leader;
+            self.meta.last_contact = Duration::from_millis(line.last_contact);
+        }
+
+        // A server learns of changes only from a leader.
+        self.meta.known_leader |= !line.set.is_empty() || !line.gone.is_empty();
     }
 }
 
@@ -134,34 +129,64 @@ impl StreamedChange {
             self.gone.clear();
             self.put = all.iter().map(endpoint).collect();
         }
+
         for identity in &line.gone {
-            self.put
-                .retain(|row| (row.node(), row.id()) != (&*identity.0, &*identity.1));
+            self.put.retain(|row| !has_identity(row, identity));
+            // A whole list removes an instance by omitting it.
             if !self.is_whole {
                 self.gone.push(identity.clone());
             }
         }
+
         for row in line.set.iter().map(endpoint) {
-            self.gone
-                .retain(|identity| (&*identity.0, &*identity.1) != (row.node(), row.id()));
+            self.gone.retain(|identity| !has_identity(&row, identity));
             // Of two rows of one instance the later one counts.
             self.put.push(row);
         }
     }
 }
 
-fn keep(rows: &mut BTreeMap<Identity, Bytes>, line: Line, doing: &str) -> Result<(), Error> {
+fn has_identity(row: &Endpoint, (node, id): &Identity) -> bool {
+    row.node() == node && row.id() == id
+}
+
+/// Builds the error for a response that cannot be used.
+pub(super) fn unusable(doing: &str, cause: impl Into<Cause>) -> Error {
+    Error::Answer {
+        doing: doing.to_owned(),
+        source: cause.into(),
+    }
+}
+
+/// Joins rows that are JSON already into one array.
+fn json_array(rows: &BTreeMap<Identity, Bytes>) -> Bytes {
+    let mut parts: Vec<&[u8]> = vec![b"["];
+    for (position, row) in rows.values().enumerate() {
+        if position > 0 {
+            parts.push(b",");
+        }
+        parts.push(row);
+    }
+    parts.push(b"]");
+    parts.concat().into()
+}
+
+/// Applies a line to the rows that are kept for the cache file.
+fn apply_to_rows(
+    rows: &mut BTreeMap<Identity, Bytes>,
+    line: Line,
+    doing: &str,
+) -> Result<(), Error> {
     if line.all.is_some() {
         rows.clear();
     }
     for identity in &line.gone {
         rows.remove(identity);
     }
+
     for row in line.all.into_iter().flatten().chain(line.set) {
-        rows.insert(
-            (row.node.node.to_string(), row.service.id.to_string()),
-            encode(doing, &row)?,
-        );
+        let identity = (row.node.node.to_string(), row.service.id.to_string());
+        rows.insert(identity, encode(doing, &row)?);
     }
     Ok(())
 }
@@ -184,9 +209,9 @@ mod tests {
             gone: Vec::new(),
             body: None,
         };
-        lines
-            .iter()
-            .for_each(|line| change.add(&serde_json::from_str(line).unwrap()));
+        for line in lines {
+            change.add(&serde_json::from_str(line).unwrap());
+        }
         let put = change
             .put
             .iter()

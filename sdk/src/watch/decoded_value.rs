@@ -54,7 +54,7 @@ impl<T> Value<T> {
         }
     }
 
-    fn with(&self, error: Option<Arc<Error>>) -> Self {
+    fn with_error(&self, error: Option<Arc<Error>>) -> Self {
         Self {
             value: self.value.clone(),
             index: self.index,
@@ -66,44 +66,57 @@ impl<T> Value<T> {
     /// Applies an update; returns the new state, if it differs. `read` returns the index at which
     /// the value was last modified, and the value.
     pub(crate) fn next<A>(
-        known: &Arc<Self>,
+        current: &Arc<Self>,
         update: Update<Option<A>>,
         read: impl FnOnce(A) -> (Index, Result<T, Error>),
     ) -> Option<Self> {
         match update {
-            Update::Changed(None)
-                if known.is_known && known.value.is_none() && known.error.is_none() =>
-            {
-                None
+            Update::Changed(None) => current.after_deletion(),
+            Update::Changed(Some(row)) => {
+                let (index, value) = read(row);
+                current.after_write(index, value)
             }
-            Update::Changed(None) => Some(Self {
-                is_known: true,
-                ..Self::unknown()
-            }),
-            Update::Changed(Some(found)) => match read(found) {
-                // The index of a query may advance without a change of this value.
-                (index, Ok(_)) if known.index == index && known.error.is_none() => None,
-                (index, Ok(value)) => Some(Self {
-                    value: Some(Arc::new(value)),
-                    index,
-                    is_known: true,
-                    error: None,
-                }),
-                (_, Err(error)) => Some(Self {
-                    is_known: true,
-                    ..known.with(Some(Arc::new(error)))
-                }),
+
+            Update::Unchanged => match current.error.as_deref() {
+                // A response ends an outage, but the latest value still cannot be decoded.
+                None | Some(Error::Decode { .. }) => None,
+                Some(_) => Some(current.with_error(None)),
             },
-            // The latest value still cannot be decoded.
-            Update::Unchanged if matches!(known.error.as_deref(), Some(Error::Decode { .. })) => {
-                None
-            }
-            Update::Unchanged => known.error.is_some().then(|| known.with(None)),
+
             // The first error stays, a decoding error included.
-            Update::Failed(error) => known
-                .error
-                .is_none()
-                .then(|| known.with(Some(Arc::new(error)))),
+            Update::Failed(_) if current.error.is_some() => None,
+            Update::Failed(error) => Some(current.with_error(Some(Arc::new(error)))),
+        }
+    }
+
+    /// Returns the state after a response without the value, if it differs.
+    fn after_deletion(&self) -> Option<Self> {
+        let is_known_absent = self.is_known && self.value.is_none() && self.error.is_none();
+        if is_known_absent {
+            return None;
+        }
+        Some(Self {
+            is_known: true,
+            ..Self::unknown()
+        })
+    }
+
+    /// Returns the state after a response with a value that was modified at `index`, if it differs.
+    fn after_write(&self, index: Index, value: Result<T, Error>) -> Option<Self> {
+        match value {
+            // The index of a query may advance without a change of this value.
+            Ok(_) if self.index == index && self.error.is_none() => None,
+            Ok(value) => Some(Self {
+                value: Some(Arc::new(value)),
+                index,
+                is_known: true,
+                error: None,
+            }),
+            // The last good value stays.
+            Err(error) => Some(Self {
+                is_known: true,
+                ..self.with_error(Some(Arc::new(error)))
+            }),
         }
     }
 }
@@ -119,7 +132,7 @@ impl<T> Values<T> {
         }
     }
 
-    fn with(&self, error: Option<Arc<Error>>) -> Self {
+    fn with_error(&self, error: Option<Arc<Error>>) -> Self {
         Self {
             values: self.values.clone(),
             bad: self.bad.clone(),
@@ -129,46 +142,57 @@ impl<T> Values<T> {
         }
     }
 
+    /// Applies an update; returns the new state, if it differs.
     pub(crate) fn next(
-        known: &Arc<Self>,
+        current: &Arc<Self>,
         update: Update<Option<Vec<KvShown>>>,
         decode: &Decoder<T>,
     ) -> Option<Self> {
+        // The first error of an outage stays until the next response.
+        let is_failing = current.error.is_some();
         let rows = match update {
             Update::Changed(rows) => rows.unwrap_or_default(),
-            Update::Unchanged => return known.error.is_some().then(|| known.with(None)),
-            Update::Failed(error) => {
-                return known
-                    .error
-                    .is_none()
-                    .then(|| known.with(Some(Arc::new(error))));
-            }
+            Update::Unchanged if is_failing => return Some(current.with_error(None)),
+            Update::Unchanged => return None,
+            Update::Failed(_) if is_failing => return None,
+            Update::Failed(error) => return Some(current.with_error(Some(Arc::new(error)))),
         };
+
+        // The response has all keys, so a key that it lacks was deleted.
         let mut new = Self {
             is_known: true,
             ..Self::unknown()
         };
         for row in &rows {
-            let key = row.key.to_string();
-            let good = known.values.get(&key).cloned();
-            let old = known.seen.get(&key) == Some(&row.modify_index);
-            let read = match (old, known.bad.get(&key)) {
-                (true, Some(bad)) => Err(Arc::clone(bad)),
-                (true, None) => Ok(None),
-                (false, _) => decoded(row, decode)
-                    .map(|value| Some(Arc::new(value)))
-                    .map_err(Arc::new),
-            };
-            let (value, bad) = match read {
-                Ok(fresh) => (fresh.or(good), None),
-                Err(error) => (good, Some(error)),
-            };
-            new.values.extend(value.map(|value| (key.clone(), value)));
-            new.bad.extend(bad.map(|bad| (key.clone(), bad)));
-            new.seen.insert(key, row.modify_index);
+            new.add_row(row, current, decode);
         }
-        let same = known.is_known && known.error.is_none() && known.seen == new.seen;
-        (!same).then_some(new)
+
+        let is_same = current.is_known && !is_failing && current.seen == new.seen;
+        (!is_same).then_some(new)
+    }
+
+    /// Adds a key. Its value is decoded only if it was modified since the `previous` state.
+    fn add_row(&mut self, row: &KvShown, previous: &Self, decode: &Decoder<T>) {
+        let key = row.key.to_string();
+        let last_good = previous.values.get(&key).cloned();
+        let is_unmodified = previous.seen.get(&key) == Some(&row.modify_index);
+
+        let (value, error) = if is_unmodified {
+            (last_good, previous.bad.get(&key).cloned())
+        } else {
+            match decoded(row, decode) {
+                Ok(value) => (Some(Arc::new(value)), None),
+                Err(error) => (last_good, Some(Arc::new(error))),
+            }
+        };
+
+        if let Some(value) = value {
+            self.values.insert(key.clone(), value);
+        }
+        if let Some(error) = error {
+            self.bad.insert(key.clone(), error);
+        }
+        self.seen.insert(key, row.modify_index);
     }
 }
 

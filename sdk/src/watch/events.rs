@@ -24,11 +24,8 @@ impl EventWatch {
         loop {
             match query.next().await {
                 Update::Changed(events) => {
-                    let seen = events
-                        .unwrap_or_default()
-                        .into_iter()
-                        .map(|event| event.id)
-                        .collect();
+                    let events = events.unwrap_or_default();
+                    let seen = events.into_iter().map(|event| event.id).collect();
                     return Ok(Self { query, seen });
                 }
                 Update::Unchanged => {}
@@ -45,21 +42,18 @@ impl EventWatch {
     /// When the registry refuses the query. The method may be called again.
     pub async fn next(&mut self) -> Result<Vec<UserEvent>, Error> {
         loop {
-            match self.query.next().await {
-                Update::Changed(events) => {
-                    let events = events.unwrap_or_default();
-                    let ids = events.iter().map(|event| event.id.clone()).collect();
-                    let seen = std::mem::replace(&mut self.seen, ids);
-                    let fresh: Vec<_> = events
-                        .into_iter()
-                        .filter(|event| !seen.contains(&event.id))
-                        .collect();
-                    if !fresh.is_empty() {
-                        return Ok(fresh);
-                    }
-                }
+            let mut events = match self.query.next().await {
+                Update::Changed(events) => events.unwrap_or_default(),
                 Update::Failed(error) if !error.is_retryable() => return Err(error),
-                Update::Unchanged | Update::Failed(_) => {}
+                Update::Unchanged | Update::Failed(_) => continue,
+            };
+
+            // Only the IDs of the latest list are remembered, which bounds the set.
+            let ids = events.iter().map(|event| event.id.clone()).collect();
+            let seen_before = std::mem::replace(&mut self.seen, ids);
+            events.retain(|event| !seen_before.contains(&event.id));
+            if !events.is_empty() {
+                return Ok(events);
             }
         }
     }

@@ -28,8 +28,14 @@ use crate::net::Resolver;
 const DNS_EVERY: Duration = Duration::from_secs(5);
 
 /// The pending read of the cache file.
-type Reading =
-    JoinHandle<Result<Option<(LastGood, Result<Vec<Endpoint>, serde_json::Error>)>, StoreError>>;
+type FileRead = JoinHandle<Result<Option<CacheFile>, StoreError>>;
+
+/// The response in a cache file, and the result of decoding it.
+#[derive(Debug)]
+struct CacheFile {
+    response: LastGood,
+    endpoints: Result<Vec<Endpoint>, serde_json::Error>,
+}
 
 /// Endpoints from one of the sources.
 #[derive(Debug)]
@@ -51,16 +57,34 @@ pub(crate) struct DnsSource {
     pub(crate) domain: String,
 }
 
+#[cfg(feature = "dns")]
+impl DnsSource {
+    /// Returns the absolute name under which Consul's DNS interface lists a service.
+    fn name_of(&self, service: &ServiceName) -> String {
+        let domain = self.domain.trim_matches('.');
+        // The names of prepared queries and of remote services do not end in `service.consul`.
+        let root = domain.strip_prefix("service.").unwrap_or(domain);
+
+        if let Some(query) = super::prepared_query::query_of(service) {
+            return format!("{query}.query.{root}.");
+        }
+        match callboard_proto::spill::split(service.as_str()) {
+            (service, Some(datacenter)) => format!("{service}.service.{datacenter}.{root}."),
+            (service, None) => format!("{service}.{domain}."),
+        }
+    }
+}
+
 /// The sources in their order.
 #[derive(Debug)]
 pub(crate) struct FallbackSource {
     service: ServiceName,
     store: Option<Store>,
-    file: Option<Reading>,
+    file: Option<FileRead>,
     #[cfg(feature = "dns")]
     dns: Option<DnsSource>,
     #[cfg(feature = "dns")]
-    resolved: Option<Instant>,
+    last_lookup: Option<Instant>,
     static_endpoints: Vec<Endpoint>,
     used: Option<Origin>,
     accepts_empty: bool,
@@ -79,7 +103,7 @@ impl FallbackSource {
             #[cfg(feature = "dns")]
             dns: None,
             #[cfg(feature = "dns")]
-            resolved: None,
+            last_lookup: None,
             static_endpoints,
             used: None,
             accepts_empty: false,
@@ -106,28 +130,35 @@ impl FallbackSource {
             return;
         };
         self.file = Some(tokio::task::spawn_blocking(move || {
-            let file = store.load()?;
-            Ok(file.map(|file| {
-                let rows = endpoints(&file.body);
-                (file, rows)
+            let Some(response) = store.load()? else {
+                return Ok(None);
+            };
+            Ok(Some(CacheFile {
+                endpoints: endpoints(&response.body),
+                response,
             }))
         }));
     }
 
     /// Returns endpoints, if they may be better than what was returned before.
     pub(super) async fn find(&mut self) -> Option<FallbackEndpoints> {
+        // No source is better than the file.
         if self.used == Some(Origin::File) {
             return None;
         }
-        // Read only once, because only the responses that this process saves change it.
-        if let Some(reading) = self.file.take()
-            && let Some(found) = self.read_file(reading).await
+
+        // The file is read only once, because only the responses that this process saves change it.
+        if let Some(read) = self.file.take()
+            && let Some(found) = self.read_file(read).await
         {
             return self.use_source(found);
         }
+
         if let Some(found) = self.resolve().await {
             return self.use_source(found);
         }
+
+        // Static endpoints never change, and must not replace an earlier response of DNS.
         if self.used.is_none() && !self.static_endpoints.is_empty() {
             let endpoints = self.static_endpoints.clone();
             return self.use_source(FallbackEndpoints {
@@ -151,60 +182,57 @@ impl FallbackSource {
         Some(found)
     }
 
-    async fn read_file(&self, reading: Reading) -> Option<FallbackEndpoints> {
-        match reading.await.ok()? {
-            Ok(Some((file, Ok(endpoints)))) if self.accepts_empty || !endpoints.is_empty() => {
-                Some(FallbackEndpoints {
-                    endpoints,
-                    origin: Origin::File,
-                    index: file.index.0,
-                    saved: Some(file.saved()),
-                })
-            }
-            Ok(Some((_, Ok(_))) | None) => None,
-            Ok(Some((_, Err(error)))) => {
-                warn!(
-                    service = %self.service,
-                    error = %error,
-                    "cache file contains no valid response; ignored"
-                );
-                None
-            }
+    /// Waits for the cache file, and returns its endpoints. None if the file is missing, damaged
+    /// or empty, so that the next source is tried.
+    async fn read_file(&self, read: FileRead) -> Option<FallbackEndpoints> {
+        let file = match read.await.ok()? {
+            Ok(file) => file?,
             Err(error) => {
                 warn!(
                     service = %self.service,
                     error = chain(&error),
                     "cache file cannot be read; ignored"
                 );
-                None
+                return None;
             }
+        };
+
+        let endpoints = match file.endpoints {
+            Ok(endpoints) => endpoints,
+            Err(error) => {
+                warn!(
+                    service = %self.service,
+                    error = %error,
+                    "cache file contains no valid response; ignored"
+                );
+                return None;
+            }
+        };
+        if endpoints.is_empty() && !self.accepts_empty {
+            return None;
         }
+
+        Some(FallbackEndpoints {
+            endpoints,
+            origin: Origin::File,
+            index: file.response.index.0,
+            saved: Some(file.response.saved()),
+        })
     }
 
+    /// Looks the service up in DNS. None if DNS is not configured, was asked recently, or fails.
     #[cfg(feature = "dns")]
     async fn resolve(&mut self) -> Option<FallbackEndpoints> {
         let dns = self.dns.as_ref()?;
+
+        // Every failed query of the registry leads here, and the first retries follow quickly.
         let now = Instant::now();
-        if self.resolved.is_some_and(|then| now - then < DNS_EVERY) {
+        if self.last_lookup.is_some_and(|then| now - then < DNS_EVERY) {
             return None;
         }
-        self.resolved = Some(now);
-        let domain = dns.domain.trim_matches('.');
-        let name = match super::prepared_query::query_of(&self.service) {
-            Some(query) => format!(
-                "{query}.query.{}.",
-                domain.strip_prefix("service.").unwrap_or(domain)
-            ),
-            None => match callboard_proto::spill::split(self.service.as_str()) {
-                (service, Some(datacenter)) => {
-                    format!(
-                        "{service}.service.{datacenter}.{}.",
-                        domain.strip_prefix("service.").unwrap_or(domain)
-                    )
-                }
-                (service, None) => format!("{service}.{domain}."),
-            },
-        };
+        self.last_lookup = Some(now);
+
+        let name = dns.name_of(&self.service);
         match dns.resolver.endpoints(&name).await {
             Ok(endpoints) => Some(FallbackEndpoints {
                 endpoints,
@@ -225,7 +253,7 @@ impl FallbackSource {
     }
 
     #[cfg(not(feature = "dns"))]
-    #[allow(clippy::unused_async, reason = "the version with DNS is async")]
+    #[expect(clippy::unused_async, reason = "the version with DNS is async")]
     async fn resolve(&mut self) -> Option<FallbackEndpoints> {
         None
     }

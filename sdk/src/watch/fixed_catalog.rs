@@ -71,8 +71,8 @@ impl Catalog {
     /// Returns the balancer of a service with these settings, if the catalog knows the service.
     #[cfg(any(feature = "hyper", feature = "reqwest"))]
     pub(crate) fn find(&self, service: &str, settings: &BalancerSettings) -> Option<Balancer> {
-        let known = self.services.lock().contains_key(service);
-        known.then(|| self.balancer(service, settings.clone()))
+        let is_listed = self.services.lock().contains_key(service);
+        is_listed.then(|| self.balancer(service, settings.clone()))
     }
 
     fn handle(&self, service: &str) -> Arc<WatchHandle> {

@@ -35,17 +35,16 @@ impl WatchHandle {
     /// Returns the balancer with these settings, and starts a load prober if its policy needs one.
     pub(crate) fn balancer(&self, settings: BalancerSettings) -> Balancer {
         let balancer = self.shared.balancer(settings);
-        if self.probing.is_some() {
-            let source: Weak<ServiceState> = Arc::downgrade(&self.shared);
-            balancer.set_source(source);
-        }
-        if let Some(Probing { tasks, budget }) = &self.probing
-            && let Some(prober) = Prober::new(
-                balancer.clone(),
-                ProberSettings::default(),
-                Arc::clone(budget),
-            )
-        {
+        let Some(Probing { tasks, budget }) = &self.probing else {
+            return balancer;
+        };
+
+        // Weak, because the state owns the balancer.
+        let source: Weak<ServiceState> = Arc::downgrade(&self.shared);
+        balancer.set_source(source);
+
+        let settings = ProberSettings::default();
+        if let Some(prober) = Prober::new(balancer.clone(), settings, Arc::clone(budget)) {
             tasks.spawn_until(&self.ended, prober.run());
         }
         balancer
@@ -96,12 +95,8 @@ impl Watch {
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.
     pub async fn changed(&mut self) -> Result<Arc<Snapshot>, Error> {
-        match self
-            .handle
-            .ended
-            .run_until_cancelled(self.receiver.changed())
-            .await
-        {
+        let changed = self.receiver.changed();
+        match self.handle.ended.run_until_cancelled(changed).await {
             Some(Ok(())) => Ok(Arc::clone(&self.receiver.borrow_and_update())),
             Some(Err(_)) | None => Err(Error::Closed),
         }
@@ -112,20 +107,19 @@ impl Watch {
     /// # Errors
     /// [`Error::NotReady`] when there are too few in time. The watch continues.
     pub async fn ready(&mut self, min: usize, timeout: Duration) -> Result<Arc<Snapshot>, Error> {
-        let enough = |snapshot: &Arc<Snapshot>| {
-            snapshot.eligible_len() as usize >= min && snapshot.generation() > 0
-        };
         let waiting = async {
-            self.receiver
-                .wait_for(enough)
-                .await
-                .map(|snapshot| Arc::clone(&snapshot))
+            // Generation 0 is the empty snapshot with which a watch starts, not a response.
+            let ready = self.receiver.wait_for(|snapshot| {
+                snapshot.eligible_len() as usize >= min && snapshot.generation() > 0
+            });
+            ready.await.map(|snapshot| Arc::clone(&snapshot))
         };
         let waiting = self.handle.ended.run_until_cancelled(waiting);
+
         match tokio::time::timeout(timeout, waiting).await {
             Ok(Some(Ok(snapshot))) => Ok(snapshot),
             Ok(Some(Err(_)) | None) => Err(Error::Closed),
-            Err(_) => {
+            Err(_elapsed) => {
                 let snapshot = self.snapshot();
                 Err(Error::NotReady {
                     service: snapshot.service().to_string(),

@@ -23,8 +23,16 @@ use crate::net::Tasks;
 
 const MAGIC: &[u8; 8] = b"CBRDLAST";
 const VERSION: u32 = 1;
-/// Magic, version, checksum, index, milliseconds since 1970.
-const HEAD: usize = 8 + 4 + 8 + 8 + 8;
+
+// The offsets of the little-endian numbers that follow the magic number.
+const VERSION_AT: usize = MAGIC.len();
+/// The checksum covers everything after it.
+const CHECKSUM_AT: usize = VERSION_AT + 4;
+const INDEX_AT: usize = CHECKSUM_AT + 8;
+/// Milliseconds since 1970.
+const SAVED_AT: usize = INDEX_AT + 8;
+const HEADER_LEN: usize = SAVED_AT + 8;
+
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
 /// Why a cache file cannot be used. The file stays as it is until the next response replaces it.
@@ -57,6 +65,15 @@ pub enum StoreError {
         /// Its format version.
         version: u32,
     },
+}
+
+/// Returns the conversion of an I/O error for `map_err`.
+fn io_error(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+    move |source| StoreError::Io {
+        doing,
+        path: path.to_owned(),
+        source,
+    }
 }
 
 /// A response of the registry, as stored in the file.
@@ -92,55 +109,53 @@ impl LastGood {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut file = Vec::with_capacity(HEAD + self.body.len());
+        let mut file = Vec::with_capacity(HEADER_LEN + self.body.len());
         file.extend_from_slice(MAGIC);
         file.extend_from_slice(&VERSION.to_le_bytes());
         file.extend_from_slice(&[0; 8]);
         file.extend_from_slice(&self.index.0.to_le_bytes());
         file.extend_from_slice(&self.saved_ms.to_le_bytes());
         file.extend_from_slice(&self.body);
-        let sum = XxHash3_64::oneshot(&file[20..]);
-        file[12..20].copy_from_slice(&sum.to_le_bytes());
+
+        let checksum = XxHash3_64::oneshot(&file[INDEX_AT..]);
+        file[CHECKSUM_AT..INDEX_AT].copy_from_slice(&checksum.to_le_bytes());
         file
     }
 
+    /// Checks and decodes the contents of a file. `path` is only for errors.
     fn decode(file: Vec<u8>, path: &Path) -> Result<Self, StoreError> {
         let corrupt = |what| StoreError::Corrupt {
             path: path.to_owned(),
             what,
         };
-        let word = |at: usize| {
-            let bytes = file.get(at..at + 8)?;
-            Some(u64::from_le_bytes(bytes.try_into().ok()?))
-        };
-        if file.len() < HEAD || !file.starts_with(MAGIC) {
+        let Some(header) = file.first_chunk().filter(|_| file.starts_with(MAGIC)) else {
             return Err(corrupt("not a cache file of this program"));
-        }
-        let version = file
-            .get(8..12)
-            .and_then(|bytes| Some(u32::from_le_bytes(bytes.try_into().ok()?)));
-        match version {
-            Some(VERSION) => {}
-            Some(version) => {
-                return Err(StoreError::Version {
-                    path: path.to_owned(),
-                    version,
-                });
-            }
-            None => return Err(corrupt("truncated")),
-        }
-        let (Some(sum), Some(index), Some(saved_ms)) = (word(12), word(20), word(28)) else {
-            return Err(corrupt("truncated"));
         };
-        if XxHash3_64::oneshot(&file[20..]) != sum {
+
+        // The version comes first, because a later format may have another checksum.
+        let version = u32::from_le_bytes(header_field(header, VERSION_AT));
+        if version != VERSION {
+            return Err(StoreError::Version {
+                path: path.to_owned(),
+                version,
+            });
+        }
+
+        let checksum = u64::from_le_bytes(header_field(header, CHECKSUM_AT));
+        if XxHash3_64::oneshot(&file[INDEX_AT..]) != checksum {
             return Err(corrupt("wrong checksum"));
         }
+
         Ok(Self {
-            index: Index(index),
-            body: Bytes::from(file).slice(HEAD..),
-            saved_ms,
+            index: Index(u64::from_le_bytes(header_field(header, INDEX_AT))),
+            saved_ms: u64::from_le_bytes(header_field(header, SAVED_AT)),
+            body: Bytes::from(file).slice(HEADER_LEN..),
         })
     }
+}
+
+fn header_field<const LEN: usize>(header: &[u8; HEADER_LEN], offset: usize) -> [u8; LEN] {
+    std::array::from_fn(|byte| header[offset + byte])
 }
 
 /// The location of the cache file of one service.
@@ -183,23 +198,7 @@ impl Store {
     /// As [`Self::load`], and when another user owns the file or has access to it.
     #[cfg(feature = "tls")]
     pub(crate) fn load_private(&self) -> Result<Option<LastGood>, StoreError> {
-        use std::io::Read as _;
-        use std::os::unix::fs::MetadataExt as _;
-        let read = || {
-            let mut file = std::fs::File::open(&self.path)?;
-            let metadata = file.metadata()?;
-            let owner = metadata.uid();
-            let mode = metadata.mode() & 0o777;
-            if owner != rustix::process::geteuid().as_raw() || mode & 0o077 != 0 {
-                let reason = format!(
-                    "it has owner {owner} and mode {mode:o}, but must be private to this user"
-                );
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
-            }
-            let mut bytes = Vec::new();
-            file.read_to_end(&mut bytes).map(|_| bytes)
-        };
-        self.decode(read())
+        self.decode(read_private(&self.path))
     }
 
     fn decode(&self, read: io::Result<Vec<u8>>) -> Result<Option<LastGood>, StoreError> {
@@ -219,61 +218,41 @@ impl Store {
     /// # Errors
     /// When the file cannot be written; the old file stays.
     pub fn save(&self, response: &LastGood) -> Result<(), StoreError> {
-        let io = |doing, path: &Path| {
-            let path = path.to_owned();
-            move |source| StoreError::Io {
-                doing,
-                path,
-                source,
-            }
-        };
-        if let Some(folder) = self.path.parent() {
-            let mut builder = std::fs::DirBuilder::new();
-            #[cfg(unix)]
-            std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-            builder
-                .recursive(true)
-                .create(folder)
-                .map_err(io("creating", folder))?;
+        let directory = self.path.parent();
+        if let Some(directory) = directory {
+            create_private_directory(directory).map_err(io_error("creating", directory))?;
         }
+
         // Several processes may share the directory, and several clients a process.
-        let temporary = self.path.with_extension(format!(
-            "{}-{:x}.tmp",
-            std::process::id(),
-            fastrand::u64(..)
-        ));
-        let write = || {
-            let mut options = std::fs::OpenOptions::new();
-            // An existing file would keep its owner and mode.
-            options.write(true).create_new(true);
-            // The catalog may be visible only with a token.
-            #[cfg(unix)]
-            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-            let mut file = options.open(&temporary)?;
-            file.write_all(&response.encode())?;
-            file.sync_data()
-        };
-        let replace = || {
-            write().map_err(io("writing", &temporary))?;
-            std::fs::rename(&temporary, &self.path).map_err(io("replacing", &self.path))
-        };
+        let extension = format!("{}-{:x}.tmp", std::process::id(), fastrand::u64(..));
+        let temporary = self.path.with_extension(extension);
         let is_new = !self.path.exists();
-        if let Err(error) = replace() {
+        if let Err(error) = self.replace_through(&temporary, response) {
             // The temporary file is useless; the first error is the one to report.
             let _ = std::fs::remove_file(&temporary);
             return Err(error);
         }
+
+        let Some(directory) = directory else {
+            return Ok(());
+        };
         // Sync the directory to make the rename durable.
         #[cfg(unix)]
-        if let Some(folder) = self.path.parent() {
-            std::fs::File::open(folder)
-                .and_then(|folder| folder.sync_all())
-                .map_err(io("syncing", folder))?;
-        }
-        if let Some(folder) = self.path.parent().filter(|_| is_new) {
-            prune(folder).map_err(io("removing unused files from", folder))?;
+        std::fs::File::open(directory)
+            .and_then(|directory| directory.sync_all())
+            .map_err(io_error("syncing", directory))?;
+
+        // Only a new file makes the directory grow.
+        if is_new {
+            prune(directory).map_err(io_error("removing unused files from", directory))?;
         }
         Ok(())
+    }
+
+    /// Writes a temporary file and renames it, so that a reader never sees a partial file.
+    fn replace_through(&self, temporary: &Path, response: &LastGood) -> Result<(), StoreError> {
+        write_private(temporary, response).map_err(io_error("writing", temporary))?;
+        std::fs::rename(temporary, &self.path).map_err(io_error("replacing", &self.path))
     }
 
     /// Starts to write responses in the background.
@@ -287,6 +266,7 @@ impl Store {
         }
     }
 
+    /// Saves the latest response, at most once in [`WRITE_EVERY`]. `end` cuts that pause short.
     async fn write_behind(
         self,
         mut updates: watch::Receiver<Option<LastGood>>,
@@ -298,6 +278,7 @@ impl Store {
             let Some(response) = updates.borrow_and_update().clone() else {
                 continue;
             };
+
             let store = self.clone();
             let saved = tokio::task::spawn_blocking(move || store.save(&response)).await;
             if let Ok(Err(error)) = saved {
@@ -306,11 +287,55 @@ impl Store {
                     "could not write cache file"
                 );
             }
+
             // Only the latest response of a burst is written.
             end.run_until_cancelled(tokio::time::sleep(WRITE_EVERY))
                 .await;
         }
     }
+}
+
+fn create_private_directory(path: &Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(path)
+}
+
+/// Writes and syncs a new file that only this user can read.
+fn write_private(path: &Path, response: &LastGood) -> io::Result<()> {
+    let mut options = std::fs::OpenOptions::new();
+    // An existing file would keep its owner and mode.
+    options.write(true).create_new(true);
+    // The catalog may be visible only with a token.
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+
+    let mut file = options.open(path)?;
+    file.write_all(&response.encode())?;
+    file.sync_data()
+}
+
+/// Reads a file, unless another user owns it or has access to it.
+#[cfg(feature = "tls")]
+fn read_private(path: &Path) -> io::Result<Vec<u8>> {
+    use std::io::Read as _;
+    use std::os::unix::fs::MetadataExt as _;
+
+    // The open file is checked, so that it cannot be exchanged between the check and the read.
+    let mut file = std::fs::File::open(path)?;
+    let metadata = file.metadata()?;
+    let owner = metadata.uid();
+    let mode = metadata.mode() & 0o777;
+    if owner != rustix::process::geteuid().as_raw() || mode & 0o077 != 0 {
+        let reason =
+            format!("it has owner {owner} and mode {mode:o}, but must be private to this user");
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+    }
+
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Accepts responses to be written.
@@ -383,9 +408,9 @@ mod tests {
             .unwrap();
         let foreign = folder.path().join("notes.txt");
         std::fs::write(&foreign, "").unwrap();
-        (0..2000).for_each(|name| {
-            std::fs::write(store(&name.to_string()).path(), empty.encode()).unwrap()
-        });
+        for name in 0..2000 {
+            std::fs::write(store(&name.to_string()).path(), empty.encode()).unwrap();
+        }
         store("next").save(&empty).unwrap();
         assert!(folder.path().read_dir().unwrap().count() < 1024);
         assert!(

@@ -24,8 +24,8 @@ use crate::catalog::{Member, Snapshot};
 use crate::endpoint::Endpoint;
 
 /// The first and the longest wait between two checks of a withheld update.
-const LOOK_FIRST: Duration = Duration::from_secs(1);
-const LOOK_MAX: Duration = Duration::from_secs(8);
+const RECHECK_FIRST: Duration = Duration::from_secs(1);
+const RECHECK_MAX: Duration = Duration::from_secs(8);
 
 /// Settings for withholding an update that removes nearly all endpoints of a service.
 /// [`MassRemovalSettings::NONE`] applies every update.
@@ -93,8 +93,10 @@ pub enum RemovalDecision {
 #[derive(Debug)]
 pub struct MassRemovalGuard {
     settings: MassRemovalSettings,
+    /// Since when an update has been withheld, if one is.
     since: Option<Instant>,
-    looks: u32,
+    /// How often the withheld update was checked.
+    checks: u32,
 }
 
 impl MassRemovalGuard {
@@ -104,7 +106,7 @@ impl MassRemovalGuard {
         Self {
             settings,
             since: None,
-            looks: 0,
+            checks: 0,
         }
     }
 
@@ -113,43 +115,34 @@ impl MassRemovalGuard {
     /// ones, because a replaced fleet is not lost.
     #[must_use]
     pub fn missing(&self, old: &Snapshot, rows: &[Endpoint], index: u64) -> Vec<Arc<Member>> {
-        let callable = old.eligible_len() as usize;
-        let all = old.members().len();
-        let Some(bound) = self.bound(old, index) else {
+        let Some(allowed) = self.removals_allowed(old, index) else {
             return Vec::new();
         };
-        // A cheap upper bound first: most updates end here after a part of their rows.
-        let mut unseen = all;
-        for row in rows {
-            let is_known = |member: &Arc<Member>| member.endpoint().authority() == row.authority();
-            unseen -=
-                usize::from(unseen > 0 && old.find(row.id(), row.node()).is_some_and(is_known));
-            if (unseen as f64) < bound {
-                return Vec::new();
-            }
+        // Most updates end here, after a part of their rows and without an allocation.
+        if removes_fewer_than(allowed, old, rows) {
+            return Vec::new();
         }
-        let listed: HashMap<(&str, &str), &str> = rows
+
+        let authorities: HashMap<(&str, &str), &str> = rows
             .iter()
             .map(|row| (row.identity(), row.authority()))
             .collect();
-        let is_listed =
-            |endpoint: &Endpoint| listed.get(&endpoint.identity()) == Some(&endpoint.authority());
-        let known = old
-            .members()
-            .iter()
-            .filter(|member| listed.contains_key(&member.endpoint().identity()))
-            .count();
-        let come = listed.len() - known;
-        let is_missing =
-            |member: &&Arc<Member>| is_callable(member) && !is_listed(member.endpoint());
-        let missing: Vec<Arc<Member>> = old
-            .members()
-            .iter()
-            .filter(is_missing)
-            .map(Arc::clone)
-            .collect();
-        let lost = missing.len().saturating_sub(come);
-        if lost == callable || lost as f64 > bound {
+        let mut still_listed = 0;
+        let mut missing = Vec::new();
+        for member in old.members().iter() {
+            let endpoint = member.endpoint();
+            let authority = authorities.get(&endpoint.identity());
+            still_listed += usize::from(authority.is_some());
+            // An older copy of the registry may list the endpoint at an outdated address.
+            if is_callable(member) && authority != Some(&endpoint.authority()) {
+                missing.push(Arc::clone(member));
+            }
+        }
+
+        let added = authorities.len() - still_listed;
+        let lost = missing.len().saturating_sub(added);
+        let loses_all = lost == old.eligible_len() as usize;
+        if loses_all || lost as f64 > allowed {
             missing
         } else {
             Vec::new()
@@ -157,41 +150,47 @@ impl MassRemovalGuard {
     }
 
     /// Returns how many callable endpoints an update may remove; none if it may remove all.
-    fn bound(&self, old: &Snapshot, index: u64) -> Option<f64> {
+    fn removals_allowed(&self, old: &Snapshot, index: u64) -> Option<f64> {
         let callable = old.eligible_len() as usize;
-        let went_back = self.since.is_some() || index < old.index();
-        let limit = match callable < self.settings.least {
+        if self.settings.hold.is_zero() || callable == 0 {
+            return None;
+        }
+
+        let may_have_lost_data = self.since.is_some() || index < old.index();
+        let share = if may_have_lost_data {
             // After a loss of data a single missing endpoint is too many.
-            _ if went_back => 0.0,
-            true => 1.0,
-            false => self.settings.share,
+            0.0
+        } else if callable < self.settings.least {
+            1.0
+        } else {
+            self.settings.share
         };
-        (!self.settings.hold.is_zero() && callable > 0).then_some(limit * callable as f64)
+        Some(share * callable as f64)
     }
 
     /// Decides about an update that the leader confirmed. If no endpoint was dialed, the leader's
     /// response alone decides.
     pub fn weigh(&mut self, dialed: DialCounts, now: Instant) -> RemovalDecision {
         let since = *self.since.get_or_insert(now);
-        let left = self
-            .settings
-            .hold
-            .saturating_sub(now.saturating_duration_since(since));
-        if dialed.answered == 0 || left.is_zero() {
+        let withheld_for = now.saturating_duration_since(since);
+        let time_left = self.settings.hold.saturating_sub(withheld_for);
+        if dialed.answered == 0 || time_left.is_zero() {
             self.settle();
             return RemovalDecision::Believe;
         }
-        let look = LOOK_FIRST
-            .saturating_mul(1 << self.looks.min(8))
-            .min(LOOK_MAX);
-        self.looks = self.looks.saturating_add(1);
-        RemovalDecision::Hold(look.min(left))
+
+        // Each check queries the leader and dials endpoints, so the pauses double.
+        let pause = RECHECK_FIRST
+            .saturating_mul(1 << self.checks.min(8))
+            .min(RECHECK_MAX);
+        self.checks = self.checks.saturating_add(1);
+        RemovalDecision::Hold(pause.min(time_left))
     }
 
     /// Records that no update is withheld.
     pub fn settle(&mut self) {
         self.since = None;
-        self.looks = 0;
+        self.checks = 0;
     }
 
     /// Returns since when an update has been withheld, if one is.
@@ -201,7 +200,24 @@ impl MassRemovalGuard {
     }
 }
 
-fn is_callable(member: &Member) -> bool {
+/// Returns true as soon as `rows` has listed so many of the old endpoints at their old addresses
+/// that fewer than `limit` can be missing.
+fn removes_fewer_than(limit: f64, old: &Snapshot, rows: &[Endpoint]) -> bool {
+    let mut unseen = old.members().len();
+    for row in rows {
+        if let Some(member) = old.find(row.id(), row.node())
+            && member.endpoint().authority() == row.authority()
+        {
+            unseen = unseen.saturating_sub(1);
+        }
+        if (unseen as f64) < limit {
+            return true;
+        }
+    }
+    false
+}
+
+pub(super) fn is_callable(member: &Member) -> bool {
     member.endpoint().weight_effective() > 0
 }
 
@@ -248,9 +264,9 @@ mod tests {
     fn a_moved_endpoint_is_missed_at_its_old_address() {
         let moved = |ids| {
             let mut moved: Vec<Endpoint> = rows(ids);
-            moved
-                .iter_mut()
-                .for_each(|row| *row = Endpoint::new(row.id(), "10.0.0.1", 81));
+            for row in &mut moved {
+                *row = Endpoint::new(row.id(), "10.0.0.1", 81);
+            }
             moved
         };
         let old = Snapshot::empty("web").next(rows(0..5), 9);
@@ -327,7 +343,7 @@ mod tests {
         let mut guard = MassRemovalGuard::new(MassRemovalSettings::default());
         let start = Instant::now();
         let mut now = start;
-        let mut looks = 1;
+        let mut checks = 1;
         while let RemovalDecision::Hold(after) = guard.weigh(
             DialCounts {
                 answered: 1,
@@ -337,9 +353,9 @@ mod tests {
         ) {
             assert!(!after.is_zero() && guard.since() == Some(start));
             now += after;
-            looks += 1;
+            checks += 1;
         }
-        assert_eq!((now - start, looks), (Duration::from_secs(30), 7));
+        assert_eq!((now - start, checks), (Duration::from_secs(30), 7));
         assert_eq!(guard.since(), None);
     }
 
@@ -365,7 +381,7 @@ mod tests {
                 },
                 now
             ),
-            RemovalDecision::Hold(LOOK_FIRST)
+            RemovalDecision::Hold(RECHECK_FIRST)
         );
         assert_eq!(
             guard.weigh(DialCounts::default(), now),

@@ -30,7 +30,8 @@ pub(crate) enum Listing {
     Mesh,
 }
 
-/// Publishes the joined endpoints until it is dropped.
+/// Publishes the endpoints that accept mutual TLS to `joined`, until it is dropped. `plain` watches
+/// `/v1/health/service`, and `connect` watches `/v1/health/connect`.
 pub(crate) async fn join(
     joined: Arc<ServiceState>,
     plain: Arc<WatchHandle>,
@@ -41,26 +42,29 @@ pub(crate) async fn join(
     let connect = &connect.shared;
     let mut plain_changes = plain.snapshot.subscribe();
     let mut connect_changes = connect.snapshot.subscribe();
+
     let mut published = [0, 0];
-    let mut is_late = false;
+    let mut has_waited = false;
     loop {
         let instances = plain.newest();
         let declared = connect.newest();
+
+        // A watch has generation 0 until its first snapshot. One watch alone counts only after the
+        // other has had time to respond.
         let generations = [instances.generation(), declared.generation()];
-        let is_known = match generations {
+        let is_usable = match generations {
             [0, 0] => false,
-            [0, _] => is_late && !declared.members().is_empty(),
+            [0, _] => has_waited && !declared.members().is_empty(),
             // Instances from any other source may be behind proxies.
-            [_, 0] => is_late && plain.origin() == Origin::Static,
+            [_, 0] => has_waited && plain.origin() == Origin::Static,
             _ => true,
         };
-        if is_known && generations != published {
+
+        if is_usable && generations != published {
             published = generations;
             let old = joined.newest();
-            let new = old.next(
-                endpoints(&instances, &declared),
-                instances.index().max(declared.index()),
-            );
+            let index = instances.index().max(declared.index());
+            let new = old.next(endpoints(&instances, &declared), index);
             let origin = if declared.generation() == 0 {
                 plain.origin()
             } else {
@@ -68,45 +72,61 @@ pub(crate) async fn join(
             };
             publish(&joined, &tasks, &old, new, origin).await;
         }
+
+        // Ages and errors change without a new snapshot, so they are copied at intervals too.
         joined.copy_freshness(connect, plain);
+        let pause = if has_waited {
+            FRESHNESS_EVERY
+        } else {
+            BOTH_WAIT
+        };
         // The handles keep both channels open.
         tokio::select! {
             _ = plain_changes.changed() => {}
             _ = connect_changes.changed() => {}
-            () = tokio::time::sleep(if is_late { FRESHNESS_EVERY } else { BOTH_WAIT }) => is_late = true,
+            () = tokio::time::sleep(pause) => has_waited = true,
         }
     }
 }
 
+/// Returns the proxies of a service, followed by its instances that are called directly.
+/// `declared` is the list of `/v1/health/connect`.
 fn endpoints(instances: &Snapshot, declared: &Snapshot) -> Vec<Endpoint> {
-    let listed = || declared.members().iter().map(|member| member.endpoint());
-    let proxied: HashSet<_> = listed()
-        .filter_map(|it| Some((it.node(), it.proxied.as_deref()?.clone())))
+    // A native instance is in both lists. It is taken from `instances`, because only those rows
+    // have slots.
+    let proxies =
+        endpoints_of(declared).filter(|row| instances.find(row.id(), row.node()).is_none());
+
+    let proxied: HashSet<_> = endpoints_of(declared)
+        .filter_map(|proxy| Some((proxy.node(), proxy.proxied.as_deref()?.clone())))
         .collect();
-    let has_proxy = |instance: &Endpoint| {
-        let names = [
-            Proxied::Id(instance.id().to_owned()),
-            Proxied::Port(instance.port().into()),
-            Proxied::Any,
-        ];
-        names
-            .into_iter()
-            .any(|name| proxied.contains(&(instance.node(), name)))
-    };
-    // Only the rows of instances have slots, so they stand for the native ones. The SDK registers a
-    // start time.
-    let direct = instances
-        .members()
-        .iter()
-        .map(|member| member.endpoint())
-        .filter(|it| {
-            declared.members().is_empty()
-                || declared.find(it.id(), it.node()).is_some()
-                || (it.started().is_some() && !has_proxy(it))
-        });
-    listed()
-        .filter(|it| instances.find(it.id(), it.node()).is_none())
-        .chain(direct)
-        .cloned()
-        .collect()
+    let direct = endpoints_of(instances).filter(|instance| {
+        // Without any declared endpoint, all instances are tried.
+        if declared.members().is_empty() {
+            return true;
+        }
+        let is_native = declared.find(instance.id(), instance.node()).is_some();
+        // The SDK registers a start time, and its earlier releases did not register as native.
+        let is_of_sdk = instance.started().is_some();
+        is_native || (is_of_sdk && !has_proxy(instance, &proxied))
+    });
+
+    proxies.chain(direct).cloned().collect()
+}
+
+fn endpoints_of(snapshot: &Snapshot) -> impl Iterator<Item = &Endpoint> {
+    snapshot.members().iter().map(|member| member.endpoint())
+}
+
+/// Returns whether a proxy on the node of an instance forwards to it. `proxied` has the node and
+/// the destination of every proxy.
+fn has_proxy(instance: &Endpoint, proxied: &HashSet<(&str, Proxied)>) -> bool {
+    let destinations = [
+        Proxied::Id(instance.id().to_owned()),
+        Proxied::Port(instance.port().into()),
+        Proxied::Any,
+    ];
+    destinations
+        .into_iter()
+        .any(|destination| proxied.contains(&(instance.node(), destination)))
 }

@@ -20,6 +20,7 @@ pub(crate) async fn follow(
 ) {
     let service = &service.shared;
     let mut changes = service.snapshot.subscribe();
+
     let mut published = 0;
     loop {
         let instances = service.newest();
@@ -28,18 +29,14 @@ pub(crate) async fn follow(
             let endpoints: Vec<_> = instances
                 .members()
                 .iter()
-                .filter_map(|it| it.endpoint().at_port(&port))
+                .filter_map(|member| member.endpoint().at_port(&port))
                 .collect();
             let old = derived.newest();
-            publish(
-                &derived,
-                &tasks,
-                &old,
-                old.next(endpoints, instances.index()),
-                service.origin(),
-            )
-            .await;
+            let new = old.next(endpoints, instances.index());
+            publish(&derived, &tasks, &old, new, service.origin()).await;
         }
+
+        // The age and the error change without a new snapshot, so they are copied at intervals too.
         derived.copy_freshness(service, service);
         // The handle keeps the channel open.
         let _ = tokio::time::timeout(FRESHNESS_EVERY, changes.changed()).await;

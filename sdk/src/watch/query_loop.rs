@@ -46,6 +46,7 @@ pub(crate) enum Update<T> {
 /// Decodes a response; none when it contains no value.
 type ReadResponse<T> = Box<dyn Fn(&ApiResponse) -> Result<Option<T>, Error> + Send + Sync>;
 
+/// A blocking query whose responses are values of type `T`.
 pub(crate) struct QueryLoop<T> {
     api: Arc<Api>,
     path: String,
@@ -129,10 +130,8 @@ impl<T> QueryLoop<T> {
     /// Counts the last response as a failure, so that it is requested again.
     #[cfg(feature = "tls")]
     pub(crate) fn retry(&mut self) {
-        if let Step::Retry(after) =
-            self.query
-                .reply(Reply::Failed, self.has_value, fastrand::u32(..))
-        {
+        let random = fastrand::u32(..);
+        if let Step::Retry(after) = self.query.reply(Reply::Failed, self.has_value, random) {
             self.resume = Instant::now() + after;
         }
     }
@@ -144,13 +143,16 @@ impl<T> QueryLoop<T> {
             self.api.transport.pause_until(self.resume).await;
             self.resume = Instant::now();
             tokio::time::sleep_until(self.rate.take(Instant::now())).await;
+
             let response = match (self.send().await, self.poll) {
+                // Without an index the next query cannot block, so a pause takes its place.
                 (Ok((value, meta)), Some(pause)) if meta == WITHOUT_INDEX => {
                     self.resume = Instant::now() + pause;
                     return Update::Changed(value);
                 }
                 (response, _) => response,
             };
+
             let reply = match &response {
                 Ok((value, meta)) => Reply::Rows {
                     meta: *meta,
@@ -159,14 +161,14 @@ impl<T> QueryLoop<T> {
                 },
                 Err(error) => Reply::from_error(error),
             };
-            match (
-                self.query.reply(reply, self.has_value, fastrand::u32(..)),
-                response,
-            ) {
+            let step = self.query.reply(reply, self.has_value, fastrand::u32(..));
+
+            match (step, response) {
                 (Step::Publish, Ok((value, _))) => {
                     self.has_value = value.is_some();
                     return Update::Changed(value);
                 }
+                // A polled value can change without its index.
                 (Step::Unchanged, Ok((value, _))) if self.poll.is_some() => {
                     return Update::Changed(value);
                 }
@@ -174,16 +176,7 @@ impl<T> QueryLoop<T> {
                 // No update is withheld here: the leader's response counts.
                 (Step::Confirm | Step::Doubt, _) => {}
                 (Step::Retry(after), response) => {
-                    self.resume = Instant::now() + after;
-                    let error = response
-                        .err()
-                        .unwrap_or_else(|| no_leader(format!("GET {}", self.path)));
-                    debug!(
-                        path = self.path,
-                        error = chain(&error),
-                        "blocking query failed"
-                    );
-                    return Update::Failed(error);
+                    return Update::Failed(self.record_failure(response.err(), after));
                 }
                 // Only responses are published.
                 (Step::Publish, Err(_)) => {}
@@ -191,26 +184,40 @@ impl<T> QueryLoop<T> {
         }
     }
 
+    /// Delays the next query, and returns the error to report. Without `error`, there was a
+    /// response that must not replace the known value.
+    fn record_failure(&mut self, error: Option<Error>, retry_after: Duration) -> Error {
+        self.resume = Instant::now() + retry_after;
+
+        let error = error.unwrap_or_else(|| no_leader(format!("GET {}", self.path)));
+        debug!(
+            path = self.path,
+            error = chain(&error),
+            "blocking query failed"
+        );
+        error
+    }
+
+    /// Sends the next query, and returns the value, if there is one, with the response's metadata.
     async fn send(&self) -> Result<(Option<T>, ReadMeta), Error> {
         let options = read_options(&self.query);
         let (value, meta) = self.read_once(&options).await?;
+
         // When a config entry is deleted during a blocking query, Consul 1.7 returns it once more,
-        // with the new index.
-        let modified = self
-            .modified
-            .zip(value.as_ref())
-            .map(|(modified, value)| modified(value));
-        if modified
-            .zip(options.index)
-            .is_some_and(|(modified, seen)| modified <= seen && seen < meta.index)
-        {
-            return self
-                .read_once(&ReadOptions {
-                    index: None,
-                    wait: None,
-                    ..options
-                })
-                .await;
+        // with the new index. A query that does not block shows whether it still exists.
+        let may_be_deleted = match (self.modified, &value, options.index) {
+            (Some(modified), Some(entry), Some(seen)) => {
+                modified(entry) <= seen && seen < meta.index
+            }
+            _ => false,
+        };
+        if may_be_deleted {
+            let without_waiting = ReadOptions {
+                index: None,
+                wait: None,
+                ..options
+            };
+            return self.read_once(&without_waiting).await;
         }
         Ok((value, meta))
     }
@@ -218,29 +225,21 @@ impl<T> QueryLoop<T> {
     async fn read_once(&self, options: &ReadOptions) -> Result<(Option<T>, ReadMeta), Error> {
         let response = self.api.read_raw(&self.path, options).await?;
         let doing = format!("GET {}", self.path.split('?').next().unwrap_or(&self.path));
+        let has_index = response.header(meta::INDEX).is_some();
+
         // A 404 with an index means that there is no value; without an index the query itself is
         // wrong.
-        let absent =
-            response.status == StatusCode::NOT_FOUND && response.header(meta::INDEX).is_some();
-        let response = if absent {
-            response
-        } else {
-            response.success(&doing)?
-        };
-        let is_polled = self.poll.is_some() && response.header(meta::INDEX).is_none();
-        let meta = if is_polled {
+        if response.status == StatusCode::NOT_FOUND && has_index {
+            return Ok((None, response_meta(&doing, &response)?));
+        }
+
+        let response = response.success(&doing)?;
+        let meta = if self.poll.is_some() && !has_index {
             WITHOUT_INDEX
         } else {
             response_meta(&doing, &response)?
         };
-        Ok((
-            if absent {
-                None
-            } else {
-                (self.read)(&response)?
-            },
-            meta,
-        ))
+        Ok(((self.read)(&response)?, meta))
     }
 }
 

@@ -36,17 +36,20 @@ impl RemovalCheck {
         let Some(dialer) = &self.dialer else {
             return counts;
         };
+
+        // The samples are dialed at the same time, so a check takes at most one timeout.
         let mut attempts = tokio::task::JoinSet::new();
         for _ in 0..self.samples.min(missing.len()) {
             let member = missing.swap_remove(fastrand::usize(..missing.len()));
+            // Of two rows of one instance the later one counts.
             let moved_to = listed
                 .iter()
-                .rfind(|row| row.identity() == member.endpoint().identity());
-            let moved_to = moved_to
+                .rfind(|row| row.identity() == member.endpoint().identity())
                 .filter(|row| row.authority() != member.endpoint().authority())
                 .cloned();
             attempts.spawn(is_lost(dialer.clone(), member, moved_to, self.timeout));
         }
+
         while let Some(lost) = attempts.join_next().await {
             match lost {
                 Ok(true) => counts.answered += 1,
@@ -66,22 +69,24 @@ async fn is_lost(
     moved_to: Option<Endpoint>,
     timeout: Duration,
 ) -> bool {
-    let accepts = |endpoint: &Endpoint| {
-        let dialer = dialer.clone();
-        let authority = endpoint.authority().to_owned();
-        let socket = endpoint.socket();
-        async move { dialer.accepts(&authority, socket, timeout).await }
-    };
-    let old = accepts(member.endpoint());
-    let Some(moved_to) = moved_to else {
+    let old = accepts(&dialer, member.endpoint(), timeout);
+    let Some(moved_to) = &moved_to else {
         return old.await;
     };
-    let new = accepts(&moved_to);
+
+    // The first result may decide alone; then the other connection is not awaited.
+    let new = accepts(&dialer, moved_to, timeout);
     tokio::pin!(old, new);
     tokio::select! {
         new_accepts = &mut new => !new_accepts && old.await,
         old_accepts = &mut old => old_accepts && !new.await,
     }
+}
+
+async fn accepts(dialer: &Dialer, endpoint: &Endpoint, timeout: Duration) -> bool {
+    dialer
+        .accepts(endpoint.authority(), endpoint.socket(), timeout)
+        .await
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
 
 /// Returns whether an instance is critical only because the registry has not heard from it or from
 /// its agent.
-pub(super) fn is_unheard(entry: &ServiceEntry) -> bool {
+pub(super) fn only_misses_heartbeats(entry: &ServiceEntry) -> bool {
     let mut critical = entry
         .checks
         .iter()
@@ -35,83 +35,98 @@ pub(super) fn is_unheard(entry: &ServiceEntry) -> bool {
             .all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with(TTL_EXPIRED))
 }
 
-/// Converts one row.
+/// Converts one row of `GET /v1/health/service/:name` into an endpoint.
 #[must_use]
 pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
-    let node = &entry.node;
     let service = &entry.service;
-    let host = if service.address.is_empty() {
-        &node.address
-    } else {
-        &service.address
-    };
-    let status = entry.status();
-    // Maintenance is deliberate. A weight of zero excludes the endpoint even from panic mode.
-    let in_use = u32::from(status != AggregatedStatus::Maintenance);
-    let health = match status {
-        AggregatedStatus::Status(CheckStatus::Passing) => Health::Passing,
-        AggregatedStatus::Status(CheckStatus::Warning) => Health::Warning,
-        AggregatedStatus::Status(CheckStatus::Critical) | AggregatedStatus::Maintenance => {
-            Health::Critical
-        }
-    };
-    let meta: BTreeMap<String, String> = service
-        .meta
-        .iter()
-        .map(|(key, value)| (key.to_string(), value.to_string()))
-        .collect();
-    let zone = service
-        .meta
-        .get(ZONE)
-        .or_else(|| node.meta.get(ZONE))
-        .map_or("", |zone| &**zone);
-    let started = service
-        .meta
-        .get(STARTED_META)
-        .and_then(|seconds| seconds.parse().ok());
-    let probe = service
-        .meta
-        .get(PROBE_META)
-        .and_then(|port| port.parse().ok())
-        .unwrap_or(0);
-    let mut endpoint = Endpoint::new(service.id.as_str(), host, service.port)
-        .on_node(node.node.as_str())
-        .weighted(
-            in_use * u32::from(service.weights.passing),
-            in_use * u32::from(service.weights.warning),
-        )
-        .with_health(health)
-        .in_zone(zone)
-        .probed_on(probe)
-        .tagged(service.tags.iter().map(ToString::to_string).collect())
-        .with_meta(meta);
-    endpoint.is_suspect = entry
-        .checks
-        .iter()
-        .any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
+    let mut endpoint = with_status(addressed(entry), entry);
+    endpoint = with_labels(endpoint, entry);
+
+    // Callers report their failures to the leader, which adds this check if several agree.
+    let mut checks = entry.checks.iter();
+    endpoint.is_suspect = checks.any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
+
     if !service.socket_path.is_empty() {
         endpoint = endpoint.at_path(&service.socket_path);
     } else if service.connect["Native"] == true {
         endpoint.mesh_service = Some(service.service.as_str().into());
     }
     if &*service.kind == "connect-proxy" {
-        let id = service.proxy["DestinationServiceID"]
-            .as_str()
-            .filter(|id| !id.is_empty());
-        let port = service.proxy["LocalServicePort"]
-            .as_u64()
-            .filter(|port| *port != 0);
-        let proxied = id
-            .map(|id| Proxied::Id(id.to_owned()))
-            .or(port.map(Proxied::Port));
-        endpoint.proxied = Some(Box::new(proxied.unwrap_or(Proxied::Any)));
+        endpoint.proxied = Some(Box::new(proxy_destination(entry)));
     }
-    if let Some(seconds) = started {
-        endpoint = endpoint.started_at(seconds);
-    }
+
+    // Only Callboard's control nodes assign slots.
     match service.slot {
         Some(slot) => endpoint.in_slot(slot),
         None => endpoint,
+    }
+}
+
+/// Builds an endpoint with the identity and the address of a row. An instance without an address
+/// has that of its node.
+fn addressed(entry: &ServiceEntry) -> Endpoint {
+    let ServiceEntry { node, service, .. } = entry;
+    let host = if service.address.is_empty() {
+        &node.address
+    } else {
+        &service.address
+    };
+    Endpoint::new(service.id.as_str(), host, service.port).on_node(node.node.as_str())
+}
+
+/// Adds the weights and the health of a row.
+fn with_status(endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
+    let health = match entry.status() {
+        AggregatedStatus::Status(CheckStatus::Passing) => Health::Passing,
+        AggregatedStatus::Status(CheckStatus::Warning) => Health::Warning,
+        AggregatedStatus::Status(CheckStatus::Critical) => Health::Critical,
+        // Maintenance is deliberate. A weight of zero excludes the endpoint even from panic mode.
+        AggregatedStatus::Maintenance => {
+            return endpoint.weighted(0, 0).with_health(Health::Critical);
+        }
+    };
+
+    let weights = &entry.service.weights;
+    endpoint
+        .weighted(weights.passing.into(), weights.warning.into())
+        .with_health(health)
+}
+
+/// Adds the tags and the metadata of a row, and the settings that are stored in its metadata.
+fn with_labels(endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
+    let ServiceEntry { node, service, .. } = entry;
+    let zone = service.meta.get(ZONE).or_else(|| node.meta.get(ZONE));
+    let probe_port = service.meta.get(PROBE_META);
+    let meta: BTreeMap<String, String> = service
+        .meta
+        .iter()
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect();
+
+    // An empty zone and port 0 stand for none.
+    let endpoint = endpoint
+        .in_zone(zone.map_or("", |zone| &**zone))
+        .probed_on(probe_port.and_then(|port| port.parse().ok()).unwrap_or(0))
+        .tagged(service.tags.iter().map(ToString::to_string).collect())
+        .with_meta(meta);
+
+    match service.meta.get(STARTED_META).map(|text| text.parse()) {
+        Some(Ok(seconds)) => endpoint.started_at(seconds),
+        Some(Err(_)) | None => endpoint,
+    }
+}
+
+/// Returns the instance to which the proxy of a row forwards, as exactly as the row names it.
+fn proxy_destination(entry: &ServiceEntry) -> Proxied {
+    let proxy = &entry.service.proxy;
+    if let Some(id) = proxy["DestinationServiceID"].as_str()
+        && !id.is_empty()
+    {
+        return Proxied::Id(id.to_owned());
+    }
+    match proxy["LocalServicePort"].as_u64() {
+        None | Some(0) => Proxied::Any,
+        Some(port) => Proxied::Port(port),
     }
 }
 

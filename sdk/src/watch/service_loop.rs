@@ -20,15 +20,15 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::blocking_query::{BlockingQuery, Reply, Step};
-use super::change_stream::{ChangeStream, Identity};
+use super::change_stream::{ChangeStream, Identity, unusable};
 use super::fallback::FallbackSource;
 use super::last_good_file::{LastGood, Store, Writer};
 use super::lineage::Lineage;
-use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, RemovalDecision};
+use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, RemovalDecision, is_callable};
 use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
 use super::removal_check::RemovalCheck;
-use super::rows::{endpoints, is_unheard};
+use super::rows::{endpoints, only_misses_heartbeats};
 use super::service_state::{Origin, ServiceState};
 use crate::catalog::{Change, Member, Snapshot};
 use crate::endpoint::Endpoint;
@@ -57,9 +57,9 @@ pub(crate) struct ServiceLoop {
     is_connect: bool,
     /// Whether a query has failed since the last published response.
     has_failed: bool,
-    /// That of the last complete response that was published.
+    /// The lineage of the last complete response that was published.
     lineage: Lineage,
-    /// Told of endpoints that declare mutual TLS.
+    /// Notified when an endpoint declares mutual TLS, for which the client needs its certificate.
     mesh_seen: Arc<Notify>,
 }
 
@@ -68,11 +68,18 @@ struct Rows {
     meta: ReadMeta,
     lineage: Lineage,
     endpoints: Vec<Endpoint>,
-    /// For a change, the instances that left; `endpoints` are only those that are new or differ
-    /// then.
+    /// None for a complete response. For a change, the instances that left; `endpoints` then has
+    /// only those that are new or differ.
     gone: Option<Vec<Identity>>,
     /// The whole response as JSON; none if it is not needed.
     body: Option<Bytes>,
+}
+
+impl Rows {
+    /// Returns whether these are all rows of the service, and not a change.
+    fn is_complete(&self) -> bool {
+        self.gone.is_none()
+    }
 }
 
 impl ServiceLoop {
@@ -111,112 +118,122 @@ impl ServiceLoop {
     /// Runs until it is dropped. `fallback` supplies endpoints until the registry responds.
     pub(crate) async fn run(mut self, mut fallback: FallbackSource) {
         fallback.prepare();
+
+        // The registry cannot block on a prepared query.
         if let Some(query) = prepared_query::query_of(&self.service) {
             let connect = if self.is_connect { "?connect=true" } else { "" };
             let path = format!("/v1/query/{}/execute{connect}", escape(query));
             return Box::pin(self.poll(&path, fallback)).await;
         }
+
         let mut query = BlockingQuery::new(query_settings(&self.registry));
         let mut rate = TokenBucket::queries();
         loop {
             tokio::time::sleep_until(rate.take(Instant::now())).await;
-            let follows = query.question().index.is_some();
-            if !follows {
-                // Close the stream: its changes are relative to its own rows, and other rows are
-                // about to be published.
-                self.changes = None;
-            }
-            let response = match self.shared.origin() {
-                // Copies of remote services have no change streams.
-                Origin::Registry if follows && self.datacenter().is_none() => {
-                    self.next_change(&query).await
-                }
-                Origin::Registry => self.send(&query).await,
-                _ => Box::pin(self.send_with_fallback(self.send(&query), &mut fallback)).await,
-            };
-            let old = self.shared.newest();
-            let missing = match &response {
-                Ok(rows) if rows.gone.is_none() => self.missing(&old, rows),
-                Ok(_) | Err(_) => Vec::new(),
-            };
-            let reply = match &response {
-                Ok(rows) => {
-                    let empty = rows.gone.is_none() && rows.endpoints.is_empty();
-                    Reply::Rows {
-                        meta: rows.meta,
-                        empty,
-                        suspicious: !missing.is_empty(),
-                    }
-                }
-                Err(error) => Reply::from_error(error),
-            };
-            let failures = query.failures();
-            match (
-                query.reply(reply, !old.members().is_empty(), fastrand::u32(..)),
-                response,
-            ) {
-                (Step::Publish, Ok(rows)) => self.accept(rows).await,
-                // A registry that lost its data may reach the same index with other rows.
-                (Step::Unchanged, Ok(rows)) => self.accept(rows).await,
-                (Step::Confirm, _) => {
-                    warn!(
-                        service = %self.service,
-                        index = query.seen().0,
-                        missing = missing.len(),
-                        "registry index went backwards or endpoints are missing; confirming with \
-                         the leader"
-                    );
-                }
-                (Step::Doubt, Ok(rows)) => match self.check_removal(&rows, missing).await {
-                    RemovalDecision::Believe => {
-                        query.believe(rows.meta.index);
-                        self.accept(rows).await;
-                    }
-                    RemovalDecision::Hold(after) => tokio::time::sleep(after).await,
-                },
-                (Step::Retry(after), response) => {
-                    self.failed(response.err(), failures, after);
-                    self.registry
-                        .api()
-                        .transport
-                        .pause_until(Instant::now() + after)
-                        .await;
-                }
-                // Only responses are published or withheld.
-                (Step::Publish | Step::Unchanged | Step::Doubt, Err(_)) => {}
-            }
+            let response = self.fetch(&query, &mut fallback).await;
+            self.handle_response(&mut query, response).await;
         }
+    }
+
+    /// Gets the next response: from the change stream where possible, otherwise with a query.
+    async fn fetch(
+        &mut self,
+        query: &BlockingQuery,
+        fallback: &mut FallbackSource,
+    ) -> Result<Rows, Error> {
+        let waits_for_change = query.question().index.is_some();
+        if !waits_for_change {
+            // Close the stream: its changes are relative to its own rows, and other rows are about
+            // to be published.
+            self.changes = None;
+        }
+
+        if !self.has_responded() {
+            // Boxed, because only the start of a watch needs this large future.
+            return Box::pin(self.send_with_fallback(self.send(query), fallback)).await;
+        }
+
+        // Copies of remote services have no change streams.
+        if waits_for_change && self.datacenter().is_none() {
+            self.next_change(query).await
+        } else {
+            self.send(query).await
+        }
+    }
+
+    /// Publishes a response, withholds it or records its failure, as `query` decides. Returns when
+    /// the next query is due.
+    async fn handle_response(&mut self, query: &mut BlockingQuery, response: Result<Rows, Error>) {
+        // A change names the instances that left. Only a complete response can lose some silently.
+        let old = self.shared.newest();
+        let missing = match &response {
+            Ok(rows) if rows.is_complete() => self.missing(&old, rows),
+            Ok(_) | Err(_) => Vec::new(),
+        };
+
+        let reply = match &response {
+            Ok(rows) => Reply::Rows {
+                meta: rows.meta,
+                empty: rows.is_complete() && rows.endpoints.is_empty(),
+                suspicious: !missing.is_empty(),
+            },
+            Err(error) => Reply::from_error(error),
+        };
+        let failures_before = query.failures();
+        let has_endpoints = !old.members().is_empty();
+        let step = query.reply(reply, has_endpoints, fastrand::u32(..));
+
+        match (step, response) {
+            // An unchanged index is published too: a registry that lost its data may reach the same
+            // index with other rows.
+            (Step::Publish | Step::Unchanged, Ok(rows)) => self.accept(rows).await,
+            (Step::Confirm, _) => warn!(
+                service = %self.service,
+                index = query.seen().0,
+                missing = missing.len(),
+                "registry index went backwards or endpoints are missing; confirming with the leader"
+            ),
+            (Step::Doubt, Ok(rows)) => match self.check_removal(&rows, missing).await {
+                RemovalDecision::Believe => {
+                    query.believe(rows.meta.index);
+                    self.accept(rows).await;
+                }
+                RemovalDecision::Hold(after) => tokio::time::sleep(after).await,
+            },
+            (Step::Retry(after), response) => {
+                self.record_failure(response.err(), failures_before, after);
+                let transport = &self.registry.api().transport;
+                transport.pause_until(Instant::now() + after).await;
+            }
+            // Only responses are published or withheld.
+            (Step::Publish | Step::Unchanged | Step::Doubt, Err(_)) => {}
+        }
+    }
+
+    /// Returns whether the registry has ever responded, which ends the use of the fallback source.
+    fn has_responded(&self) -> bool {
+        self.shared.origin() == Origin::Registry
     }
 
     /// Executes a prepared query at intervals. After a failure the last result stays.
     async fn poll(&mut self, path: &str, mut fallback: FallbackSource) {
         let mut failures = 0_u32;
         loop {
-            let has_responded = self.shared.origin() == Origin::Registry;
-            let response = match has_responded {
-                true => self.execute(path).await,
-                false => {
-                    self.send_with_fallback(self.execute(path), &mut fallback)
-                        .await
-                }
+            let response = if self.has_responded() {
+                self.execute(path).await
+            } else {
+                self.send_with_fallback(self.execute(path), &mut fallback)
+                    .await
             };
+
             let pause = prepared_query::pause();
             match response {
-                Ok(mut rows) => {
-                    let body = rows.body.take();
-                    let index = rows.meta.index;
-                    let before = self.shared.newest().generation();
-                    self.accept(rows).await;
-                    // Most results repeat the previous one, and need no write to the disk.
-                    if let (Some(writer), Some(body)) = (&self.writer, body)
-                        && self.shared.newest().generation() != before
-                    {
-                        writer.write(LastGood::now(index, body));
-                    }
+                Ok(rows) => {
+                    self.accept_polled(rows).await;
                     failures = 0;
                 }
                 Err(error) => {
-                    self.failed(Some(error), failures, pause);
+                    self.record_failure(Some(error), failures, pause);
                     failures = failures.saturating_add(1);
                 }
             }
@@ -224,20 +241,34 @@ impl ServiceLoop {
         }
     }
 
+    /// Publishes the result of a prepared query, and saves it if it differs from the last one.
+    async fn accept_polled(&mut self, mut rows: Rows) {
+        // Most results repeat the previous one. Without the body, `accept` writes nothing to disk.
+        let body = rows.body.take();
+        let index = rows.meta.index;
+        let generation_before = self.shared.newest().generation();
+        self.accept(rows).await;
+
+        if let (Some(writer), Some(body)) = (&self.writer, body)
+            && self.shared.newest().generation() != generation_before
+        {
+            writer.write(LastGood::now(index, body));
+        }
+    }
+
     /// Executes a prepared query at the leader, because a result has no index that would show it to
     /// be outdated.
     async fn execute(&self, path: &str) -> Result<Rows, Error> {
-        let response = self
-            .registry
-            .api()
-            .read_raw(path, &ReadOptions::default())
-            .await?
-            .success(&self.doing())?;
-        let malformed = |error: serde_json::Error| Error::Answer {
-            doing: self.doing(),
-            source: error.into(),
-        };
+        let api = self.registry.api();
+        let response = api.read_raw(path, &ReadOptions::default()).await?;
+        let doing = self.doing();
+        let response = response.success(&doing)?;
+
+        let malformed = |error: serde_json::Error| unusable(&doing, error);
         let body = prepared_query::rows_of(&response.body).map_err(malformed)?;
+        let endpoints = endpoints(&body).map_err(malformed)?;
+
+        // Index 0 would mean that nothing is known.
         let meta = ReadMeta {
             index: Index(1),
             known_leader: true,
@@ -247,80 +278,67 @@ impl ServiceLoop {
         Ok(Rows {
             meta,
             lineage: Lineage::Unstated,
-            endpoints: endpoints(&body).map_err(malformed)?,
+            endpoints,
             gone: None,
             body: Some(body),
         })
     }
 
+    /// Makes a response the current state of the service: saves it, publishes it, and records how
+    /// fresh it is.
     async fn accept(&mut self, rows: Rows) {
         self.removal_guard.settle();
         self.has_failed = false;
         self.lineage = rows.lineage;
-        if rows
-            .endpoints
-            .iter()
-            .any(|endpoint| endpoint.mesh_service.is_some())
-        {
+
+        if rows.endpoints.iter().any(|row| row.mesh_service.is_some()) {
             self.mesh_seen.notify_one();
         }
         if let (Some(writer), Some(body)) = (&self.writer, rows.body) {
             writer.write(LastGood::now(rows.meta.index, body));
         }
+
         let old = self.shared.newest();
         let index = rows.meta.index.0;
         let new = match &rows.gone {
             None => old.next(rows.endpoints, index),
             Some(gone) => {
+                // The stream names the node first, a snapshot the ID.
                 let gone: Vec<(&str, &str)> =
                     gone.iter().map(|(node, id)| (&**id, &**node)).collect();
                 old.changed(rows.endpoints, &gone, index)
             }
         };
-        publish(
-            &self.shared,
-            self.registry.tasks(),
-            &old,
-            new,
-            Origin::Registry,
-        )
-        .await;
-        match self.datacenter() {
-            Some(_) if !rows.meta.known_leader => {
-                self.shared.cut_off(rows.meta.last_contact, Instant::now())
-            }
-            _ => self.shared.confirm(Instant::now()),
+        let tasks = self.registry.tasks();
+        publish(&self.shared, tasks, &old, new, Origin::Registry).await;
+
+        // The copy of a remote service has no known leader while the link to its datacenter is
+        // down.
+        let is_cut_off = self.datacenter().is_some() && !rows.meta.known_leader;
+        if is_cut_off {
+            self.shared.cut_off(rows.meta.last_contact, Instant::now());
+        } else {
+            self.shared.confirm(Instant::now());
         }
     }
 
-    /// Returns the endpoints that a complete response removes, if they are suspiciously many. A
-    /// registry that was cut off has missed all heartbeats, and this client may be back before
-    /// the first of them.
+    /// Returns the endpoints that a complete response removes, if they are suspiciously many.
     fn missing(&self, old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
-        let mut missing = self
-            .removal_guard
-            .missing(old, &rows.endpoints, rows.meta.index.0);
-        let is_continuous = !self.has_failed
-            && self.removal_guard.since().is_none()
-            && rows.meta.index.0 > old.index();
+        let index = rows.meta.index.0;
+        let mut missing = self.removal_guard.missing(old, &rows.endpoints, index);
+
+        // If the response continues the history of the previous one, no data was lost in between:
+        // the missing endpoints were deregistered.
+        let is_withholding = self.removal_guard.since().is_some();
+        let is_continuous = !self.has_failed && !is_withholding && index > old.index();
         if is_continuous && self.lineage.explains(rows.lineage, missing.len()) {
             return Vec::new();
         }
-        if self.has_failed
-            && rows.endpoints.iter().all(|row| row.weight_effective() == 0)
-            && let Some(Ok(entries)) = rows
-                .body
-                .as_deref()
-                .map(serde_json::from_slice::<Vec<ServiceEntry>>)
-        {
-            let unheard = entries.iter().filter(|entry| is_unheard(entry));
-            let known = unheard
-                .filter_map(|entry| old.find(entry.service.id.as_str(), entry.node.node.as_str()));
-            missing.extend(
-                known
-                    .filter(|member| member.endpoint().weight_effective() > 0)
-                    .cloned(),
-            );
+
+        // A registry that was cut off has missed all heartbeats, and this client may be back before
+        // the first of them. Then all instances are listed as critical although they still serve.
+        if self.has_failed && rows.endpoints.iter().all(|row| row.weight_effective() == 0) {
+            missing.extend(members_without_heartbeats(old, rows));
         }
         missing
     }
@@ -330,42 +348,52 @@ impl ServiceLoop {
         let missing_count = missing.len();
         let dialed = self.removal_check.dial(missing, &rows.endpoints).await;
         let was_withheld = self.removal_guard.since().is_some();
-        let verdict = self.removal_guard.weigh(dialed, Instant::now());
+        let decision = self.removal_guard.weigh(dialed, Instant::now());
+
+        // The guard has a start time only while it withholds the update.
         let service = self.service.as_str();
         let listed = rows.endpoints.len();
-        match (verdict, self.removal_guard.since()) {
-            (RemovalDecision::Hold(_), Some(since)) => {
-                let error = Error::Doubted {
-                    service: service.to_owned(),
-                    listed,
-                    missing: missing_count,
-                    answered: dialed.answered,
-                    dialled: dialed.answered + dialed.failed,
-                };
-                if !was_withheld {
-                    warn!(
-                        service,
-                        error = chain(&error),
-                        "update withheld: removed endpoints still accept connections"
-                    );
-                }
-                self.shared.withhold(since, missing_count, error);
-            }
-            _ => warn!(
+        let Some(since) = self.removal_guard.since() else {
+            warn!(
                 service,
                 listed,
                 missing = missing_count,
                 reachable = dialed.answered,
                 unreachable = dialed.failed,
                 "applying an update that removes nearly all endpoints; the leader confirmed it"
-            ),
+            );
+            return decision;
+        };
+
+        let error = Error::Doubted {
+            service: service.to_owned(),
+            listed,
+            missing: missing_count,
+            answered: dialed.answered,
+            dialled: dialed.answered + dialed.failed,
+        };
+        // The update is checked several times, but logged once.
+        if !was_withheld {
+            warn!(
+                service,
+                error = chain(&error),
+                "update withheld: removed endpoints still accept connections"
+            );
         }
-        verdict
+        self.shared.withhold(since, missing_count, error);
+        decision
     }
 
-    /// Records a failure. Only the first one in a row is a warning.
-    fn failed(&mut self, error: Option<Error>, failures_before: u32, retry_after: Duration) {
-        let error = error.unwrap_or_else(|| no_leader(format!("watching {}", self.service)));
+    /// Records a failure. Only the first one in a row is a warning. Without `error`, there was a
+    /// response that must not replace the snapshot.
+    fn record_failure(
+        &mut self,
+        error: Option<Error>,
+        failures_before: u32,
+        retry_after: Duration,
+    ) {
+        let error = error.unwrap_or_else(|| no_leader(self.doing()));
+
         let text = chain(&error);
         let retry_ms = retry_after.as_millis() as u64;
         if failures_before == 0 {
@@ -378,6 +406,7 @@ impl ServiceLoop {
         } else {
             debug!(service = %self.service, error = text, retry_ms, "watch failed again");
         }
+
         self.has_failed = true;
         self.shared.fail(error);
     }
@@ -386,17 +415,24 @@ impl ServiceLoop {
     /// query.
     async fn next_change(&mut self, query: &BlockingQuery) -> Result<Rows, Error> {
         let doing = self.doing();
-        if let Some(mut changes) = self.changes.take()
-            && let Some(change) = changes.next(&doing).await?
+
+        // The stream is taken out, so that an error closes it.
+        if let Some(mut stream) = self.changes.take()
+            && let Some(change) = stream.next(&doing).await?
         {
-            if change.meta.known_leader || !self.registry.api().transport.leave(&changes.lines) {
-                self.changes = Some(changes);
+            // A server without a leader learns of no changes. Its stream is closed if there is
+            // another server to follow.
+            let transport = &self.registry.api().transport;
+            let stays_open = change.meta.known_leader || !transport.leave(&stream.lines);
+            if stays_open {
+                self.changes = Some(stream);
             }
-            let gone = (!change.is_whole).then_some(change.gone);
-            let lineage = if change.is_whole {
-                Lineage::Broken
+
+            // A whole list in the middle of a stream means that the stream has started over.
+            let (lineage, gone) = if change.is_whole {
+                (Lineage::Broken, None)
             } else {
-                self.lineage
+                (self.lineage, Some(change.gone))
             };
             return Ok(Rows {
                 meta: change.meta,
@@ -406,42 +442,42 @@ impl ServiceLoop {
                 body: change.body,
             });
         }
-        // Open a stream: at the start, and after the server has ended one or lost its leader.
-        match self
-            .registry
-            .api()
-            .follow(&self.path(), &self.options(query))
-            .await?
-        {
-            Followed::Whole(response) => self.rows(response),
-            Followed::Lines(lines) => {
-                let meta = read_meta(&doing, |name| lines.header(name))?;
-                let lineage = Lineage::read(|name| lines.header(name));
-                let mut changes = ChangeStream::new(lines, meta, self.writer.is_some());
-                let ended = || Error::Answer {
-                    doing: doing.clone(),
-                    source: "the stream ended without a line".into(),
-                };
-                let first = changes.next(&doing).await?.ok_or_else(ended)?;
-                self.changes = Some(changes);
-                Ok(Rows {
-                    meta: first.meta,
-                    lineage,
-                    endpoints: first.put,
-                    gone: None,
-                    body: first.body,
-                })
-            }
-        }
+
+        // There is no stream at the start, and after the server has ended one or lost its leader.
+        self.open_stream(query, &doing).await
+    }
+
+    /// Asks for a change stream, and returns the complete rows with which it begins.
+    async fn open_stream(&mut self, query: &BlockingQuery, doing: &str) -> Result<Rows, Error> {
+        let api = self.registry.api();
+        let lines = match api.follow(&self.path(), &self.options(query)).await? {
+            Followed::Lines(lines) => lines,
+            // A server without change streams has treated the request as a blocking query.
+            Followed::Whole(response) => return self.decode(response),
+        };
+
+        let meta = read_meta(doing, |name| lines.header(name))?;
+        let lineage = Lineage::read(|name| lines.header(name));
+        let keeps_rows = self.writer.is_some();
+        let mut stream = ChangeStream::new(lines, meta, keeps_rows);
+        let Some(first) = stream.next(doing).await? else {
+            return Err(unusable(doing, "the stream ended without a line"));
+        };
+
+        self.changes = Some(stream);
+        Ok(Rows {
+            meta: first.meta,
+            lineage,
+            endpoints: first.put,
+            gone: None,
+            body: first.body,
+        })
     }
 
     async fn send(&self, query: &BlockingQuery) -> Result<Rows, Error> {
-        self.rows(
-            self.registry
-                .api()
-                .read_raw(&self.path(), &self.options(query))
-                .await?,
-        )
+        let api = self.registry.api();
+        let response = api.read_raw(&self.path(), &self.options(query)).await?;
+        self.decode(response)
     }
 
     /// Returns the datacenter that the name of the service contains.
@@ -472,14 +508,13 @@ impl ServiceLoop {
         format!("watching {}", self.service)
     }
 
-    fn rows(&self, response: ApiResponse) -> Result<Rows, Error> {
+    /// Decodes a complete response.
+    fn decode(&self, response: ApiResponse) -> Result<Rows, Error> {
         let doing = self.doing();
         let response = response.success(&doing)?;
+
         let meta = response_meta(&doing, &response)?;
-        let endpoints = endpoints(&response.body).map_err(|error| Error::Answer {
-            doing,
-            source: error.into(),
-        })?;
+        let endpoints = endpoints(&response.body).map_err(|error| unusable(&doing, error))?;
         let lineage = Lineage::read(|name| response.headers.get(name)?.to_str().ok());
         Ok(Rows {
             meta,
@@ -494,30 +529,32 @@ impl ServiceLoop {
     /// an error.
     async fn send_with_fallback(
         &self,
-        sent: impl Future<Output = Result<Rows, Error>>,
+        query: impl Future<Output = Result<Rows, Error>>,
         fallback: &mut FallbackSource,
     ) -> Result<Rows, Error> {
-        tokio::pin!(sent);
-        let failed = match tokio::time::timeout(FALLBACK_AFTER, &mut sent).await {
+        tokio::pin!(query);
+        match tokio::time::timeout(FALLBACK_AFTER, &mut query).await {
             Ok(Ok(rows)) => return Ok(rows),
-            Ok(Err(error)) => Some(error),
-            Err(_) => None,
-        };
-        let published = self.publish_fallback(fallback);
-        tokio::pin!(published);
-        if let Some(error) = failed {
-            published.await;
-            return Err(error);
+            Ok(Err(error)) => {
+                self.publish_fallback(fallback).await;
+                return Err(error);
+            }
+            Err(_elapsed) => {}
         }
+
+        // The query goes on while the fallback source is read. Its rows make the fallback needless,
+        // but its failure does not.
+        let publishing = self.publish_fallback(fallback);
+        tokio::pin!(publishing);
         tokio::select! {
             biased;
-            response = &mut sent => {
+            response = &mut query => {
                 if response.is_err() {
-                    published.await;
+                    publishing.await;
                 }
                 response
             }
-            () = &mut published => sent.await,
+            () = &mut publishing => query.await,
         }
     }
 
@@ -525,19 +562,33 @@ impl ServiceLoop {
         let Some(found) = fallback.find().await else {
             return;
         };
+
+        // The age is recorded first, so that a subscriber sees it together with the snapshot.
         if let Some(saved) = found.saved {
             self.shared.confirmed_at(saved, Instant::now());
         }
+
         let old = self.shared.newest();
-        publish(
-            &self.shared,
-            self.registry.tasks(),
-            &old,
-            old.next(found.endpoints, found.index),
-            found.origin,
-        )
-        .await;
+        let new = old.next(found.endpoints, found.index);
+        publish(&self.shared, self.registry.tasks(), &old, new, found.origin).await;
     }
+}
+
+/// Returns the callable members of `old` that `rows` lists as critical only for missing heartbeats.
+fn members_without_heartbeats(old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
+    // Endpoints do not have their checks, so the response is decoded again.
+    let Some(body) = &rows.body else {
+        return Vec::new();
+    };
+    let entries: Vec<ServiceEntry> = serde_json::from_slice(body).unwrap_or_default();
+
+    entries
+        .iter()
+        .filter(|entry| only_misses_heartbeats(entry))
+        .filter_map(|entry| old.find(entry.service.id.as_str(), entry.node.node.as_str()))
+        .filter(|member| is_callable(member))
+        .cloned()
+        .collect()
 }
 
 /// Publishes endpoints. Subscribers are notified when the new pickers are built, or after
@@ -559,7 +610,9 @@ pub(super) async fn publish(
         service = %new.service(), index, added = change.added.len(), removed = change.removed.len(),
         updated = change.updated.len(), endpoints = new.members().len(), "catalog changed"
     );
-    if state.publish(new, origin) {
+
+    let has_balancers = state.publish(new, origin);
+    if has_balancers {
         let shared = Arc::clone(state);
         let built = tasks.spawn_blocking(move || shared.build_pickers());
         // After the timeout the task continues in the background; it has no result to wait for.

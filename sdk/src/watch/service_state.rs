@@ -48,7 +48,7 @@ pub(crate) struct ServiceState {
     in_group: AtomicBool,
     // When the watch began, and how long calls wait for its first snapshot.
     began: Instant,
-    patience: Duration,
+    first_snapshot_timeout: Duration,
 }
 
 /// The balancers of the service by their settings, and the snapshot that they have. Subscribers
@@ -65,6 +65,7 @@ struct Freshness {
     // The age that a snapshot from a file had when it was read.
     age_before: Duration,
     error: Option<Arc<Error>>,
+    // Since when an update has been withheld, and how many endpoints it removes.
     withheld: Option<(Instant, usize)>,
     is_cut_off: bool,
 }
@@ -133,7 +134,7 @@ impl ServiceState {
             ordinal: Mutex::new(None),
             in_group: AtomicBool::new(false),
             began: Instant::now(),
-            patience: Duration::ZERO,
+            first_snapshot_timeout: Duration::ZERO,
             balancers: Mutex::new(Balancers {
                 newest: Arc::clone(&snapshot),
                 all: Vec::new(),
@@ -144,8 +145,11 @@ impl ServiceState {
     }
 
     /// Sets how long calls wait for the first snapshot.
-    pub(crate) fn with_patience(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub(crate) fn with_patience(self, first_snapshot_timeout: Duration) -> Self {
+        Self {
+            first_snapshot_timeout,
+            ..self
+        }
     }
 
     /// Publishes a snapshot to the balancers: from here on no pick returns a removed endpoint.
@@ -165,9 +169,9 @@ impl ServiceState {
     /// Builds the pickers of the newest snapshot. May take long, so it belongs on a blocking
     /// thread.
     pub(crate) fn build_pickers(&self) {
-        self.balancers()
-            .iter()
-            .for_each(|balancer| update(balancer, Balancer::build_picker));
+        for balancer in &self.balancers() {
+            update(balancer, Balancer::build_picker);
+        }
     }
 
     /// Publishes the newest snapshot to the subscribers.
@@ -215,18 +219,23 @@ impl ServiceState {
         freshness.age_before = saved.elapsed().unwrap_or_default();
     }
 
-    /// Takes the age of the watch that this state is derived from, and the problems of that and a
-    /// second one.
+    /// For a state that is derived from other watches: copies the age of `first`, and the error and
+    /// the withheld update of `first` or else of `second`.
     pub(crate) fn copy_freshness(&self, first: &Self, second: &Self) {
         let mut new = first.freshness.lock().clone();
         let second = second.freshness.lock().clone();
         new.origin = self.origin();
         new.error = new.error.or(second.error);
         new.withheld = new.withheld.or(second.withheld);
-        let confirmed = new.confirmed.filter(|_| new.origin == Origin::Registry);
+
+        // The balancers learn of each confirmation once, and only of those by the registry.
+        let is_from_registry = new.origin == Origin::Registry;
+        let confirmed = new.confirmed;
         let old = std::mem::replace(&mut *self.freshness.lock(), new);
-        if confirmed > old.confirmed {
-            self.balancers().iter().for_each(Balancer::confirm);
+        if is_from_registry && confirmed > old.confirmed {
+            for balancer in &self.balancers() {
+                balancer.confirm();
+            }
         }
     }
 
@@ -293,11 +302,13 @@ impl ServiceState {
         // Settings are compared by their Debug output; a custom policy is identified by its name.
         let key = format!("{settings:?}");
         let mut balancers = self.balancers.lock();
-        if let Some((_, known)) = balancers.all.iter().find(|(given, _)| *given == key) {
-            return known.clone();
+        if let Some((_, existing)) = balancers.all.iter().find(|(other, _)| *other == key) {
+            return existing.clone();
         }
+
         // Balancers of the registry's rules are dropped when the rules change.
-        balancers.all.retain(|(_, known)| known.is_shared());
+        balancers.all.retain(|(_, balancer)| balancer.is_shared());
+
         let balancer = Balancer::new(settings, Arc::clone(&balancers.newest));
         if let Some(ordinal) = *self.ordinal.lock() {
             balancer.set_ordinal(ordinal);
@@ -308,12 +319,15 @@ impl ServiceState {
 
     /// Runs the periodic work of the balancers, outside the lock because it visits every endpoint.
     pub(crate) fn tick(&self) {
-        self.balancers().iter().for_each(Balancer::tick);
+        for balancer in &self.balancers() {
+            balancer.tick();
+        }
     }
 
     /// Gives every balancer, and those built later, the number of this client among the service's
     /// clients.
     pub(crate) fn set_ordinal(&self, ordinal: Ordinal) {
+        // Set under the lock of the balancers, so that one that is built meanwhile cannot miss it.
         let balancers: Vec<Balancer> = {
             let balancers = self.balancers.lock();
             *self.ordinal.lock() = Some(ordinal);
@@ -323,10 +337,11 @@ impl ServiceState {
                 .map(|(_, balancer)| balancer.clone())
                 .collect()
         };
+
         // Outside the lock, because a balancer may have to build a picker.
-        balancers
-            .iter()
-            .for_each(|balancer| update(balancer, |balancer| balancer.set_ordinal(ordinal)));
+        for balancer in &balancers {
+            update(balancer, |balancer| balancer.set_ordinal(ordinal));
+        }
     }
 
     /// Returns true for the first caller, which starts the task that joins the group of the
@@ -342,21 +357,22 @@ impl SnapshotSource for ServiceState {
             let mut snapshots = self.snapshot.subscribe();
             let first = snapshots.wait_for(|snapshot| snapshot.generation() > 0);
             // After a timeout, the call's own error reports the missing snapshot.
-            let _ = tokio::time::timeout(self.patience, first).await;
+            let _ = tokio::time::timeout(self.first_snapshot_timeout, first).await;
         })
     }
 
     fn missing(&self) -> Cause {
-        let asked = self.began.elapsed();
-        match &self.freshness.lock().error {
-            Some(error) => format!(
-                "no response from the registry for {asked:.1?}: {}",
-                chain(&**error)
-            )
-            .into(),
-            None => format!("no response from the registry, which was first asked {asked:.1?} ago")
-                .into(),
-        }
+        let waited = self.began.elapsed();
+        let text = match &self.freshness.lock().error {
+            Some(error) => {
+                let error = chain(&**error);
+                format!("no response from the registry for {waited:.1?}: {error}")
+            }
+            None => {
+                format!("no response from the registry, which was first asked {waited:.1?} ago")
+            }
+        };
+        text.into()
     }
 }
 

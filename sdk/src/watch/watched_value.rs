@@ -35,6 +35,7 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
         let (permit, end) = registry.follow()?;
         let (sender, receiver) = watch::channel(Arc::new(first));
         let ended = end.clone();
+
         registry.tasks().spawn(async move {
             let following = async {
                 loop {
@@ -46,8 +47,10 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
                 }
             };
             end.run_until_cancelled(following).await;
+            // The value counts against the client's limit for as long as its task runs.
             drop(permit);
         });
+
         Ok(Self {
             receiver,
             ended: ended.clone(),
@@ -67,11 +70,8 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.
     pub async fn changed(&mut self) -> Result<Arc<S>, Error> {
-        match self
-            .ended
-            .run_until_cancelled(self.receiver.changed())
-            .await
-        {
+        let changed = self.receiver.changed();
+        match self.ended.run_until_cancelled(changed).await {
             Some(Ok(())) => Ok(Arc::clone(&self.receiver.borrow_and_update())),
             Some(Err(_)) | None => Err(Error::Closed),
         }
