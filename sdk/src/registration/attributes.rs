@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::api::agent::{ServiceRequest, WeightsRequest};
+use callboard_proto::api::valid::InvalidRequest;
 use tokio::sync::watch;
 
 use super::identity::OWNER_META;
@@ -23,6 +24,17 @@ impl Attributes {
         request.meta = self.meta;
         request.weights = self.weights;
     }
+}
+
+/// Why a change of the attributes is refused.
+#[derive(Debug, thiserror::Error)]
+enum InvalidChange {
+    #[error("the key {OWNER_META} identifies this process and cannot be changed")]
+    Owner,
+    #[error("with EnableTagOverride, tags are changed in the catalog")]
+    OverriddenTags,
+    #[error(transparent)]
+    Request(#[from] InvalidRequest),
 }
 
 /// The attributes that the application wants, and whether the registry has them.
@@ -74,27 +86,29 @@ impl DesiredAttributes {
             }
             changed
         });
-        result.map_err(|reason| Error::Config { setting, reason })
+
+        result.map_err(|error| Error::Config {
+            setting,
+            reason: error.to_string(),
+        })
     }
 
-    fn check(&self, old: &Attributes, new: &Attributes) -> Result<(), String> {
+    fn check(&self, old: &Attributes, new: &Attributes) -> Result<(), InvalidChange> {
         if new.meta.get(OWNER_META) != old.meta.get(OWNER_META) {
-            return Err(format!(
-                "the key {OWNER_META} identifies this process and cannot be changed"
-            ));
+            return Err(InvalidChange::Owner);
         }
         if self.tag_override && new.tags != old.tags {
-            return Err("with EnableTagOverride, tags are changed in the catalog".to_owned());
+            return Err(InvalidChange::OverriddenTags);
         }
+
+        // The registry's own validation applies to whole registrations, so one is made up.
         let mut request = ServiceRequest {
             name: "any".to_owned(),
             ..ServiceRequest::default()
         };
         new.clone().write_to(&mut request);
-        request
-            .instance()
-            .map(drop)
-            .map_err(|error| error.to_string())
+        request.instance()?;
+        Ok(())
     }
 
     /// Writes the latest attributes into a request, and returns their version.

@@ -4,6 +4,9 @@ use callboard_proto::duration::GoDuration;
 
 use super::service::Service;
 
+/// The beginning of the name of every variable.
+const PREFIX: &str = "CALLBOARD_SIDECAR_";
+
 impl Service {
     /// Fills in the missing settings from the environment, with the variables of the sidecar:
     ///
@@ -21,58 +24,65 @@ impl Service {
         self.or_variables(|name| std::env::var(name).ok())
     }
 
+    /// As [`Self::or_env`], with `read` in place of the environment. An empty variable counts as
+    /// unset.
     fn or_variables(mut self, read: impl Fn(&str) -> Option<String>) -> Self {
-        let filled =
-            |name: &str| read(&format!("CALLBOARD_SIDECAR_{name}")).filter(|text| !text.is_empty());
-        let list = |name: &str| -> Vec<String> {
-            let text = filled(name).unwrap_or_default();
-            text.split(',')
-                .map(str::trim)
-                .filter(|part| !part.is_empty())
-                .map(str::to_owned)
-                .collect()
-        };
-        let mut wrong = |name: &str, text: &str, accepted: &str| {
-            self.invalid.get_or_insert(format!(
-                "CALLBOARD_SIDECAR_{name} is {text:?}; accepted: {accepted}"
-            ));
-        };
-        let request = &mut self.request;
-        if let Some(text) = filled("PORT").filter(|_| request.port == 0) {
+        let variable =
+            |name: &str| read(&format!("{PREFIX}{name}")).filter(|text| !text.is_empty());
+
+        if let Some(text) = variable("PORT")
+            && self.request.port == 0
+        {
             match text.parse() {
-                Ok(port) => request.port = port,
+                Ok(port) => self.request.port = port,
+                // Kubernetes sets this variable for a Service named `callboard-sidecar`.
                 Err(_) if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) => {}
-                Err(_) => wrong("PORT", &text, "a number from 1 to 65535"),
+                Err(_) => self.reject_variable("PORT", &text, "a number from 1 to 65535"),
             }
         }
-        if request.address.is_empty() {
-            request.address = filled("ADDRESS").unwrap_or_default();
+
+        if self.request.address.is_empty() {
+            self.request.address = variable("ADDRESS").unwrap_or_default();
         }
-        if request.id.is_empty() {
-            request.id = filled("ID").unwrap_or_default();
+        if self.request.id.is_empty() {
+            self.request.id = variable("ID").unwrap_or_default();
         }
-        if request.tags.is_empty() {
-            request.tags = list("TAGS");
+        if self.request.tags.is_empty() {
+            let tags = variable("TAGS").unwrap_or_default();
+            self.request.tags = list_items(&tags).map(str::to_owned).collect();
         }
-        for pair in list("META") {
-            match pair.split_once('=') {
-                Some((key, value)) => drop(
-                    request
-                        .meta
-                        .entry(key.to_owned())
-                        .or_insert_with(|| value.to_owned()),
-                ),
-                None => wrong("META", &pair, "KEY=VALUE"),
-            }
+
+        // Metadata is merged: for each key, the application's value takes precedence.
+        for pair in list_items(&variable("META").unwrap_or_default()) {
+            let Some((key, value)) = pair.split_once('=') else {
+                self.reject_variable("META", pair, "KEY=VALUE");
+                continue;
+            };
+            let entry = self.request.meta.entry(key.to_owned());
+            entry.or_insert_with(|| value.to_owned());
         }
-        if let Some(text) = filled("TTL") {
+
+        // The TTL has a default, so the variable replaces one that is set.
+        if let Some(text) = variable("TTL") {
             match GoDuration::parse(&text).ok().and_then(GoDuration::positive) {
                 Some(ttl) => self.ttl = Some(ttl),
-                None => wrong("TTL", &text, "a duration such as 10s"),
+                None => self.reject_variable("TTL", &text, "a duration such as 10s"),
             }
         }
         self
     }
+
+    /// Remembers the first invalid variable. A builder cannot fail, so `register` reports it.
+    fn reject_variable(&mut self, name: &str, text: &str, accepted: &str) {
+        self.invalid
+            .get_or_insert_with(|| format!("{PREFIX}{name} is {text:?}; accepted: {accepted}"));
+    }
+}
+
+/// Returns the items of a list that is separated by commas, without empty ones.
+fn list_items(text: &str) -> impl Iterator<Item = &str> {
+    let items = text.split(',').map(str::trim);
+    items.filter(|item| !item.is_empty())
 }
 
 #[cfg(test)]

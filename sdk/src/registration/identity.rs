@@ -35,52 +35,66 @@ pub(super) struct Identity {
     address: AddressSource,
     /// The address from which the control node is reached.
     local: Option<IpAddr>,
-    checked: bool,
+    /// Whether the address was checked before, so that a warning is logged only once.
+    is_address_checked: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AddressSource {
     /// The application set the address, or the node that it registers on has one.
-    Given,
+    Configured,
     /// The address of the bound listener.
     Listener,
     /// The local address of the connection to the control node.
     Connection,
 }
 
+impl AddressSource {
+    fn of(service: &Service, has_node: bool) -> Self {
+        let request = &service.request;
+        if request.address.is_empty() {
+            let needs_address = !has_node && request.socket_path.is_empty();
+            if needs_address {
+                return Self::Connection;
+            }
+        } else if service.derived.address {
+            return Self::Listener;
+        }
+        Self::Configured
+    }
+}
+
 impl Identity {
     /// Prepares a registration: adds its owner. `has_node`: the client names the node and its
     /// address.
     pub(super) fn new(service: &mut Service, has_node: bool) -> Self {
-        let time = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_micros();
-        let owner = format!("{time:014x}{:04x}", fastrand::u16(..));
-        let derived = service.derived;
-        let request = &mut service.request;
-        if request.meta.len() < META_MAX {
-            request.meta.insert(OWNER_META.to_owned(), owner.clone());
+        // The time comes first and has a fixed width, so that owners compare by their age.
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now_us = since_epoch.unwrap_or_default().as_micros();
+        let owner = format!("{now_us:014x}{:04x}", fastrand::u16(..));
+
+        // With one pair too many the registry would refuse the whole registration.
+        let meta = &mut service.request.meta;
+        if meta.len() < META_MAX {
+            meta.insert(OWNER_META.to_owned(), owner.clone());
         }
-        let shares_id = request.id.is_empty() || derived.id;
+
+        // Another process of the service may derive the same ID, unless the application chose it.
+        let request = &service.request;
+        let shares_id = request.id.is_empty() || service.derived.id;
         let base = if shares_id {
-            &request.name
+            request.name.clone()
         } else {
-            &request.id
+            request.id.clone()
         };
-        let address = match (request.address.is_empty(), derived.address) {
-            (true, _) if has_node || !request.socket_path.is_empty() => AddressSource::Given,
-            (true, _) => AddressSource::Connection,
-            (false, true) => AddressSource::Listener,
-            (false, false) => AddressSource::Given,
-        };
+
         Self {
-            base: base.clone(),
             owner,
+            base,
             shares_id,
-            address,
+            address: AddressSource::of(service, has_node),
             local: None,
-            checked: false,
+            is_address_checked: false,
         }
     }
 
@@ -101,37 +115,43 @@ impl Identity {
         request: &mut ServiceRequest,
     ) -> Result<(), Error> {
         self.local = api.transport.local_address().await;
-        let remote = self.local.filter(|local| !local.is_loopback());
+        let external = self.local.filter(|local| !local.is_loopback());
         if self.address == AddressSource::Connection {
-            request.address = remote.map_or_else(String::new, |local| local.to_string());
+            // An empty address stands for that of the node.
+            request.address = external.map_or_else(String::new, |local| local.to_string());
         }
-        let unreachable = remote.and_then(|_| unreachable(&request.address));
-        let first = !std::mem::replace(&mut self.checked, true);
-        match (unreachable, self.address) {
-            (None, _) => Ok(()),
-            (Some(kind), AddressSource::Given) => {
-                if first {
-                    let service = &request.name;
-                    let address = &request.address;
-                    warn!(
-                        service,
-                        address, kind, "callers on other hosts cannot reach the registered address"
-                    );
-                }
-                Ok(())
-            }
-            (Some(kind), AddressSource::Listener | AddressSource::Connection) => {
-                Err(Error::Config {
-                    setting: "address",
-                    reason: format!(
-                        "{} is {kind}, which callers on other hosts cannot reach, and the control \
-                         node is on another host; listen on 0.0.0.0 or an address of the network, \
-                         or set Service::address or CALLBOARD_SIDECAR_ADDRESS",
-                        request.address
-                    ),
-                })
-            }
+        let was_checked = std::mem::replace(&mut self.is_address_checked, true);
+
+        // With the control node on this host, all callers may be on this host too.
+        if external.is_none() {
+            return Ok(());
         }
+        let Some(kind) = unreachable(&request.address) else {
+            return Ok(());
+        };
+
+        // An address that the application chose is registered anyway.
+        if self.address == AddressSource::Configured {
+            if !was_checked {
+                warn!(
+                    service = request.name,
+                    address = request.address,
+                    kind,
+                    "callers on other hosts cannot reach the registered address"
+                );
+            }
+            return Ok(());
+        }
+
+        Err(Error::Config {
+            setting: "address",
+            reason: format!(
+                "{} is {kind}, which callers on other hosts cannot reach, and the control node is \
+                 on another host; listen on 0.0.0.0 or an address of the network, or set \
+                 Service::address or CALLBOARD_SIDECAR_ADDRESS",
+                request.address
+            ),
+        })
     }
 
     /// Returns whether a row belongs to another process, which keeps the ID. A row with the same
@@ -161,16 +181,13 @@ impl Identity {
         else {
             return false;
         };
-        let is_it = |entry: &&ServiceEntry| {
-            entry.service.id == row.id
-                && entry.service.port == row.port
-                && entry.service.address == row.address
-        };
-        let mut checks = entries
-            .value
-            .iter()
-            .filter(is_it)
-            .flat_map(|entry| &entry.checks);
+
+        // Other nodes may have instances with the same ID.
+        let same_instance = entries.value.iter().filter(|entry| {
+            let service = &entry.service;
+            service.id == row.id && service.port == row.port && service.address == row.address
+        });
+        let mut checks = same_instance.flat_map(|entry| &entry.checks);
         checks.any(|check| {
             check.status == CheckStatus::Critical && check.output.starts_with(TTL_EXPIRED)
         })
@@ -179,29 +196,27 @@ impl Identity {
     /// Returns the ID to use instead of one that another process has: with address and port, or
     /// else with the owner.
     pub(super) fn further_id(&self, request: &ServiceRequest) -> String {
-        let local = self
-            .local
-            .map(|local| local.to_string())
-            .unwrap_or_default();
-        let address = if request.address.is_empty() {
-            &local
+        let base = &self.base;
+        let with_owner = format!("{base}-{}", self.owner);
+        // Without a port, only the owner tells the processes of a node apart.
+        let port = request.port;
+        if port == 0 {
+            return with_owner;
+        }
+
+        let with_address = if !request.address.is_empty() {
+            format!("{base}-{}-{port}", request.address)
+        } else if let Some(local) = self.local {
+            format!("{base}-{local}-{port}")
         } else {
-            &request.address
+            format!("{base}-{port}")
         };
-        let port = if request.port == 0 {
-            String::new()
+
+        // That may be the very ID that the other process has.
+        if with_address == request.id {
+            with_owner
         } else {
-            request.port.to_string()
-        };
-        let place: Vec<&str> = [address.as_str(), &port]
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect();
-        let id = format!("{}-{}", self.base, place.join("-"));
-        if port.is_empty() || id == request.id {
-            format!("{}-{}", self.base, self.owner)
-        } else {
-            id
+            with_address
         }
     }
 }

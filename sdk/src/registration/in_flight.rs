@@ -82,11 +82,9 @@ impl InFlightRequest {
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
         let now = Instant::now();
-        self.shared.meter.lock().record(
-            now.saturating_duration_since(self.began),
-            self.failed,
-            now,
-        );
+        let took = now.saturating_duration_since(self.began);
+        self.shared.meter.lock().record(took, self.failed, now);
+
         if self.shared.count.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.shared.idle.notify_waiters();
         }

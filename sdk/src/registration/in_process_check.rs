@@ -19,8 +19,8 @@ use crate::check::{CheckResult, Context, Runner};
 #[cfg(feature = "check")]
 use crate::error::Error;
 
-type Answer = (CheckStatus, String);
-type Run = dyn Fn() -> Pin<Box<dyn Future<Output = Answer> + Send>> + Send + Sync;
+/// Runs a check once, and returns its status and output.
+type Run = dyn Fn() -> Pin<Box<dyn Future<Output = (CheckStatus, String)> + Send>> + Send + Sync;
 
 /// The default timeout of one run.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ pub struct InProcessCheck {
     name: String,
     interval: Duration,
     timeout: Duration,
-    before: CheckStatus,
+    initial_status: CheckStatus,
     kind: Kind,
 }
 
@@ -90,7 +90,7 @@ impl InProcessCheck {
             name: name.into(),
             interval: interval.max(Duration::from_millis(10)),
             timeout: TIMEOUT,
-            before: CheckStatus::Critical,
+            initial_status: CheckStatus::Critical,
             kind: Kind::Function(Arc::new(move || Box::pin(run()))),
         }
     }
@@ -115,19 +115,16 @@ impl InProcessCheck {
         check: &CheckRequest,
         context: Context,
     ) -> Result<Self, Error> {
-        let bad = |reason: String| Error::Config {
-            setting: "check",
-            reason,
-        };
-        let definition = check.definition().map_err(|error| bad(error.to_string()))?;
+        let definition = check.definition().map_err(invalid_check)?;
         // Validates the definition before the task starts.
         Runner::new(definition.clone(), context.clone(), CheckStatus::Critical)
-            .map_err(|error| bad(error.to_string()))?;
+            .map_err(invalid_check)?;
+
         Ok(Self {
             name: name.into(),
             interval: definition.interval,
             timeout: crate::check::timeout(&definition),
-            before: CheckStatus::Critical,
+            initial_status: CheckStatus::Critical,
             kind: Kind::Defined(Box::new(definition), context),
         })
     }
@@ -142,12 +139,12 @@ impl InProcessCheck {
     /// Sets the status before the first run, critical by default: for a process that replaces
     /// another one, whose check passed.
     pub fn initially(mut self, status: CheckStatus) -> Self {
-        self.before = status;
+        self.initial_status = status;
         self
     }
 
-    pub(super) fn before(&self) -> CheckStatus {
-        self.before
+    pub(super) fn initial_status(&self) -> CheckStatus {
+        self.initial_status
     }
 
     /// Returns the name.
@@ -163,17 +160,25 @@ impl InProcessCheck {
             #[cfg(feature = "check")]
             Kind::Defined(definition, context) => {
                 // `defined` has validated the definition.
-                let Ok(runner) = Runner::new(*definition, context, self.before) else {
+                let Ok(runner) = Runner::new(*definition, context, self.initial_status) else {
                     return;
                 };
-                let sink =
-                    |verdict: CheckResult| report(verdict.status, verdict.output.to_string());
+                let sink = |result: CheckResult| report(result.status, result.output.to_string());
                 runner.run(sink, CancellationToken::new()).await;
             }
         }
     }
 }
 
+#[cfg(feature = "check")]
+fn invalid_check(reason: impl fmt::Display) -> Error {
+    Error::Config {
+        setting: "check",
+        reason: reason.to_string(),
+    }
+}
+
+/// Runs a function again and again, with a pause of `interval` after each result.
 async fn repeat(
     run: &Arc<Run>,
     interval: Duration,
@@ -186,13 +191,14 @@ async fn repeat(
         let mut task = JoinSet::new();
         task.spawn(async move { run().await });
         let (status, mut output) = match tokio::time::timeout(timeout, task.join_next()).await {
-            Ok(Some(Ok(answer))) => answer,
+            Ok(Some(Ok(result))) => result,
             Ok(Some(Err(_)) | None) => (CheckStatus::Critical, "the check panicked".to_owned()),
-            Err(_) => (
+            Err(_elapsed) => (
                 CheckStatus::Critical,
                 format!("no result within {timeout:?}"),
             ),
         };
+
         output.truncate(output.floor_char_boundary(OUTPUT_MAX));
         report(status, output);
         tokio::time::sleep(interval).await;

@@ -48,11 +48,10 @@ impl ObservedState {
         std::future::pending::<()>().await;
     }
 
+    /// Subscribes to the client's watch, unless the one that was found earlier still exists.
     fn attach(&mut self) {
-        if self
-            .seen
-            .as_ref()
-            .is_some_and(|(watched, _)| watched.strong_count() > 0)
+        if let Some((watched, _)) = &self.seen
+            && watched.strong_count() > 0
         {
             return;
         }
@@ -67,43 +66,42 @@ impl ObservedState {
         if !watched.is_live(self.silence_max) {
             return None;
         }
+
         let snapshot = Arc::clone(&watched.snapshot.borrow());
-        let is_own = |row: &Endpoint| {
-            row.id() == id
-                && self
-                    .node
-                    .as_ref()
-                    .is_none_or(|node| node.eq_ignore_ascii_case(row.node()))
-        };
-        let mut rows = snapshot
-            .members()
-            .iter()
-            .map(|member| member.endpoint())
-            .filter(|row| is_own(row));
-        Some(rows.any(|row| matches(wanted, row)))
+        let mut rows = snapshot.members().iter().map(|member| member.endpoint());
+        Some(rows.any(|row| row.id() == id && self.is_on_node(row) && matches(wanted, row)))
+    }
+
+    /// Returns whether a row is on the node of the registration. If the client names no node, any
+    /// node counts.
+    fn is_on_node(&self, row: &Endpoint) -> bool {
+        let node = self.node.as_ref();
+        node.is_none_or(|node| node.eq_ignore_ascii_case(row.node()))
     }
 }
 
 /// Compares an endpoint with the registration. What the registry fills in, such as an omitted
 /// address, is not compared.
 fn matches(wanted: &ServiceRequest, row: &Endpoint) -> bool {
+    let same_address = if !wanted.socket_path.is_empty() {
+        row.authority().strip_prefix("unix:") == Some(&wanted.socket_path)
+    } else if wanted.address.is_empty() {
+        row.port() == wanted.port
+    } else {
+        row.authority() == Endpoint::new("", &wanted.address, wanted.port).authority()
+    };
+
+    // Only the weight that is in effect can be compared.
     let weights = wanted.weights.unwrap_or_default();
-    let weight = match row.health() {
-        Health::Passing => Some(weights.passing),
-        Health::Warning => Some(weights.warning),
-        Health::Critical => None,
+    let same_weight = match row.health() {
+        Health::Passing => weights.passing == i64::from(row.weight_effective()),
+        Health::Warning => weights.warning == i64::from(row.weight_effective()),
+        Health::Critical => true,
     };
-    let address = match wanted.address.is_empty() {
-        _ if !wanted.socket_path.is_empty() => {
-            row.authority().strip_prefix("unix:") == Some(&wanted.socket_path)
-        }
-        true => row.port() == wanted.port,
-        false => row.authority() == Endpoint::new("", &wanted.address, wanted.port).authority(),
-    };
-    address
-        && (wanted.enable_tag_override || row.tags() == wanted.tags)
-        && *row.meta() == wanted.meta
-        && weight.is_none_or(|weight| weight == i64::from(row.weight_effective()))
+
+    // With EnableTagOverride, tags may be changed in the catalog.
+    let same_tags = wanted.enable_tag_override || row.tags() == wanted.tags;
+    same_address && same_weight && same_tags && *row.meta() == wanted.meta
 }
 
 #[cfg(test)]

@@ -30,6 +30,18 @@ const DEREGISTER_ATTEMPTS: u32 = 2;
 /// at random.
 const UPDATE_RETRY: Duration = Duration::from_secs(1);
 
+/// The minimum timeout of a request, however short the TTL is.
+const TIMEOUT_MIN: Duration = Duration::from_millis(500);
+
+/// What a response says about the instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum InstanceState {
+    /// The registry has it as it was registered.
+    Correct,
+    /// The registry does not know it, or has other data.
+    Missing,
+}
+
 pub(super) struct Reconciler {
     api: Arc<Api>,
     service: Service,
@@ -59,11 +71,9 @@ impl Reconciler {
         observed: ObservedState,
         presence: Option<PresenceId>,
     ) -> Self {
-        let heartbeat = service.ttl.map_or(api.request_timeout, |ttl| ttl / 2);
-        let timeout = api
-            .request_timeout
-            .min(heartbeat)
-            .max(Duration::from_millis(500));
+        let heartbeat_timeout = service.ttl.map_or(api.request_timeout, |ttl| ttl / 2);
+        let timeout = api.request_timeout.min(heartbeat_timeout).max(TIMEOUT_MIN);
+
         Self {
             api,
             service,
@@ -83,46 +93,54 @@ impl Reconciler {
     pub(super) async fn run(mut self, end: CancellationToken) {
         let mut token = self.api.transport.token();
         while !end.is_cancelled() {
-            if std::mem::replace(&mut token, self.api.transport.token()) != token {
-                // An agent keeps the registry up to date with the token of the last registration.
+            // An agent keeps the registry up to date with the token of the last registration.
+            let previous_token = std::mem::replace(&mut token, self.api.transport.token());
+            if token != previous_token {
                 self.state.attributes.resend();
             }
+
             match self.plan.next(Instant::now()) {
-                Act::Rest(until) => {
-                    let update_due = async {
-                        self.state.attributes.unconfirmed().await;
-                        if let Some(at) = self.update_at {
-                            tokio::time::sleep_until(at).await;
-                        }
-                    };
-                    tokio::select! {
-                        () = update_due, if self.plan.is_registered() => self.update().await,
-                        () = tokio::time::sleep_until(until) => {}
-                        () = self.state.wake.notified() => self.status_changed().await,
-                        Some(()) = async { self.presence.as_mut()?.changed().await.ok() } => {
-                            self.plan.presence_changed(Instant::now());
-                        }
-                        () = self.observed.changed() => {
-                            if self.observed_matches() == Some(false) {
-                                self.plan.doubt(Instant::now());
-                            }
-                        }
-                        () = end.cancelled() => {}
-                    }
-                }
+                Act::Rest(until) => self.rest(until, &end).await,
                 // Requests are never cancelled: a registration in flight could arrive after the
                 // deregistration.
                 act => self.carry_out(act).await,
             }
         }
+
+        // After a handover the instance stays, for the process that continues.
         if self.state.is_handed_over() {
             self.release_presence().await;
-            self.state
-                .standing
-                .send_modify(|standing| standing.phase = Phase::Gone);
+            self.state.publish(|state| state.phase = Phase::Gone);
             return;
         }
         self.deregister().await;
+    }
+
+    /// Waits until the next act is due at `until`, or handles the first event before that.
+    async fn rest(&mut self, until: Instant, end: &CancellationToken) {
+        let update_due = async {
+            self.state.attributes.unconfirmed().await;
+            if let Some(at) = self.update_at {
+                tokio::time::sleep_until(at).await;
+            }
+        };
+
+        tokio::select! {
+            // While the instance is not registered, the next registration carries the attributes.
+            () = update_due, if self.plan.is_registered() => self.update_attributes().await,
+            () = tokio::time::sleep_until(until) => {}
+            () = self.state.wake.notified() => self.status_changed().await,
+            Some(()) = async { self.presence.as_mut()?.changed().await.ok() } => {
+                self.plan.presence_changed(Instant::now());
+            }
+            // A watch may lag, so a difference leads to a comparison, not yet to a registration.
+            () = self.observed.changed() => {
+                if self.observed_matches() == Some(false) {
+                    self.plan.doubt(Instant::now());
+                }
+            }
+            () = end.cancelled() => {}
+        }
     }
 
     /// Returns whether the registry shows the instance as it was registered; none without a watch.
@@ -131,74 +149,87 @@ impl Reconciler {
             .matches(&self.service.request, self.service.instance_id())
     }
 
+    /// Sends the requests of an act, and reports the result to the plan, the log and the guard.
     async fn carry_out(&mut self, act: Act) {
-        let again = act == Act::Register && self.state.standing.borrow().registrations > 0;
+        let registers_again =
+            act == Act::Register && self.state.published.borrow().registrations > 0;
         self.plan.begin();
         let (status, output) = self.state.status();
-        let mut fresh = false;
+
+        let mut used_new_connection = false;
         let result = match act {
             Act::Register => self.register(status).await,
             Act::Beat => {
                 let response = self.send_heartbeat(status, output).await;
-                fresh = response.as_ref().is_ok_and(|response| response.fresh);
-                exists(response)
+                used_new_connection = response.as_ref().is_ok_and(|response| response.fresh);
+                instance_state(response)
             }
-            Act::Audit if !self.query_server && self.observed_matches() == Some(true) => Ok(true),
-            Act::Audit => self.compare().await,
+            Act::Audit => self.audit().await,
             Act::Rest(_) => return,
         };
+
         let outcome = match &result {
-            Ok(true) => ActResult::Done,
-            Ok(false) => ActResult::Missing,
+            Ok(InstanceState::Correct) => ActResult::Done,
+            Ok(InstanceState::Missing) => ActResult::Missing,
             Err(_) => ActResult::Failed,
         };
         let now = Instant::now();
         self.plan.told(act, outcome, now, fastrand::u32(..));
+
+        // This comes after `told`, which would postpone a comparison that is requested here.
         match (act, outcome) {
-            (Act::Beat, ActResult::Done) => self.query_server |= self.plan.beaten_over(fresh, now),
-            (Act::Register | Act::Audit, ActResult::Done) => {
+            (Act::Beat, ActResult::Done) => {
+                self.query_server |= self.plan.beaten_over(used_new_connection, now);
+            }
+            (Act::Audit, ActResult::Done) => self.query_server = false,
+            (Act::Register, ActResult::Done) => {
                 self.query_server = false;
-                if act == Act::Register && !again && self.identity.shares_id() {
-                    // Another process may have registered the ID at the same time.
+                // Another process may have registered the ID at the same time.
+                if !registers_again && self.identity.shares_id() {
                     self.plan.doubt(now);
                 }
             }
             _ => {}
         }
-        self.log(act, &result, again);
-        self.update_standing(act, result, status);
-        // A registration carries the status without its output, metrics and presence; a heartbeat
-        // carries all of them.
-        if act == Act::Register
-            && outcome == ActResult::Done
-            && (!self.state.status().1.is_empty()
-                || self.state.has_reported_figures()
-                || self.presence_id().is_some())
-        {
+
+        // The log comes first: it tells a first failure by the error that is still published.
+        self.log(act, &result, registers_again);
+        self.publish_result(act, result, status);
+
+        if act == Act::Register && outcome == ActResult::Done && self.needs_first_heartbeat() {
             self.plan.news();
         }
     }
 
-    fn log(&mut self, act: Act, result: &Result<bool, Error>, again: bool) {
+    /// Returns whether a heartbeat must follow a registration at once. A registration carries the
+    /// status without its output, metrics and presence; a heartbeat carries all of them.
+    fn needs_first_heartbeat(&self) -> bool {
+        let (_, output) = self.state.status();
+        !output.is_empty() || self.state.has_reported_figures() || self.presence_id().is_some()
+    }
+
+    /// Logs the result of an act. Only the first failure in a row is a warning.
+    fn log(&mut self, act: Act, result: &Result<InstanceState, Error>, registers_again: bool) {
         let renamed = std::mem::take(&mut self.renamed);
         let instance = self.state.instance();
+
         match result {
+            Ok(InstanceState::Correct) if registers_again => info!(instance, "registered again"),
+            Ok(InstanceState::Correct) => debug!(instance, ?act, "registration is correct"),
+
             // `rename` has logged the reason.
-            Ok(false) if renamed => {}
-            Ok(true) if again => info!(instance, "registered again"),
-            Ok(true) => debug!(instance, ?act, "registration is correct"),
-            Ok(false) => warn!(
+            Ok(InstanceState::Missing) if renamed => {}
+            Ok(InstanceState::Missing) => warn!(
                 instance,
                 "registry lost or changed the instance; registering again"
             ),
-            Err(error) if self.state.standing.borrow().error.is_none() => {
-                warn!(
-                    instance,
-                    ?act,
-                    error = chain(error),
-                    "could not update the registration; retrying"
-                );
-            }
+
+            Err(error) if self.state.published.borrow().error.is_none() => warn!(
+                instance,
+                ?act,
+                error = chain(error),
+                "could not update the registration; retrying"
+            ),
             Err(error) => debug!(
                 instance,
                 ?act,
@@ -208,43 +239,49 @@ impl Reconciler {
         }
     }
 
-    fn update_standing(&self, act: Act, result: Result<bool, Error>, status: CheckStatus) {
-        let done = matches!(result, Ok(true));
-        let refused = result.as_ref().err().is_some_and(Error::is_refusal);
-        self.state.standing.send_modify(|standing| {
-            standing.registrations += u64::from(done && act == Act::Register);
-            standing.beats += u64::from(done && act == Act::Beat);
-            if done && act != Act::Audit {
-                standing.status = Some(status);
-            }
-            standing.phase = match (self.plan.is_registered(), refused) {
-                (true, _) => Phase::Registered,
-                (false, true) => Phase::Refused,
-                (false, false) => Phase::Registering,
-            };
+    /// Updates the state that the guard shows. `status` is the one that the act has sent.
+    fn publish_result(&self, act: Act, result: Result<InstanceState, Error>, status: CheckStatus) {
+        let phase = if self.plan.is_registered() {
+            Phase::Registered
+        } else if result.as_ref().is_err_and(Error::is_refusal) {
+            Phase::Refused
+        } else {
+            Phase::Registering
+        };
+
+        self.state.publish(|state| {
+            state.phase = phase;
             match result {
-                Err(error) => standing.error = Some(Arc::new(error)),
-                Ok(true) => standing.error = None,
-                Ok(false) => {}
+                Ok(InstanceState::Correct) => {
+                    state.registrations += u64::from(act == Act::Register);
+                    state.beats += u64::from(act == Act::Beat);
+                    // A comparison sends no status.
+                    if act != Act::Audit {
+                        state.status = Some(status);
+                    }
+                    state.error = None;
+                }
+                Ok(InstanceState::Missing) => {}
+                Err(error) => state.error = Some(Arc::new(error)),
             }
         });
     }
 
+    /// Makes a heartbeat due, or enables maintenance mode for a drain without heartbeats.
     async fn status_changed(&mut self) {
         self.plan.news();
         if self.service.ttl.is_some() || !self.state.is_draining() {
             return;
         }
+
         // Without heartbeats, only maintenance mode stops callers from using the instance.
         let id = escape(self.service.instance_id());
-        let target = self.api.agent_target(&format!(
-            "/v1/agent/service/maintenance/{id}?enable=true&reason=draining"
-        ));
-        match self.put(&target, Bytes::new()).await {
+        let path = format!("/v1/agent/service/maintenance/{id}?enable=true&reason=draining");
+        match self.put(&self.api.agent_target(&path), Bytes::new()).await {
+            // The drain waits for this status.
             Ok(_) => self
                 .state
-                .standing
-                .send_modify(|standing| standing.status = Some(CheckStatus::Critical)),
+                .publish(|state| state.status = Some(CheckStatus::Critical)),
             Err(error) => warn!(
                 instance = self.state.instance(),
                 error = chain(&error),
@@ -254,83 +291,105 @@ impl Reconciler {
         }
     }
 
-    async fn register(&mut self, status: CheckStatus) -> Result<bool, Error> {
+    async fn register(&mut self, status: CheckStatus) -> Result<InstanceState, Error> {
+        // The address comes first, because it tells this process from others and is part of a new
+        // ID.
         self.identity
             .settle_address(&self.api, &mut self.service.request)
             .await?;
-        while self.identity.shares_id()
-            && let Some(row) = self.read_row().await?
-            && self.identity.is_foreign(&row, &self.service.request)
-            && !self.identity.is_abandoned(&self.api, &row).await
-            && self.rename()
-        {}
-        self.send_definition(
-            "/v1/agent/service/register?replace-existing-checks=true",
-            status,
-        )
-        .await
-        .map(|()| true)
+
+        // Registering under the ID of another process would replace that process.
+        while self.is_id_taken().await? {
+            let has_new_id = self.rename();
+            if !has_new_id {
+                break;
+            }
+        }
+
+        let path = "/v1/agent/service/register?replace-existing-checks=true";
+        self.send_definition(path, status).await?;
+        Ok(InstanceState::Correct)
+    }
+
+    /// Returns whether another process that is still alive has registered this instance's ID.
+    async fn is_id_taken(&self) -> Result<bool, Error> {
+        if !self.identity.shares_id() {
+            return Ok(false);
+        }
+        let Some(row) = self.read_row().await? else {
+            return Ok(false);
+        };
+        Ok(self.is_foreign(&row) && !self.identity.is_abandoned(&self.api, &row).await)
+    }
+
+    fn is_foreign(&self, row: &AgentService) -> bool {
+        self.identity.is_foreign(row, &self.service.request)
     }
 
     /// Sends changed attributes. This is no act of the plan, because heartbeats must continue if it
     /// fails.
-    async fn update(&mut self) {
-        let retry = self
-            .update_at
-            .replace(Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64()));
+    async fn update_attributes(&mut self) {
+        // The retry is scheduled in advance; a success cancels it.
+        let retry_at = Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64());
+        let is_first_attempt = self.update_at.replace(retry_at).is_none();
+
         let result = match self.read_row().await {
-            Ok(Some(row)) if self.identity.is_foreign(&row, &self.service.request) => {
+            // The update would overwrite another process. The comparison chooses a new ID instead.
+            Ok(Some(row)) if self.is_foreign(&row) => {
                 self.query_server = true;
-                return self.plan.doubt(Instant::now());
+                self.plan.doubt(Instant::now());
+                return;
             }
             // Checks that others have added stay, maintenance mode among them.
             Ok(_) => {
-                self.send_definition("/v1/agent/service/register", self.state.status().0)
+                let (status, _) = self.state.status();
+                self.send_definition("/v1/agent/service/register", status)
                     .await
             }
             Err(error) => Err(error),
         };
-        match result {
-            Ok(()) => {
-                self.plan
-                    .told(Act::Audit, ActResult::Done, Instant::now(), 0);
-                self.plan.news();
-                self.state
-                    .standing
-                    .send_modify(|standing| standing.error = None);
+
+        if let Err(error) = result {
+            if is_first_attempt {
+                warn!(
+                    instance = self.state.instance(),
+                    error = chain(&error),
+                    "could not change tags, metadata or weights; retrying"
+                );
             }
-            Err(error) => {
-                if retry.is_none() {
-                    let instance = self.state.instance();
-                    let error = chain(&error);
-                    warn!(
-                        instance,
-                        error, "could not change tags, metadata or weights; retrying"
-                    );
-                }
-                self.state
-                    .standing
-                    .send_modify(|standing| standing.error = Some(Arc::new(error)));
-            }
+            self.state
+                .publish(|state| state.error = Some(Arc::new(error)));
+            return;
         }
+
+        // The registry has just accepted the whole registration, which is as good as a comparison.
+        // A heartbeat adds what a registration does not carry.
+        self.plan
+            .told(Act::Audit, ActResult::Done, Instant::now(), 0);
+        self.plan.news();
+        self.state.publish(|state| state.error = None);
     }
 
     /// Sends the whole registration with the latest attributes. Comparisons use them once they are
     /// accepted.
     async fn send_definition(&mut self, path: &str, status: CheckStatus) -> Result<(), Error> {
-        let extended =
+        // A Consul agent refuses the limits. The server is asked only if there are any.
+        let keeps_limits =
             !self.service.has_limits() || self.api.transport.is_callboard(self.timeout).await;
-        if !extended {
+        if !keeps_limits {
             warn!(
                 instance = self.state.instance(),
                 "registered without the limits of its checks: the agent is not a Callboard \
                  control node"
             );
         }
+
+        // A copy is changed, so that `self.service` stays what the registry has if this fails.
         let mut service = Box::new(self.service.clone());
         let version = self.state.attributes.write_to(&mut service.request);
-        let body = encode("registering", &service.request(status, extended))?;
+        let body = encode("registering", &service.request(status, keeps_limits))?;
         self.put(&self.api.agent_target(path), body).await?;
+
         self.service = *service;
         self.update_at = None;
         self.state.attributes.confirm(version);
@@ -344,6 +403,7 @@ impl Reconciler {
         if !self.state.rename(&id) {
             return false;
         }
+
         warn!(
             taken,
             instance = id,
@@ -364,13 +424,12 @@ impl Reconciler {
         let Some(_open) = self.presence.take().filter(|id| id.borrow().is_some()) else {
             return;
         };
+
         let (status, output) = self.state.status();
         if let Err(error) = self.send_heartbeat(status, output).await {
-            let instance = self.state.instance();
-            let error = chain(&error);
             warn!(
-                instance,
-                error,
+                instance = self.state.instance(),
+                error = chain(&error),
                 "last heartbeat failed; the instance may be critical until its successor registers"
             );
         }
@@ -381,15 +440,15 @@ impl Reconciler {
         status: CheckStatus,
         output: String,
     ) -> Result<ApiResponse, Error> {
+        // With the presence, the registry notices the end of this process before the TTL expires.
         let check = self.service.check_id();
-        let presence = self
-            .presence_id()
-            .map(|id| format!("?presence={id}"))
-            .unwrap_or_default();
-        let target = self.api.agent_target(&format!(
-            "/v1/agent/check/update/{}{presence}",
-            escape(&check)
-        ));
+        let query = match self.presence_id() {
+            Some(id) => format!("?presence={id}"),
+            None => String::new(),
+        };
+        let path = format!("/v1/agent/check/update/{}{query}", escape(&check));
+        let target = self.api.agent_target(&path);
+
         let mut update = CheckUpdate {
             status: status.as_str().to_owned(),
             output,
@@ -399,16 +458,15 @@ impl Reconciler {
         if update.figures.is_some() && !self.api.transport.is_callboard(self.timeout).await {
             update.figures = None;
         }
-        self.put(&target, encode("sending a heartbeat", &update)?)
-            .await
+
+        let body = encode("sending a heartbeat", &update)?;
+        self.put(&target, body).await
     }
 
     /// Reads the instance from the server; none when it does not know the ID.
     async fn read_row(&self) -> Result<Option<AgentService>, Error> {
-        let target = self.api.agent_target(&format!(
-            "/v1/agent/service/{}",
-            escape(self.service.instance_id())
-        ));
+        let id = escape(self.service.instance_id());
+        let target = self.api.agent_target(&format!("/v1/agent/service/{id}"));
         let transport = &self.api.transport;
         let response = transport
             .send(
@@ -422,116 +480,126 @@ impl Reconciler {
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
+
         let doing = "comparing the registration";
         let response = response.success(doing)?;
         decode::<AgentService>(doing, &response.body).map(Some)
     }
 
-    /// Queries the server and compares the instance with what was registered.
-    async fn compare(&mut self) -> Result<bool, Error> {
+    /// Compares the instance in the registry with what was registered.
+    async fn audit(&mut self) -> Result<InstanceState, Error> {
+        // A watch that shows the instance saves a request.
+        if !self.query_server && self.observed_matches() == Some(true) {
+            return Ok(InstanceState::Correct);
+        }
+
         let Some(row) = self.read_row().await? else {
-            return Ok(false);
+            return Ok(InstanceState::Missing);
         };
-        if self.identity.is_foreign(&row, &self.service.request) && self.rename() {
-            return Ok(false);
-        }
-        Ok(self.matches(&row))
-    }
-
-    fn matches(&self, row: &AgentService) -> bool {
-        let wanted = &self.service.request;
-        let weights = wanted.weights.unwrap_or_default();
-        let tags = wanted.enable_tag_override
-            || row
-                .tags
-                .iter()
-                .map(|tag| &**tag)
-                .eq(wanted.tags.iter().map(String::as_str));
-        row.service.as_str() == wanted.name
-            && *row.address == *wanted.address
-            && row.port == wanted.port
-            && tags
-            && row
-                .meta
-                .iter()
-                .map(|(key, value)| (&**key, &**value))
-                .eq(wanted
-                    .meta
-                    .iter()
-                    .map(|(key, value)| (key.as_str(), value.as_str())))
-            && (
-                i64::from(row.weights.passing),
-                i64::from(row.weights.warning),
-            ) == (weights.passing, weights.warning)
-    }
-
-    async fn deregister(&self) {
-        let refused = {
-            let standing = self.state.standing.borrow();
-            standing.phase == Phase::Refused && standing.registrations == 0
-        };
-        if refused {
-            // Never registered. An instance with the same ID belongs to another process.
-            self.state
-                .standing
-                .send_modify(|standing| standing.phase = Phase::Gone);
-            return;
-        }
-        let target = self.api.agent_target(&format!(
-            "/v1/agent/service/deregister/{}",
-            escape(self.service.instance_id())
-        ));
-        let mut error = None;
-        for _ in 0..DEREGISTER_ATTEMPTS {
-            let removed = match self.read_row().await {
-                // Another process has replaced the instance.
-                Ok(Some(row)) if self.identity.is_foreign(&row, &self.service.request) => Ok(true),
-                Err(failed) if !failed.is_refusal() => Err(failed),
-                // Deregister even if the ID is unknown, because the server that responded may lag.
-                Ok(_) | Err(_) => exists(self.put(&target, Bytes::new()).await),
-            };
-            match removed {
-                Ok(_) => {
-                    debug!(instance = self.state.instance(), "deregistered");
-                    self.state.standing.send_modify(|standing| {
-                        standing.phase = Phase::Gone;
-                        standing.error = None;
-                    });
-                    return;
-                }
-                Err(failed) => error = Some(Arc::new(failed)),
+        if self.is_foreign(&row) {
+            let has_new_id = self.rename();
+            if has_new_id {
+                return Ok(InstanceState::Missing);
             }
         }
+
+        if self.matches(&row) {
+            Ok(InstanceState::Correct)
+        } else {
+            Ok(InstanceState::Missing)
+        }
+    }
+
+    /// Returns whether a row has the data that was registered.
+    fn matches(&self, row: &AgentService) -> bool {
+        let wanted = &self.service.request;
+        let same_address = *row.address == *wanted.address && row.port == wanted.port;
+
+        // With EnableTagOverride, tags may be changed in the catalog.
+        let tags = row.tags.iter().map(|tag| &**tag);
+        let same_tags = wanted.enable_tag_override || tags.eq(&wanted.tags);
+
+        let meta = row.meta.iter().map(|(key, value)| (&**key, &**value));
+        let same_meta = meta.eq(wanted.meta.iter().map(|(key, value)| (&**key, &**value)));
+
+        let weights = wanted.weights.unwrap_or_default();
+        let same_weights = i64::from(row.weights.passing) == weights.passing
+            && i64::from(row.weights.warning) == weights.warning;
+
+        let same_name = row.service.as_str() == wanted.name;
+        same_name && same_address && same_tags && same_meta && same_weights
+    }
+
+    /// Removes the instance from the registry, and publishes the final phase, for which a drain
+    /// waits.
+    async fn deregister(&self) {
+        // If this process never registered, an instance with the same ID belongs to another one.
+        let was_never_accepted = {
+            let state = self.state.published.borrow();
+            state.phase == Phase::Refused && state.registrations == 0
+        };
+        if was_never_accepted {
+            self.state.publish(|state| state.phase = Phase::Gone);
+            return;
+        }
+
+        let id = escape(self.service.instance_id());
+        let path = format!("/v1/agent/service/deregister/{id}");
+        let target = self.api.agent_target(&path);
+        let mut last_error = None;
+        for _ in 0..DEREGISTER_ATTEMPTS {
+            if let Err(error) = self.try_deregister(&target).await {
+                last_error = Some(Arc::new(error));
+                continue;
+            }
+            debug!(instance = self.state.instance(), "deregistered");
+            self.state.publish(|state| {
+                state.phase = Phase::Gone;
+                state.error = None;
+            });
+            return;
+        }
+
         warn!(
             instance = self.state.instance(),
             "could not deregister; the instance turns critical when its heartbeats are missing"
         );
-        self.state
-            .standing
-            .send_modify(|standing| (standing.phase, standing.error) = (Phase::Abandoned, error));
+        self.state.publish(|state| {
+            state.phase = Phase::Abandoned;
+            state.error = last_error;
+        });
+    }
+
+    /// Succeeds if the registry has no instance of this process afterwards.
+    async fn try_deregister(&self, target: &str) -> Result<(), Error> {
+        // The row is read first, so that a process that has replaced the instance is not removed.
+        match self.read_row().await {
+            Ok(Some(row)) if self.is_foreign(&row) => Ok(()),
+            Err(error) if !error.is_refusal() => Err(error),
+            // Deregister even if the ID is unknown, because the server that responded may lag.
+            Ok(_) | Err(_) => instance_state(self.put(target, Bytes::new()).await).map(drop),
+        }
     }
 
     async fn put(&self, target: &str, body: Bytes) -> Result<ApiResponse, Error> {
-        let response = self
-            .api
-            .transport
+        let transport = &self.api.transport;
+        let response = transport
             .send(&Method::PUT, target, &body, Idempotency::Safe, self.timeout)
             .await?;
-        response.success(&format!(
-            "PUT {}",
-            target.split('?').next().unwrap_or(target)
-        ))
+
+        let path = target.split('?').next().unwrap_or(target);
+        response.success(&format!("PUT {path}"))
     }
 }
 
-/// Returns false for a 404: the registry does not know the instance.
-fn exists(result: Result<ApiResponse, Error>) -> Result<bool, Error> {
+/// Interprets the response to a request about the instance: a 404 means that it is missing.
+fn instance_state(result: Result<ApiResponse, Error>) -> Result<InstanceState, Error> {
     match result {
-        Ok(_) => Ok(true),
-        Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(false),
+        Ok(_) => Ok(InstanceState::Correct),
+        Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(InstanceState::Missing),
         // Consul 1.7 reports an unknown check with status 500.
         Err(Error::Status { text, .. }) if text.contains("does not have associated TTL") => {
-            Ok(false)
+            Ok(InstanceState::Missing)
         }
         Err(error) => Err(error),
     }

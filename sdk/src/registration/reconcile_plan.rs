@@ -60,16 +60,17 @@ pub struct ReconcilePlan {
     registered: bool,
     // Whether a heartbeat was accepted since the registration. If none ever is, registering again
     // immediately would loop.
-    beaten: bool,
+    has_heartbeat: bool,
     failures: u32,
-    news: bool,
+    // Whether the registry has to hear of a change before the next heartbeat is due.
+    has_unsent_change: bool,
     register_at: Instant,
     beat_at: Instant,
     audit_at: Instant,
     // When the registration was last compared or sent.
     audited: Option<Instant>,
     // Whether the last heartbeat used a new connection.
-    anew: bool,
+    used_new_connection: bool,
 }
 
 impl ReconcilePlan {
@@ -79,14 +80,14 @@ impl ReconcilePlan {
         Self {
             settings,
             registered: false,
-            beaten: false,
+            has_heartbeat: false,
             failures: 0,
-            news: false,
+            has_unsent_change: false,
             register_at: now,
             beat_at: now,
             audit_at: now,
             audited: None,
-            anew: false,
+            used_new_connection: false,
         }
     }
 
@@ -98,13 +99,13 @@ impl ReconcilePlan {
 
     /// Records a change of the status, which makes a heartbeat due immediately.
     pub fn news(&mut self) {
-        self.news = true;
+        self.has_unsent_change = true;
     }
 
     /// Records that a presence was opened or has ended. Either way the registry has to hear of the
     /// instance now: a server that has just returned waits only briefly.
     pub(super) fn presence_changed(&mut self, now: Instant) {
-        self.news = true;
+        self.has_unsent_change = true;
         self.register_at = now;
     }
 
@@ -122,12 +123,12 @@ impl ReconcilePlan {
     /// data knows the check, but may publish another address. Where every heartbeat uses a new
     /// connection this is no indication, and the periodic comparison remains.
     pub fn beaten_over(&mut self, fresh: bool, now: Instant) -> bool {
-        let doubtful = fresh && !self.anew;
-        self.anew = fresh;
-        if doubtful {
+        let has_reconnected = fresh && !self.used_new_connection;
+        self.used_new_connection = fresh;
+        if has_reconnected {
             self.doubt(now);
         }
-        doubtful
+        has_reconnected
     }
 
     /// Returns what is due.
@@ -140,56 +141,67 @@ impl ReconcilePlan {
                 Act::Rest(self.register_at)
             };
         }
-        let rest = match self.settings.ttl {
-            Some(_) if self.news || now >= self.beat_at => return Act::Beat,
-            Some(_) => self.beat_at.min(self.audit_at),
-            None => self.audit_at,
-        };
-        if now >= self.audit_at {
+
+        // A heartbeat comes before a comparison, because the TTL is running.
+        let has_heartbeats = self.settings.ttl.is_some();
+        if has_heartbeats && (self.has_unsent_change || now >= self.beat_at) {
+            Act::Beat
+        } else if now >= self.audit_at {
             Act::Audit
+        } else if has_heartbeats {
+            Act::Rest(self.beat_at.min(self.audit_at))
         } else {
-            Act::Rest(rest)
+            Act::Rest(self.audit_at)
         }
     }
 
     /// Records that an act begins, which carries the current status.
     pub fn begin(&mut self) {
-        self.news = false;
+        self.has_unsent_change = false;
     }
 
     /// Records the result of an act. `random` is any random number.
-    pub fn told(&mut self, act: Act, told: ActResult, now: Instant, random: u32) {
+    pub fn told(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
         if matches!(act, Act::Register | Act::Audit) {
             self.audited = Some(now);
         }
-        match (act, told) {
+
+        match (act, result) {
             (Act::Rest(_), _) => {}
+
+            // `failures` stays until a heartbeat succeeds, so that the waits grow if none does.
             (Act::Register, ActResult::Done) => {
                 self.registered = true;
-                self.beaten = false;
+                self.has_heartbeat = false;
                 self.beat_at = now + self.beat_after(random);
-                // The next heartbeat detects the problem.
                 self.audit_at = now + self.settings.audit_every;
             }
             (Act::Beat, ActResult::Done) => {
-                self.beaten = true;
+                self.has_heartbeat = true;
                 self.failures = 0;
                 self.beat_at = now + self.beat_after(random);
             }
-            (Act::Beat, ActResult::Missing) if self.beaten => {
-                (self.registered, self.register_at) = (false, now)
-            }
-            (Act::Audit, ActResult::Missing) => (self.registered, self.register_at) = (false, now),
             (Act::Audit, ActResult::Done) => self.audit_at = now + self.settings.audit_every,
+
+            // The registry has lost or changed an instance that it had.
+            (Act::Beat, ActResult::Missing) if self.has_heartbeat => self.register_again_at(now),
+            (Act::Audit, ActResult::Missing) => self.register_again_at(now),
+
+            // If there is a problem, the next heartbeat detects it.
             (Act::Audit, ActResult::Failed) if self.settings.ttl.is_some() => {
                 self.audit_at = now + self.settings.audit_every;
             }
+            // A server that fails may have lost the instance too.
             (Act::Register | Act::Beat | Act::Audit, ActResult::Failed | ActResult::Missing) => {
                 self.failures = self.failures.saturating_add(1);
-                self.registered = false;
-                self.register_at = now + self.backoff().delay(self.failures, random);
+                self.register_again_at(now + self.backoff().delay(self.failures, random));
             }
         }
+    }
+
+    fn register_again_at(&mut self, at: Instant) {
+        self.registered = false;
+        self.register_at = at;
     }
 
     /// A registration costs the registry little more than a heartbeat, so it is tried at least

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::identity::Identity;
+use super::in_process_check::InProcessCheck;
 use super::observed_state::{FindWatch, ObservedState};
 use super::reconcile::Reconciler;
 use super::reconcile_plan::{PlanSettings, ReconcilePlan};
@@ -53,74 +54,77 @@ pub(crate) async fn register(
             reason,
         });
     }
-    let patience = service.patience;
+
+    let timeout = service.patience;
     let instance = service.instance_id().to_owned();
     let guard = start(context, service);
-    let Some(after) = patience else {
+    let Some(timeout) = timeout else {
         return Ok(guard);
     };
-    match tokio::time::timeout(after, guard.confirmed()).await {
+
+    match tokio::time::timeout(timeout, guard.confirmed()).await {
         Ok(confirmed) => confirmed.map(|()| guard),
-        Err(_) => {
+        Err(_elapsed) => {
             let source = guard.state().error;
             // Dropping the guard ends the task, which deregisters in case the confirmation was
             // lost.
             drop(guard);
             Err(Error::NotRegistered {
                 instance,
-                after,
+                after: timeout,
                 source,
             })
         }
     }
 }
 
+/// Starts the tasks of a registration, and returns the guard that ends them.
 fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
+    // Both add metadata, so they come before the shared state, which copies it.
     service.add_start_time();
     let identity = Identity::new(&mut service, context.node.is_some());
+
     let checks = std::mem::take(&mut service.probes);
     let state = Arc::new(SharedState::new(&service, &checks));
     let end = context.shutdown.child_token();
     for (position, check) in checks.into_iter().enumerate() {
-        let state = state.clone();
-        let run = async move {
-            check
-                .run(|status, output| state.set_check(position, status, output))
-                .await
-        };
+        let run = run_check(check, position, state.clone());
         context.tasks.spawn_until(&end, run);
     }
+
     let settings = PlanSettings {
         ttl: service.ttl,
         audit_every: context.audit_every,
         backoff: context.backoff,
     };
     let observed = ObservedState::new(context.find_watch, context.node, context.silence_max);
+    // Only heartbeats can report a stuck runtime.
     let stuck_after = service.ttl.map(|ttl| service.stuck_after.unwrap_or(ttl));
-    let plan = ReconcilePlan::new(settings, Instant::now());
     let reconciler = Reconciler::new(
         context.api,
         service,
         identity,
         state.clone(),
-        plan,
+        ReconcilePlan::new(settings, Instant::now()),
         observed,
         context.presence,
-    )
-    .run(end.clone());
-    match context.thread {
-        Some(thread) => {
-            thread.spawn(reconciler);
-            if let Some(limit) = stuck_after {
-                let watchdog = watch_runtime(
-                    Handle::current(),
-                    state.clone(),
-                    RuntimeWatchdog::new(limit),
-                );
-                thread.spawn_until(&end, watchdog);
-            }
-        }
-        None => context.tasks.spawn(reconciler),
+    );
+
+    // The reconciler is not dropped at `end` like the other tasks: it still has to deregister.
+    let heartbeat_tasks = context.thread.unwrap_or(&context.tasks);
+    heartbeat_tasks.spawn(reconciler.run(end.clone()));
+
+    // A watchdog on the application's runtime would be stuck together with it.
+    if let (Some(thread), Some(limit)) = (context.thread, stuck_after) {
+        let watchdog = RuntimeWatchdog::new(limit);
+        let run = watch_runtime(Handle::current(), state.clone(), watchdog);
+        thread.spawn_until(&end, run);
     }
     Registered::new(state, end)
+}
+
+async fn run_check(check: InProcessCheck, position: usize, state: Arc<SharedState>) {
+    check
+        .run(|status, output| state.set_check(position, status, output))
+        .await;
 }

@@ -11,6 +11,9 @@ use super::in_flight::InFlight;
 use super::state::{Phase, RegistrationState, SharedState};
 use crate::error::Error;
 
+/// The longest time that a drain waits for the registry to confirm the critical status.
+const CRITICAL_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// How an instance leaves.
 #[derive(Debug, Clone, Copy)]
 pub struct Drain {
@@ -66,7 +69,7 @@ impl Registered {
     /// Returns the state of the registration.
     #[must_use]
     pub fn state(&self) -> RegistrationState {
-        self.state.standing.borrow().clone()
+        self.state.published.borrow().clone()
     }
 
     /// Waits until the state of the registration satisfies `wanted`, and returns it.
@@ -74,9 +77,9 @@ impl Registered {
         &self,
         mut wanted: impl FnMut(&RegistrationState) -> bool,
     ) -> RegistrationState {
-        let mut standing = self.state.standing.subscribe();
-        match standing.wait_for(|standing| wanted(standing)).await {
-            Ok(standing) => standing.clone(),
+        let mut states = self.state.published.subscribe();
+        match states.wait_for(|state| wanted(state)).await {
+            Ok(state) => state.clone(),
             // The sender is in `state`, which this guard holds.
             Err(_) => self.state(),
         }
@@ -85,35 +88,40 @@ impl Registered {
     /// Returns a receiver of the registration's state that may outlive the guard.
     #[cfg(feature = "axum")]
     pub(crate) fn subscribe(&self) -> tokio::sync::watch::Receiver<RegistrationState> {
-        self.state.standing.subscribe()
+        self.state.published.subscribe()
     }
 
     /// Waits until the registry has confirmed or refused the registration.
     pub(super) async fn confirmed(&self) -> Result<(), Error> {
-        let standing = self
-            .wait_for(|standing| !matches!(standing.phase, Phase::Registering))
+        let state = self
+            .wait_for(|state| state.phase != Phase::Registering)
             .await;
-        match standing.phase {
+
+        match state.phase {
             Phase::Registered | Phase::Registering => Ok(()),
             Phase::Gone | Phase::Abandoned => Err(Error::Closed),
             Phase::Refused => {
-                drop(standing);
-                let error = self
-                    .state
-                    .standing
-                    .send_replace(RegistrationState::new(Phase::Refused));
-                Err(error
-                    .error
-                    .and_then(Arc::into_inner)
-                    .unwrap_or(Error::Closed))
+                // The error can leave its `Arc` only when both copies of the state are gone.
+                drop(state);
+                let without_error = RegistrationState::new(Phase::Refused);
+                let refused = self.state.published.send_replace(without_error);
+                let error = refused.error.and_then(Arc::into_inner);
+                Err(error.unwrap_or(Error::Closed))
             }
         }
+    }
+
+    /// Ends the reconciler, and returns its final phase.
+    async fn stop(&self) -> Phase {
+        self.end.cancel();
+        let ended = self.wait_for(|state| matches!(state.phase, Phase::Gone | Phase::Abandoned));
+        ended.await.phase
     }
 
     /// Sets the status of the instance; a changed status is sent immediately. The registry receives
     /// the worst of this status and the results of the checks in this process.
     pub fn set_status(&self, status: CheckStatus, output: impl Into<String>) {
-        self.state.set_own(status, output.into());
+        self.state.set_reported(status, output.into());
     }
 
     /// Replaces the tags. Like changes of metadata and weights, this is sent in the background
@@ -143,7 +151,7 @@ impl Registered {
     /// As [`Self::set_tags`].
     pub fn set_meta(&self, key: impl Into<String>, value: impl Into<String>) -> Result<(), Error> {
         self.state.attributes.change("meta", |attributes| {
-            drop(attributes.meta.insert(key.into(), value.into()))
+            attributes.meta.insert(key.into(), value.into());
         })
     }
 
@@ -163,7 +171,7 @@ impl Registered {
     /// As [`Self::set_tags`].
     pub fn set_weight(&self, weight: u16) -> Result<(), Error> {
         self.state.attributes.change("weight", |new| {
-            new.weights.get_or_insert_default().passing = weight.into()
+            new.weights.get_or_insert_default().passing = weight.into();
         })
     }
 
@@ -173,7 +181,7 @@ impl Registered {
     /// As [`Self::set_tags`].
     pub fn set_warning_weight(&self, weight: u16) -> Result<(), Error> {
         self.state.attributes.change("weight", |new| {
-            new.weights.get_or_insert_default().warning = weight.into()
+            new.weights.get_or_insert_default().warning = weight.into();
         })
     }
 
@@ -221,10 +229,9 @@ impl Registered {
     /// one: it registers the same instance, with the same address and port, after this returns
     /// and before the TTL expires.
     pub async fn hand_over(self) {
+        // The flag comes first, or the reconciler could deregister before it sees it.
         self.state.set_handed_over();
-        self.end.cancel();
-        self.wait_for(|standing| matches!(standing.phase, Phase::Gone | Phase::Abandoned))
-            .await;
+        self.stop().await;
     }
 
     /// Waits for `shutdown`, such as [`crate::signal::shutdown`], and leaves as [`Self::drain`]
@@ -242,26 +249,28 @@ impl Registered {
     /// `finished` is first polled when callers have had time to notice, so it may stop
     /// accepting connections.
     pub async fn drain_with(self, drain: Drain, finished: impl Future<Output = ()>) -> Drained {
+        // First the callers have to stop: the instance turns critical, and serves on. Their time to
+        // notice starts when the registry has that status.
         self.state.set_draining();
-        let seen = async {
+        let callers_noticed = async {
             if self.state().phase == Phase::Registered {
-                self.wait_for(|standing| standing.status == Some(CheckStatus::Critical))
+                self.wait_for(|state| state.status == Some(CheckStatus::Critical))
                     .await;
             }
             tokio::time::sleep(drain.settle).await;
         };
         // An unreachable registry must not keep the process from ending.
-        let _ = tokio::time::timeout(drain.settle + drain.grace.min(Duration::from_secs(5)), seen)
-            .await;
+        let notice_timeout = drain.settle + drain.grace.min(CRITICAL_WAIT_MAX);
+        let _ = tokio::time::timeout(notice_timeout, callers_noticed).await;
+
+        // Only now is `finished` polled, because it may close the listener.
         let finished = tokio::time::timeout(drain.grace, finished).await.is_ok();
-        // The task deregisters.
-        self.end.cancel();
-        let standing = self
-            .wait_for(|standing| matches!(standing.phase, Phase::Gone | Phase::Abandoned))
-            .await;
+
+        // The reconciler deregisters when it ends.
+        let phase = self.stop().await;
         Drained {
             finished,
-            deregistered: standing.phase == Phase::Gone,
+            deregistered: phase == Phase::Gone,
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -75,39 +76,51 @@ pub(super) async fn watch_runtime(
     mut watchdog: RuntimeWatchdog,
 ) {
     loop {
-        let ran = runtime.spawn(async {});
-        tokio::pin!(ran);
+        // An empty task ends as soon as the runtime has a free worker.
+        let mut task = runtime.spawn(async {});
         let spawned = Instant::now();
         watchdog.ask(spawned);
+
         let stuck_at = watchdog.stuck_at().unwrap_or_else(Instant::now);
-        let answer = match tokio::time::timeout_at(stuck_at, &mut ran).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                let since = watchdog.stuck_since(Instant::now());
-                warn!(
-                    instance = state.instance(),
-                    limit = ?watchdog.limit,
-                    "the application's runtime is stuck; reporting critical"
-                );
-                state.set_stuck(since);
-                let answer = ran.await;
-                info!(
-                    instance = state.instance(),
-                    after_ms = since.map_or(0, |since| since.elapsed().as_millis() as u64),
-                    "the application's runtime has recovered"
-                );
-                state.set_stuck(None);
-                answer
-            }
+        let joined = match tokio::time::timeout_at(stuck_at, &mut task).await {
+            Ok(joined) => joined,
+            Err(_elapsed) => report_stuck_until(task, &state, &watchdog).await,
         };
         watchdog.answered();
-        if answer.is_err() {
-            // The runtime was shut down.
+
+        // The task cannot panic, so an error means that the runtime was shut down.
+        if joined.is_err() {
             return;
         }
+
         state.set_lag(spawned.elapsed());
         tokio::time::sleep(watchdog.every()).await;
     }
+}
+
+/// Keeps the instance critical until `task` has ended, and returns the task's result.
+async fn report_stuck_until(
+    task: JoinHandle<()>,
+    state: &SharedState,
+    watchdog: &RuntimeWatchdog,
+) -> Result<(), JoinError> {
+    let since = watchdog.stuck_since(Instant::now());
+    warn!(
+        instance = state.instance(),
+        limit = ?watchdog.limit,
+        "the application's runtime is stuck; reporting critical"
+    );
+    state.set_stuck(since);
+
+    let joined = task.await;
+
+    info!(
+        instance = state.instance(),
+        after_ms = since.map_or(0, |since| since.elapsed().as_millis() as u64),
+        "the application's runtime has recovered"
+    );
+    state.set_stuck(None);
+    joined
 }
 
 #[cfg(test)]

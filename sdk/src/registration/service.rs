@@ -56,6 +56,9 @@ pub(super) struct Derived {
 /// Maximum number of metadata pairs that the registry accepts.
 pub(super) const META_MAX: usize = 64;
 
+/// Number of metadata pairs that are kept free for those that a registration adds.
+const META_RESERVED: usize = 3;
+
 impl Service {
     /// Describes an instance of a service. It sends a heartbeat about every 3.3 seconds, and the
     /// registry marks it critical after ten seconds without one.
@@ -117,15 +120,13 @@ impl Service {
     /// Adds a named port, which callers select with [`crate::watch::at_port`]. The first one is the
     /// default port, unless [`Self::port`] sets another.
     pub fn named_port(mut self, name: &str, port: u16) -> Self {
-        let listed = self
-            .request
-            .meta
-            .entry(callboard_proto::ports::PORTS_META.to_owned())
-            .or_default();
-        *listed = format!(
-            "{listed}{}{name}={port}",
-            if listed.is_empty() { "" } else { "," }
-        );
+        let key = callboard_proto::ports::PORTS_META.to_owned();
+        let ports = self.request.meta.entry(key).or_default();
+        if !ports.is_empty() {
+            ports.push(',');
+        }
+        ports.push_str(&format!("{name}={port}"));
+
         if self.request.port == 0 {
             self.port(port)
         } else {
@@ -145,6 +146,8 @@ impl Service {
             request.address = address.ip().to_string();
             self.derived.address = true;
         }
+
+        // The ID comes last, because it contains the port.
         if request.id.is_empty() {
             request.id = format!("{}-{}", request.name, request.port);
             self.derived.id = true;
@@ -199,7 +202,7 @@ impl Service {
     /// their room.
     #[doc(hidden)]
     pub fn default_meta(mut self, key: &str, value: &str) -> Self {
-        if self.request.meta.len() + 3 < META_MAX {
+        if self.request.meta.len() + META_RESERVED < META_MAX {
             self.request
                 .meta
                 .entry(key.to_owned())
@@ -326,7 +329,7 @@ impl Service {
     }
 
     /// Makes [`crate::Client::register`] return immediately. The instance is registered as soon as
-    /// possible; failures, refusals included, appear in [`super::Registered::standing`].
+    /// possible; failures, refusals included, appear in [`super::Registered::state`].
     pub fn in_background(mut self) -> Self {
         self.patience = None;
         self
@@ -352,18 +355,14 @@ impl Service {
     /// of the application stays, and nothing is added beyond the registry's limit.
     pub(super) fn add_start_time(&mut self) {
         static STARTED: OnceLock<u64> = OnceLock::new();
-        let now = || {
-            SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default()
-                .as_secs()
-        };
+
         let meta = &mut self.request.meta;
         if meta.len() < META_MAX && !meta.contains_key(STARTED_META) {
-            meta.insert(
-                STARTED_META.to_owned(),
-                STARTED.get_or_init(now).to_string(),
-            );
+            let started_secs = STARTED.get_or_init(|| {
+                let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+                since_epoch.unwrap_or_default().as_secs()
+            });
+            meta.insert(STARTED_META.to_owned(), started_secs.to_string());
         }
     }
 
@@ -374,22 +373,17 @@ impl Service {
 
     /// Returns whether the registration has limits, which only Callboard's control nodes know.
     pub(super) fn has_limits(&self) -> bool {
-        let checks = self
-            .request
-            .check
-            .iter()
-            .chain(&self.request.checks)
-            .chain([&self.limits]);
+        let checks = self.request.check.iter().chain(&self.request.checks);
         checks
-            .into_iter()
+            .chain([&self.limits])
             .any(|check| without_limits(check.clone()) != *check)
     }
 
     /// Builds the registration with the current status, so that registering again changes nothing
-    /// for callers. `extended`: the control node knows the limits.
-    pub(super) fn request(&self, status: CheckStatus, extended: bool) -> ServiceRequest {
+    /// for callers. `keeps_limits` is false for a server that does not know the limits.
+    pub(super) fn request(&self, status: CheckStatus, keeps_limits: bool) -> ServiceRequest {
         let mut request = self.full_request(status);
-        if !extended {
+        if !keeps_limits {
             for check in request.check.iter_mut().chain(&mut request.checks) {
                 *check = without_limits(std::mem::take(check));
             }
@@ -397,17 +391,20 @@ impl Service {
         request
     }
 
+    /// Builds the registration with its limits and the heartbeat check.
     fn full_request(&self, status: CheckStatus) -> ServiceRequest {
         let mut request = self.request.clone();
         let reap = GoDuration::from(self.reap_after);
+
         // Without this field the instance would stay registered forever after the process died.
         for check in request.check.iter_mut().chain(&mut request.checks) {
             if check.deregister_critical_service_after == GoDuration::default() {
                 check.deregister_critical_service_after = reap;
             }
         }
+
         if let Some(ttl) = self.ttl {
-            let beat = CheckRequest {
+            let heartbeat = CheckRequest {
                 id: self.check_id(),
                 name: format!("Service '{}' beat", request.name),
                 status: status.as_str().to_owned(),
@@ -417,8 +414,8 @@ impl Service {
             };
             // A check of the request moves to the list, so that it is not mistaken for the
             // heartbeat check.
-            if let Some(own) = request.check.replace(beat) {
-                request.checks.insert(0, own);
+            if let Some(displaced) = request.check.replace(heartbeat) {
+                request.checks.insert(0, displaced);
             }
         }
         request
@@ -509,7 +506,9 @@ mod tests {
             None
         );
         let mut twice = [Service::new("a"), Service::new("b").meta(STARTED_META, "7")];
-        twice.iter_mut().for_each(Service::add_start_time);
+        for service in &mut twice {
+            service.add_start_time();
+        }
         assert!(twice[0].request.meta[STARTED_META].parse::<u64>().unwrap() > 1_600_000_000);
         assert_eq!(twice[1].request.meta[STARTED_META], "7");
         assert!(

@@ -46,16 +46,21 @@ struct Slot {
     steps: [u32; STEPS],
 }
 
-impl Default for Meter {
-    fn default() -> Self {
-        let empty = Slot {
-            turn: 0,
+impl Slot {
+    fn empty(turn: u64) -> Self {
+        Self {
+            turn,
             requests: 0,
             failed: 0,
             steps: [0; STEPS],
-        };
+        }
+    }
+}
+
+impl Default for Meter {
+    fn default() -> Self {
         Self {
-            slots: std::array::from_fn(|_| empty.clone()),
+            slots: std::array::from_fn(|_| Slot::empty(0)),
             began: None,
         }
     }
@@ -66,14 +71,11 @@ impl Meter {
     pub(super) fn record(&mut self, took: Duration, failed: bool, now: Instant) {
         let turn = self.turn(now);
         let slot = &mut self.slots[(turn % SLOTS as u64) as usize];
+        // The slots are a ring: this one may still have the counts of an earlier round.
         if slot.turn != turn {
-            *slot = Slot {
-                turn,
-                requests: 0,
-                failed: 0,
-                steps: [0; STEPS],
-            };
+            *slot = Slot::empty(turn);
         }
+
         slot.requests += 1;
         slot.failed += u64::from(failed);
         let step = &mut slot.steps[step(took)];
@@ -85,50 +87,61 @@ impl Meter {
         let began = self.began?;
         let turn = now.saturating_duration_since(began).as_secs() / SLOT.as_secs();
         let oldest = turn.saturating_sub(SLOTS as u64 - 1);
-        let slots = || {
-            self.slots
-                .iter()
-                .filter(|slot| (oldest..=turn).contains(&slot.turn))
-        };
-        let requests: u64 = slots().map(|slot| slot.requests).sum();
-        let failed: u64 = slots().map(|slot| slot.failed).sum();
-        let start = began + SLOT * u32::try_from(oldest).unwrap_or(u32::MAX);
+
+        // A slot is cleared only by a request, so after a quiet time some are outdated.
+        let window = self
+            .slots
+            .iter()
+            .filter(|slot| (oldest..=turn).contains(&slot.turn));
+        let requests: u64 = window.clone().map(|slot| slot.requests).sum();
+        let failed: u64 = window.clone().map(|slot| slot.failed).sum();
+
         // A rate over less than a second is meaningless.
+        let start = began + SLOT * u32::try_from(oldest).unwrap_or(u32::MAX);
         let span = now
             .saturating_duration_since(start)
             .max(Duration::from_secs(1));
-        let percentile = |share: f64| {
-            let rank = (share * requests as f64).ceil().max(1.0) as u64;
-            let mut below = 0;
-            let mut steps = (0..STEPS).map(|step| {
-                (
-                    step,
-                    slots().map(|slot| u64::from(slot.steps[step])).sum::<u64>(),
-                )
-            });
-            let found = steps.find(|(_, count)| {
-                below += count;
-                below >= rank
-            });
-            found.map_or(Duration::ZERO, |(step, _)| upper(step))
+
+        let error_rate = if requests == 0 {
+            0.0
+        } else {
+            failed as f64 / requests as f64
         };
         Some(Quality {
             requests,
             throughput: requests as f64 / span.as_secs_f64(),
-            error_rate: if requests == 0 {
-                0.0
-            } else {
-                failed as f64 / requests as f64
-            },
-            p50: percentile(0.5),
-            p99: percentile(0.99),
+            error_rate,
+            p50: percentile(&window, requests, 0.5),
+            p99: percentile(&window, requests, 0.99),
         })
     }
 
+    /// Returns the number of the current period of five seconds, counted from the first request.
     fn turn(&mut self, now: Instant) -> u64 {
         let began = *self.began.get_or_insert(now);
         now.saturating_duration_since(began).as_secs() / SLOT.as_secs()
     }
+}
+
+/// Returns the duration within which this share of the `requests` of the window ended; zero without
+/// a request.
+fn percentile<'a>(
+    window: &(impl Iterator<Item = &'a Slot> + Clone),
+    requests: u64,
+    share: f64,
+) -> Duration {
+    let rank = (share * requests as f64).ceil().max(1.0) as u64;
+
+    let mut counted = 0;
+    for step in 0..STEPS {
+        for slot in window.clone() {
+            counted += u64::from(slot.steps[step]);
+        }
+        if counted >= rank {
+            return upper(step);
+        }
+    }
+    Duration::ZERO
 }
 
 /// The step of a duration: its octave in microseconds, and the two bits below the highest one.
@@ -154,7 +167,9 @@ pub(super) fn figures(
     memory: Option<u64>,
 ) -> Option<Figures> {
     let reported = reported.unwrap_or_default();
+    // Without a request the throughput is zero, but there is no latency and no error rate.
     let busy = measured.filter(|quality| quality.requests > 0);
+
     let figures = Figures {
         throughput: reported
             .throughput

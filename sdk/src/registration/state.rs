@@ -70,45 +70,61 @@ pub(crate) struct SharedState {
     pub(super) attributes: DesiredAttributes,
     /// Wakes the reconciler.
     pub(super) wake: Notify,
-    pub(super) standing: watch::Sender<RegistrationState>,
+    /// The state that the reconciler publishes to the guard.
+    pub(super) published: watch::Sender<RegistrationState>,
     pub(super) in_flight: InFlight,
-    // In microseconds; the largest number while nothing was measured.
-    lag: AtomicU64,
+    // The largest number while nothing was measured.
+    lag_us: AtomicU64,
     handed_over: AtomicBool,
 }
 
 /// Everything from which the status of the instance is derived.
 struct Health {
-    // As the application reports it.
-    own: (CheckStatus, String),
-    // Name, status and output of each check in this process. There is no output before the first
-    // run: the registry writes the first one at once, and delays later ones with the same
-    // status by minutes.
-    checks: Vec<(String, CheckStatus, Option<String>)>,
+    // The status and output that the application reports.
+    reported: (CheckStatus, String),
+    checks: Vec<CheckState>,
     draining: bool,
     // Since when the application's runtime has been stuck.
     stuck: Option<Instant>,
     figures: Option<Figures>,
 }
 
+/// The last result of a check in this process.
+struct CheckState {
+    name: String,
+    status: CheckStatus,
+    // There is no output before the first run: the registry writes the first one at once, and
+    // delays later ones with the same status by minutes.
+    output: Option<String>,
+}
+
+impl CheckState {
+    fn before_first_run(check: &InProcessCheck) -> Self {
+        Self {
+            name: check.name().to_owned(),
+            status: check.initial_status(),
+            output: None,
+        }
+    }
+}
+
 impl SharedState {
     pub(super) fn new(service: &Service, checks: &[InProcessCheck]) -> Self {
-        let pending = |check: &InProcessCheck| (check.name().to_owned(), check.before(), None);
         Self {
             instance: service.instance_id().to_owned(),
             renamed: Default::default(),
             health: Mutex::new(Health {
-                own: (service.status, service.output.clone()),
-                checks: checks.iter().map(pending).collect(),
+                reported: (service.status, service.output.clone()),
+                checks: checks.iter().map(CheckState::before_first_run).collect(),
                 draining: false,
                 stuck: None,
                 figures: None,
             }),
             attributes: DesiredAttributes::of(&service.request),
             wake: Notify::new(),
-            standing: watch::Sender::new(RegistrationState::new(Phase::Registering)),
+            published: watch::Sender::new(RegistrationState::new(Phase::Registering)),
             in_flight: service.in_flight.clone(),
-            lag: AtomicU64::new(u64::MAX),
+            lag_us: AtomicU64::new(u64::MAX),
             handed_over: AtomicBool::new(false),
         }
     }
@@ -124,36 +140,45 @@ impl SharedState {
 
     /// Sets another ID; returns false if the maximum number of renames is reached.
     pub(super) fn rename(&self, id: &str) -> bool {
-        self.renamed
-            .iter()
-            .any(|renamed| renamed.set(id.to_owned()).is_ok())
+        // Earlier IDs are kept, because `instance` has handed out references to them.
+        for slot in &self.renamed {
+            if slot.set(id.to_owned()).is_ok() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Changes the state that the guard shows, and wakes the tasks that wait for it.
+    pub(super) fn publish(&self, change: impl FnOnce(&mut RegistrationState)) {
+        self.published.send_modify(change);
     }
 
     /// Changes the health, and wakes the reconciler if the status changes or a failure gets its
     /// first output.
     fn update(&self, change: impl FnOnce(&mut Health)) {
-        let changed = {
-            let mut health = self.health.lock();
-            let before = health.status();
-            change(&mut health);
-            let after = health.status();
-            after.0 != before.0
-                || (after.0 != CheckStatus::Passing && before.1.is_empty() && !after.1.is_empty())
-        };
-        if changed {
+        let mut health = self.health.lock();
+        let (old_status, old_output) = health.status();
+        change(&mut health);
+        let (status, output) = health.status();
+        drop(health);
+
+        let explains_failure =
+            status != CheckStatus::Passing && old_output.is_empty() && !output.is_empty();
+        if status != old_status || explains_failure {
             self.wake.notify_one();
         }
     }
 
-    pub(super) fn set_own(&self, status: CheckStatus, output: String) {
-        self.update(|health| health.own = (status, output));
+    pub(super) fn set_reported(&self, status: CheckStatus, output: String) {
+        self.update(|health| health.reported = (status, output));
     }
 
     pub(super) fn set_check(&self, position: usize, status: CheckStatus, output: String) {
         self.update(|health| {
             if let Some(check) = health.checks.get_mut(position) {
-                check.1 = status;
-                check.2 = Some(output);
+                check.status = status;
+                check.output = Some(output);
             }
         });
     }
@@ -163,15 +188,13 @@ impl SharedState {
     }
 
     pub(super) fn set_lag(&self, lag: Duration) {
-        self.lag.store(
-            u64::try_from(lag.as_micros()).unwrap_or(u64::MAX - 1),
-            Relaxed,
-        );
+        let lag_us = u64::try_from(lag.as_micros()).unwrap_or(u64::MAX - 1);
+        self.lag_us.store(lag_us, Relaxed);
     }
 
     pub(super) fn lag(&self) -> Option<Duration> {
-        let lag = self.lag.load(Relaxed);
-        (lag != u64::MAX).then(|| Duration::from_micros(lag))
+        let lag_us = self.lag_us.load(Relaxed);
+        (lag_us != u64::MAX).then(|| Duration::from_micros(lag_us))
     }
 
     pub(super) fn set_draining(&self) {
@@ -222,7 +245,7 @@ impl std::fmt::Debug for SharedState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Registration")
             .field("instance", &self.instance())
-            .field("standing", &*self.standing.borrow())
+            .field("standing", &*self.published.borrow())
             .finish()
     }
 }
@@ -236,7 +259,9 @@ impl Health {
                 "draining: finishing requests before leaving".to_owned(),
             );
         }
-        let (mut worst, mut output) = self.own.clone();
+
+        // A stuck application cannot update what it has reported, so that is replaced.
+        let (mut worst, mut output) = self.reported.clone();
         if let Some(since) = self.stuck {
             worst = CheckStatus::Critical;
             output = format!(
@@ -244,13 +269,16 @@ impl Health {
                 since.elapsed().as_secs_f64()
             );
         }
-        for (name, status, text) in &self.checks {
-            worst = worst.max(*status);
-            if let Some(text) = text.as_ref().filter(|_| *status != CheckStatus::Passing) {
+
+        for check in &self.checks {
+            worst = worst.max(check.status);
+            if let Some(text) = &check.output
+                && check.status != CheckStatus::Passing
+            {
                 if !output.is_empty() {
                     output.push_str("; ");
                 }
-                output.push_str(&format!("{name}: {text}"));
+                output.push_str(&format!("{}: {text}", check.name));
             }
         }
         (worst, output)
@@ -278,13 +306,13 @@ mod tests {
         state.set_check(0, CheckStatus::Passing, "fine".into());
         state.set_check(1, CheckStatus::Warning, "90 % full".into());
         assert_eq!(state.status().1, "disk: 90 % full");
-        state.set_own(CheckStatus::Critical, "no licence".into());
+        state.set_reported(CheckStatus::Critical, "no licence".into());
         let (status, output) = state.status();
         assert_eq!(
             (status, output.as_str()),
             (CheckStatus::Critical, "no licence; disk: 90 % full")
         );
-        state.set_own(CheckStatus::Passing, String::new());
+        state.set_reported(CheckStatus::Passing, String::new());
         state.set_check(1, CheckStatus::Passing, String::new());
         state.set_stuck(Some(Instant::now()));
         let (status, output) = state.status();
