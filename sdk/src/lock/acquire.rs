@@ -80,8 +80,8 @@ impl Contender {
     }
 
     /// Decides what the response to a try means: acquired, not acquired, or lost.
-    pub(super) fn tried(&mut self, taken: Option<bool>, random: u32) -> Step {
-        if taken == Some(true) {
+    pub(super) fn tried(&mut self, acquired: Option<bool>, random: u32) -> Step {
+        if acquired == Some(true) {
             return Step::Confirm;
         }
         self.refused = self.refused.saturating_add(1);

@@ -9,6 +9,22 @@ use super::session::{Lost, Session, SessionSettings};
 use crate::error::{Error, chain};
 use crate::registry::RegistryHandle;
 
+/// What a contender does when it cannot acquire at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// Wait for the holders, and for the registry.
+    Wait,
+    /// Give up.
+    TryOnce,
+}
+
+impl Mode {
+    /// Returns whether the contender goes on after this error.
+    pub(super) fn retries(self, error: &Error) -> bool {
+        self == Self::Wait && error.is_retryable()
+    }
+}
+
 /// Repeats `attempt` until it succeeds, or fails with an error that waiting does not cure.
 pub(super) async fn acquire<T, F>(
     registry: &RegistryHandle,
@@ -33,6 +49,7 @@ where
             }
             Err(error) => return Err(error),
         }
+
         failures += 1;
         tokio::time::sleep(registry.backoff(failures)).await;
     }

@@ -92,29 +92,40 @@ impl Election {
     }
 }
 
-fn next(known: &Arc<Leadership>, update: Update<Option<KvShown>>) -> Option<Leadership> {
-    match update {
+/// Applies an update of the election's key; returns the new state, if it differs.
+fn next(current: &Arc<Leadership>, update: Update<Option<KvShown>>) -> Option<Leadership> {
+    let is_failing = current.error.is_some();
+    let error = match update {
         Update::Changed(row) => {
-            let leader = row.filter(|row| !row.session.is_empty()).map(|row| Leader {
-                value: row.bytes().unwrap_or_default().into(),
-                session: row.session.to_string(),
-                token: FencingToken::of(&row),
-            });
-            let same = known.is_known && known.error.is_none() && known.leader == leader;
-            (!same).then_some(Leadership {
+            let leader = row.as_ref().and_then(leader_of);
+            let is_same = current.is_known && !is_failing && current.leader == leader;
+            return (!is_same).then_some(Leadership {
                 leader,
                 is_known: true,
                 error: None,
-            })
+            });
         }
-        Update::Unchanged => known.error.is_some().then(|| Leadership {
-            error: None,
-            ..Leadership::clone(known)
-        }),
-        Update::Failed(_) if known.error.is_some() => None,
-        Update::Failed(error) => Some(Leadership {
-            error: Some(Arc::new(error)),
-            ..Leadership::clone(known)
-        }),
+        // The first error of an outage stays until the next response.
+        Update::Failed(error) if !is_failing => Some(Arc::new(error)),
+        Update::Unchanged if is_failing => None,
+        Update::Failed(_) | Update::Unchanged => return None,
+    };
+
+    // Neither the start nor the end of an outage changes the leader.
+    Some(Leadership {
+        error,
+        ..Leadership::clone(current)
+    })
+}
+
+/// Returns the holder of a key. A released key keeps its value, but has no session.
+fn leader_of(row: &KvShown) -> Option<Leader> {
+    if row.session.is_empty() {
+        return None;
     }
+    Some(Leader {
+        value: row.bytes().unwrap_or_default().into(),
+        session: row.session.to_string(),
+        token: FencingToken::of(row),
+    })
 }

@@ -14,7 +14,7 @@ use tokio_util::sync::DropGuard;
 use tracing::debug;
 
 use super::acquire::{Contender, KeyState, Step};
-use super::contend;
+use super::contend::{self, Mode};
 use super::fencing_token::FencingToken;
 use super::read_failures::ReadFailures;
 use super::session::{HeldKey, Lost, Session, SessionSettings};
@@ -51,14 +51,12 @@ pub struct Lock {
 
 impl Lock {
     pub(crate) fn new(registry: RegistryHandle, key: String) -> Self {
-        let settings = SessionSettings::default();
-        let read_failures = ReadFailures::new(None);
         Self {
             registry,
             key,
             value: Bytes::new(),
-            settings,
-            read_failures,
+            settings: SessionSettings::default(),
+            read_failures: ReadFailures::new(None),
         }
     }
 
@@ -102,7 +100,7 @@ impl Lock {
     /// [`Error::LockConflict`] when the key is in use for another purpose, [`Error::Closed`] when
     /// the client was shut down, and any error that waiting does not cure, such as a refusal.
     pub async fn acquire(&self) -> Result<Locked, Error> {
-        contend::acquire(&self.registry, &self.key, move || self.attempt(true)).await
+        contend::acquire(&self.registry, &self.key, move || self.attempt(Mode::Wait)).await
     }
 
     /// Acquires the lock if it is free; none when another session holds it or a lock delay is
@@ -111,7 +109,7 @@ impl Lock {
     /// # Errors
     /// As [`Self::acquire`], and when the registry cannot be reached; nothing is held then.
     pub async fn try_acquire(&self) -> Result<Option<Locked>, Error> {
-        self.attempt(false).await
+        self.attempt(Mode::TryOnce).await
     }
 
     /// Waits for the lock as [`Self::acquire`], with a timeout.
@@ -121,94 +119,98 @@ impl Lock {
     pub async fn acquire_within(&self, time: Duration) -> Result<Locked, Error> {
         match tokio::time::timeout(time, self.acquire()).await {
             Ok(locked) => locked,
-            Err(_) => Err(Error::NotLocked {
+            Err(_elapsed) => Err(Error::NotLocked {
                 key: self.key.clone(),
                 after: time,
             }),
         }
     }
 
-    /// Tries to acquire the lock. `waits`: whether to wait for the current holder.
-    async fn attempt(&self, waits: bool) -> Result<Option<Locked>, Error> {
+    /// Tries to acquire the lock with a new session. None when the session is lost meanwhile.
+    async fn attempt(&self, mode: Mode) -> Result<Option<Locked>, Error> {
         contend::with_session(&self.registry, &self.settings, |session| {
-            self.contend(session, waits)
+            self.contend(session, mode)
         })
         .await
     }
 
-    async fn contend(&self, session: Session, waits: bool) -> Result<Option<Locked>, Error> {
+    /// Carries out the steps of a [`Contender`] until the session holds the key. Returns none only
+    /// with [`Mode::TryOnce`], when the lock is not free.
+    async fn contend(&self, session: Session, mode: Mode) -> Result<Option<Locked>, Error> {
         let mut contender = Contender::default();
         let mut query = query_key(&self.registry, &self.key, leader_only(&self.registry));
+
+        // The key is read before the first try, which would overwrite a key that is not a lock.
         let mut step = Step::Wait;
         loop {
             step = match step {
                 Step::Wait => match query.next().await {
-                    Update::Changed(row) => {
-                        match contender.saw(KeyState::of(row.as_ref(), session.id(), LOCK_FLAGS)) {
-                            Step::Wait if !waits => return Ok(None),
-                            step => step,
-                        }
-                    }
-                    Update::Unchanged => Step::Wait,
-                    Update::Failed(error) if !waits || !error.is_retryable() => return Err(error),
-                    Update::Failed(_) => Step::Wait,
+                    Update::Changed(row) => match contender.saw(key_state(row, session.id())) {
+                        Step::Wait if mode == Mode::TryOnce => return Ok(None),
+                        step => step,
+                    },
+                    Update::Failed(error) if !mode.retries(&error) => return Err(error),
+                    Update::Unchanged | Update::Failed(_) => Step::Wait,
                 },
+
                 Step::Try => {
-                    // From here on the session may hold the key, even if the response is lost.
-                    let key = self.key.clone();
-                    let value = self.value.clone();
-                    session.release_at_end(Some(HeldKey {
-                        key,
-                        value,
-                        flags: LOCK_FLAGS,
-                    }));
-                    match self.put_acquire(&session).await {
-                        Ok(acquired) => match contender.tried(Some(acquired), fastrand::u32(..)) {
-                            Step::Pause(_) if !waits => return Ok(None),
-                            step => step,
-                        },
-                        Err(error) if waits && error.is_retryable() => {
-                            debug!(
-                                key = self.key,
-                                error = chain(&error),
-                                "no response to acquiring the lock; reading it"
-                            );
-                            contender.tried(None, fastrand::u32(..))
-                        }
-                        Err(error) => return Err(error),
+                    let acquired = self.put_acquire(&session, mode).await?;
+                    match contender.tried(acquired, fastrand::u32(..)) {
+                        Step::Pause(_) if mode == Mode::TryOnce => return Ok(None),
+                        step => step,
                     }
                 }
+
+                // The end of a lock delay does not change the key, so the next try is timed.
                 Step::Pause(time) => match tokio::time::timeout(time, query.next()).await {
-                    Ok(Update::Changed(row)) => {
-                        contender.saw(KeyState::of(row.as_ref(), session.id(), LOCK_FLAGS))
-                    }
+                    Ok(Update::Changed(row)) => contender.saw(key_state(row, session.id())),
                     Ok(Update::Unchanged) => Step::Pause(time),
                     Ok(Update::Failed(error)) if !error.is_retryable() => return Err(error),
                     Ok(Update::Failed(_)) | Err(_) => Step::Try,
                 },
+
+                // The fencing token is valid only if it is read while the session holds the key.
                 Step::Confirm => match self.read_held(&session).await? {
-                    Some(row) => return Ok(Some(self.held(session, &row))),
+                    Some(row) => return Ok(Some(self.hold(session, &row))),
                     None => Step::Wait,
                 },
+
                 Step::Conflict => {
-                    return Err(Error::LockConflict {
-                        key: self.key.clone(),
-                    });
+                    let key = self.key.clone();
+                    return Err(Error::LockConflict { key });
                 }
             };
         }
     }
 
-    async fn put_acquire(&self, session: &Session) -> Result<bool, Error> {
-        let how = KvPut {
+    /// Tries to lock the key, and returns whether that succeeded; none if the response was lost.
+    async fn put_acquire(&self, session: &Session, mode: Mode) -> Result<Option<bool>, Error> {
+        // This comes before the request: from then on the session may hold the key, even if the
+        // response is lost or this future is dropped.
+        session.release_at_end(Some(HeldKey {
+            key: self.key.clone(),
+            value: self.value.clone(),
+            flags: LOCK_FLAGS,
+        }));
+
+        let acquire = KvPut {
             flags: LOCK_FLAGS,
             acquire: Some(session.id().to_owned()),
             ..KvPut::default()
         };
-        self.registry
-            .api()
-            .kv_put(&self.key, self.value.clone(), &how)
-            .await
+        let api = self.registry.api();
+        match api.kv_put(&self.key, self.value.clone(), &acquire).await {
+            Ok(acquired) => Ok(Some(acquired)),
+            Err(error) if mode.retries(&error) => {
+                debug!(
+                    key = self.key,
+                    error = chain(&error),
+                    "no response to acquiring the lock; reading it"
+                );
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads the key from a confirmed leader; none when the session does not hold it.
@@ -221,7 +223,8 @@ impl Lock {
         Ok(row.filter(|row| *row.session == *session.id()))
     }
 
-    fn held(&self, session: Session, row: &KvShown) -> Locked {
+    /// Builds the guard of an acquired lock, and starts to monitor its key.
+    fn hold(&self, session: Session, row: &KvShown) -> Locked {
         let token = FencingToken::of(row);
         debug!(
             key = self.key,
@@ -229,26 +232,21 @@ impl Lock {
             token = token.as_u64(),
             "lock acquired"
         );
-        let query = query_key(
-            &self.registry,
-            &self.key,
-            self.read_failures.settings(leader_only(&self.registry)),
-        );
+
+        // Another client can unlock or delete the key by force, while the session lives on.
+        let settings = self.read_failures.settings(leader_only(&self.registry));
+        let query = query_key(&self.registry, &self.key, settings);
         let id = session.id().to_owned();
-        let is_held = move |row: Option<KvShown>| {
-            KeyState::of(row.as_ref(), &id, LOCK_FLAGS) == KeyState::Mine
-        };
-        let _monitor = session.monitor(self.key.clone(), query, self.read_failures, is_held);
-        let registry = self.registry.clone();
-        let key = self.key.clone();
-        let value = self.value.clone();
+        let is_held = move |row| key_state(row, &id) == KeyState::Mine;
+        let monitor = session.monitor(self.key.clone(), query, self.read_failures, is_held);
+
         Locked {
-            registry,
-            key,
-            value,
+            registry: self.registry.clone(),
+            key: self.key.clone(),
+            value: self.value.clone(),
             session,
             token,
-            _monitor,
+            _monitor: monitor,
         }
     }
 }
@@ -311,22 +309,24 @@ impl Locked {
     /// When the registry cannot be reached; the lock becomes free after the session's TTL and the
     /// lock delay.
     pub async fn release(self) -> Result<bool, Error> {
-        let how = KvPut {
+        let release = KvPut {
             flags: LOCK_FLAGS,
             release: Some(self.session.id().to_owned()),
             ..KvPut::default()
         };
-        let held = self.session.is_alive();
-        let released = self
-            .registry
-            .api()
-            .kv_put(&self.key, self.value.clone(), &how)
-            .await;
+        let was_held = self.session.is_alive();
+
+        // The key is released before the session ends: a session that ends with a locked key starts
+        // the lock delay.
+        let api = self.registry.api();
+        let released = api.kv_put(&self.key, self.value.clone(), &release).await;
+        // After a failure the session's task tries the release again.
         if released.is_ok() {
             self.session.release_at_end(None);
         }
+
         self.session.end().await;
-        released.map(|released| released && held)
+        Ok(released? && was_held)
     }
 
     /// Releases the lock as [`Self::release`], and deletes its key unless another client holds it
@@ -339,12 +339,16 @@ impl Locked {
         let registry = self.registry.clone();
         let key = self.key.clone();
         let released = self.release().await?;
+
         let options = ReadOptions {
             consistency: Consistency::Consistent,
             ..ReadOptions::default()
         };
         let row = registry.api().kv_get(&key, &options).await?.value;
-        if let Some(row) = row.filter(|row| row.session.is_empty() && row.flags == LOCK_FLAGS) {
+        if let Some(row) = row
+            && row.session.is_empty()
+            && row.flags == LOCK_FLAGS
+        {
             // False when another client has just acquired the lock, which then keeps its key.
             let _deleted = registry
                 .api()
@@ -353,6 +357,10 @@ impl Locked {
         }
         Ok(released)
     }
+}
+
+fn key_state(row: Option<KvShown>, session: &str) -> KeyState {
+    KeyState::of(row.as_ref(), session, LOCK_FLAGS)
 }
 
 /// Builds a query for one key.

@@ -7,13 +7,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_proto::Index;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::query::{Consistency, ReadOptions};
 use callboard_proto::session::SessionBehavior;
 use tokio_util::sync::DropGuard;
 use tracing::debug;
 
-use super::contend;
+use super::contend::{self, Mode};
 use super::fencing_token::FencingToken;
 use super::read_failures::ReadFailures;
 use super::semaphore_slots::{
@@ -91,7 +92,10 @@ impl Semaphore {
     /// [`Error::Closed`] when the client was shut down, and any error that waiting does not
     /// cure.
     pub async fn acquire(&self) -> Result<Permit, Error> {
-        contend::acquire(&self.registry, &self.prefix, move || self.attempt(true)).await
+        contend::acquire(&self.registry, &self.prefix, move || {
+            self.attempt(Mode::Wait)
+        })
+        .await
     }
 
     /// Takes a slot if one is free; none when all are taken.
@@ -99,81 +103,105 @@ impl Semaphore {
     /// # Errors
     /// As [`Self::acquire`], and when the registry cannot be reached; nothing is held then.
     pub async fn try_acquire(&self) -> Result<Option<Permit>, Error> {
-        self.attempt(false).await
+        self.attempt(Mode::TryOnce).await
     }
 
-    async fn attempt(&self, waits: bool) -> Result<Option<Permit>, Error> {
+    /// Tries to take a slot with a new session.
+    async fn attempt(&self, mode: Mode) -> Result<Option<Permit>, Error> {
         contend::with_session(&self.registry, &self.settings, |session| {
-            self.contend(session, waits)
+            self.contend(session, mode)
         })
         .await
     }
 
-    async fn contend(&self, session: Session, waits: bool) -> Result<Option<Permit>, Error> {
-        let contender = KvPut {
-            flags: SEMAPHORE_FLAGS,
-            acquire: Some(session.id().to_owned()),
-            ..KvPut::default()
-        };
-        let key = format!("{}{}", self.prefix, session.id());
-        let api = self.registry.api();
-        api.kv_put(&key, self.value.clone(), &contender).await?;
+    /// Takes a slot for a session. None when the session has ended, or with [`Mode::TryOnce`] when
+    /// all slots are taken.
+    async fn contend(&self, session: Session, mode: Mode) -> Result<Option<Permit>, Error> {
+        // The contender's key comes first: other clients remove a holder without one from the
+        // document.
+        self.lock_contender_key(&session).await?;
+
         let settings = leader_only(&self.registry);
         let mut query = self.query(settings);
         loop {
             let rows = match query.next().await {
                 Update::Changed(rows) => rows.unwrap_or_default(),
                 Update::Unchanged => continue,
-                Update::Failed(error) if waits && error.is_retryable() => continue,
+                Update::Failed(error) if mode.retries(&error) => continue,
                 Update::Failed(error) => return Err(error),
             };
+
             match slot_state(&rows, &self.prefix, session.id(), self.limit) {
                 // An earlier write succeeded, but its response was lost.
                 SlotState::Inside => {}
-                SlotState::Enter { document, cas } => {
-                    let how = KvPut {
-                        flags: SEMAPHORE_FLAGS,
-                        cas: Some(cas),
-                        ..KvPut::default()
-                    };
-                    match api
-                        .kv_put(&document_key(&self.prefix), document.into(), &how)
-                        .await
-                    {
-                        Ok(true) => {}
-                        // Another client changed the document, which the query reports.
-                        Ok(false) => continue,
-                        Err(error) if waits && error.is_retryable() => {
-                            debug!(
-                                prefix = self.prefix,
-                                error = chain(&error),
-                                "no response to taking a slot; reading the semaphore"
-                            );
-                            // A new query does not wait for a change.
-                            query = self.query(settings);
-                            continue;
-                        }
-                        Err(error) => return Err(error),
+                SlotState::Enter { document, cas } => match self.swap(document, cas).await {
+                    Ok(true) => {}
+                    // Another client changed the document, which the query reports.
+                    Ok(false) => continue,
+                    Err(error) if mode.retries(&error) => {
+                        debug!(
+                            prefix = self.prefix,
+                            error = chain(&error),
+                            "no response to taking a slot; reading the semaphore"
+                        );
+                        // A new query does not wait for a change.
+                        query = self.query(settings);
+                        continue;
                     }
-                }
-                SlotState::Full if waits => continue,
+                    Err(error) => return Err(error),
+                },
+                SlotState::Full if mode == Mode::Wait => continue,
                 SlotState::Full | SlotState::Gone => return Ok(None),
                 SlotState::Conflict => {
-                    return Err(Error::LockConflict {
-                        key: document_key(&self.prefix),
-                    });
+                    let key = document_key(&self.prefix);
+                    return Err(Error::LockConflict { key });
                 }
             }
-            let rows = self.rows().await?;
-            if slot_state(&rows, &self.prefix, session.id(), self.limit) != SlotState::Inside {
-                continue;
+
+            // The fencing token is valid only if it is read while the session holds a slot.
+            if let Some(token) = self.read_token(&session).await? {
+                return Ok(Some(self.hold(session, token)));
             }
-            let document = document_key(&self.prefix);
-            let Some(row) = rows.iter().find(|row| *row.key == *document) else {
-                continue;
-            };
-            return Ok(Some(self.held(session, FencingToken::of(row))));
         }
+    }
+
+    /// Locks the key that shows to other clients that this session is alive.
+    async fn lock_contender_key(&self, session: &Session) -> Result<(), Error> {
+        let acquire = KvPut {
+            flags: SEMAPHORE_FLAGS,
+            acquire: Some(session.id().to_owned()),
+            ..KvPut::default()
+        };
+        let key = format!("{}{}", self.prefix, session.id());
+
+        // If the key is not acquired, the next read shows the session as gone.
+        let api = self.registry.api();
+        let _acquired = api.kv_put(&key, self.value.clone(), &acquire).await?;
+        Ok(())
+    }
+
+    /// Replaces the document if it was last modified at the index `cas`. Returns whether it was.
+    async fn swap(&self, document: Vec<u8>, cas: Index) -> Result<bool, Error> {
+        let swap = KvPut {
+            flags: SEMAPHORE_FLAGS,
+            cas: Some(cas),
+            ..KvPut::default()
+        };
+        let key = document_key(&self.prefix);
+        let api = self.registry.api();
+        api.kv_put(&key, document.into(), &swap).await
+    }
+
+    /// Reads the fencing token from a confirmed leader; none when the session holds no slot.
+    async fn read_token(&self, session: &Session) -> Result<Option<FencingToken>, Error> {
+        let rows = self.rows().await?;
+        if slot_state(&rows, &self.prefix, session.id(), self.limit) != SlotState::Inside {
+            return Ok(None);
+        }
+
+        let key = document_key(&self.prefix);
+        let document = rows.iter().find(|row| *row.key == *key);
+        Ok(document.map(FencingToken::of))
     }
 
     /// Reads all keys of the semaphore from a confirmed leader.
@@ -197,13 +225,15 @@ impl Semaphore {
         )
     }
 
-    fn held(&self, session: Session, token: FencingToken) -> Permit {
+    /// Builds the guard of a slot, and starts to monitor that the session keeps it.
+    fn hold(&self, session: Session, token: FencingToken) -> Permit {
         debug!(
             prefix = self.prefix,
             session = session.id(),
             token = token.as_u64(),
             "slot acquired"
         );
+
         let query = self.query(self.read_failures.settings(leader_only(&self.registry)));
         let prefix = self.prefix.clone();
         let id = session.id().to_owned();
@@ -211,35 +241,28 @@ impl Semaphore {
         let is_held = move |rows: Option<Vec<KvShown>>| {
             slot_state(&rows.unwrap_or_default(), &prefix, &id, limit) == SlotState::Inside
         };
-        let _monitor = session.monitor(self.prefix.clone(), query, self.read_failures, is_held);
+        let monitor = session.monitor(self.prefix.clone(), query, self.read_failures, is_held);
+
         Permit {
             semaphore: self.clone(),
             session,
             token,
-            _monitor,
+            _monitor: monitor,
         }
     }
 
+    /// Removes a session from the document. Returns whether it held a slot.
     async fn leave(&self, session: &str) -> Result<bool, Error> {
         for _ in 0..LEAVE_ATTEMPTS {
-            let Some((document, cas)) = without_session(&self.rows().await?, &self.prefix, session)
-            else {
+            let rows = self.rows().await?;
+            let Some((document, cas)) = without_session(&rows, &self.prefix, session) else {
                 return Ok(false);
             };
-            let how = KvPut {
-                flags: SEMAPHORE_FLAGS,
-                cas: Some(cas),
-                ..KvPut::default()
-            };
-            if self
-                .registry
-                .api()
-                .kv_put(&document_key(&self.prefix), document.into(), &how)
-                .await?
-            {
+            if self.swap(document, cas).await? {
                 return Ok(true);
             }
         }
+
         // The session ends next and deletes the contender's key, which frees the slot as well.
         Ok(true)
     }
@@ -278,11 +301,11 @@ impl Permit {
     /// # Errors
     /// When the registry cannot be reached; the slot becomes free after the session's TTL.
     pub async fn release(self) -> Result<bool, Error> {
-        let held = self.session.is_alive();
+        let was_held = self.session.is_alive();
         let left = self.semaphore.leave(self.session.id()).await;
         // The contender's key is deleted with the session.
         self.session.end().await;
-        left.map(|left| left && held)
+        Ok(left? && was_held)
     }
 
     /// Releases the slot as [`Self::release`], and deletes the semaphore's document if no other
@@ -294,8 +317,9 @@ impl Permit {
     pub async fn release_and_delete(self) -> Result<bool, Error> {
         let semaphore = self.semaphore.clone();
         let released = self.release().await?;
-        let rows = semaphore.rows().await?;
+
         // Every contender has a key of its own beside the document.
+        let rows = semaphore.rows().await?;
         if let [row] = rows.as_slice()
             && *row.key == *document_key(&semaphore.prefix)
             && row.flags == SEMAPHORE_FLAGS

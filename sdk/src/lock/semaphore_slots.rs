@@ -51,40 +51,42 @@ pub(super) enum SlotState {
 
 /// Reads the keys below a prefix, which ends in a slash, for one session.
 pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u32) -> SlotState {
+    let (mut document, cas) = match read(rows, prefix) {
+        Ok(Some((document, cas))) if document.limit == limit => (document, cas),
+        Ok(Some(_)) | Err(ForeignKey) => return SlotState::Conflict,
+        // The first contender creates the document.
+        Ok(None) => {
+            let holders = BTreeMap::new();
+            (Document { limit, holders }, Index::ZERO)
+        }
+    };
+
+    // The document outlives sessions. Only a locked contender key shows that one is alive.
+    let key = document_key(prefix);
     let alive: BTreeSet<&str> = rows
         .iter()
-        .filter(|row| *row.key != *document_key(prefix) && !row.session.is_empty())
+        .filter(|row| *row.key != *key && !row.session.is_empty())
         .map(|row| &*row.session)
         .collect();
-    let (mut document, cas) = match read(rows, prefix) {
-        Ok(Some((document, _))) if document.limit != limit => return SlotState::Conflict,
-        Ok(Some(known)) => known,
-        Ok(None) => (
-            Document {
-                limit,
-                ..Document::default()
-            },
-            Index::ZERO,
-        ),
-        Err(()) => return SlotState::Conflict,
-    };
     if !alive.contains(session) {
         return SlotState::Gone;
     }
     if document.holders.contains_key(session) {
         return SlotState::Inside;
     }
-    document
-        .holders
-        .retain(|holder, _| alive.contains(&**holder));
-    if document.holders.len() >= limit as usize {
+
+    // A holder that died could not leave, so the next contender frees its slot.
+    let holders = &mut document.holders;
+    holders.retain(|holder, _| alive.contains(&**holder));
+    if holders.len() >= limit as usize {
         return SlotState::Full;
     }
-    document.holders.insert(session.to_owned(), true);
-    encoded(&document).map_or(SlotState::Conflict, |document| SlotState::Enter {
-        document,
-        cas,
-    })
+
+    holders.insert(session.to_owned(), true);
+    match encoded(&document) {
+        Some(document) => SlotState::Enter { document, cas },
+        None => SlotState::Conflict,
+    }
 }
 
 /// Returns the document without the session, and the index of the document that it replaces; none
@@ -99,18 +101,22 @@ pub(super) fn without_session(
     encoded(&document).map(|document| (document, cas))
 }
 
-fn read(rows: &[KvShown], prefix: &str) -> Result<Option<(Document, Index)>, ()> {
+/// The key of the document is in use for another purpose. How its value differs does not matter.
+struct ForeignKey;
+
+/// Returns the document and the index of its last change; none if there is no document yet.
+fn read(rows: &[KvShown], prefix: &str) -> Result<Option<(Document, Index)>, ForeignKey> {
     let key = document_key(prefix);
     let Some(row) = rows.iter().find(|row| *row.key == *key) else {
         return Ok(None);
     };
     if row.flags != SEMAPHORE_FLAGS {
-        return Err(());
+        return Err(ForeignKey);
     }
-    let bytes = row.bytes().map_err(drop)?;
-    serde_json::from_slice(&bytes)
-        .map(|document| Some((document, row.modify_index)))
-        .map_err(drop)
+
+    let bytes = row.bytes().map_err(|_not_base64| ForeignKey)?;
+    let document = serde_json::from_slice(&bytes).map_err(|_not_a_document| ForeignKey)?;
+    Ok(Some((document, row.modify_index)))
 }
 
 fn encoded(document: &Document) -> Option<Vec<u8>> {

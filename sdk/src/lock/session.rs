@@ -29,8 +29,8 @@ use crate::watch::{BlockingQuery, QueryLoop, Update, leader_only};
 
 /// How often the task tries to end the session in the registry.
 const END_ATTEMPTS: usize = 2;
-/// The pause after the registry could not be told of a presence. It waits 400 ms before it ends the
-/// session.
+/// The pause after a failure to report a presence. It is short, because the registry ends a session
+/// 400 ms after the end of its presence.
 const PRESENCE_RETRY: Backoff = Backoff {
     base: Duration::from_millis(50),
     max: Duration::from_secs(2),
@@ -70,6 +70,7 @@ impl Default for SessionSettings {
 }
 
 impl SessionSettings {
+    /// Validates the settings, and builds the request that creates the session.
     fn request(&self) -> Result<SessionRequest, Error> {
         if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {
             return Err(Error::Config {
@@ -77,24 +78,24 @@ impl SessionSettings {
                 reason: "must be 10 s to 24 h".into(),
             });
         }
-        let checks = self.service_checks.iter();
+
+        let behavior = match self.behavior {
+            SessionBehavior::Release => "release",
+            SessionBehavior::Delete => "delete",
+        };
+        let service_checks = self.service_checks.iter().map(|id| ServiceCheck {
+            id: id.clone(),
+            ..ServiceCheck::default()
+        });
+
         Ok(SessionRequest {
             name: self.name.clone(),
             ttl: GoDuration::from(self.ttl).to_string(),
             lock_delay: Some(LockDelay(self.lock_delay)),
-            behavior: match self.behavior {
-                SessionBehavior::Release => "release".into(),
-                SessionBehavior::Delete => "delete".into(),
-            },
+            behavior: behavior.into(),
+            // An empty list is sent too: without one, the session would depend on `serfHealth`.
             node_checks: Some(self.node_checks.clone()),
-            service_checks: Some(
-                checks
-                    .map(|id| ServiceCheck {
-                        id: id.clone(),
-                        ..ServiceCheck::default()
-                    })
-                    .collect(),
-            ),
+            service_checks: Some(service_checks.collect()),
             ..SessionRequest::default()
         })
     }
@@ -152,6 +153,8 @@ impl Session {
     ) -> Result<Self, Error> {
         let request = settings.request()?;
         let (permit, end) = registry.follow()?;
+
+        // The time is taken before the request, so that the lease ends before the server's TTL.
         let sent = Instant::now();
         let id = registry.api().session_create(&request).await?;
         debug!(
@@ -159,6 +162,7 @@ impl Session {
             ttl_ms = settings.ttl.as_millis() as u64,
             "session created"
         );
+
         let shared = Arc::new(Shared {
             id,
             lease: Mutex::new(SessionLease::new(settings.ttl, sent)),
@@ -170,19 +174,23 @@ impl Session {
             shared: shared.clone(),
             presence: registry.session_presence(),
         };
-        let ended = end.clone();
+
+        // The presence is followed until the session's task is done, not only until `end`.
         let done = CancellationToken::new();
-        let finished = done.clone().drop_guard();
+        let done_guard = done.clone().drop_guard();
         if let Some(presence) = &task.presence {
-            presence
-                .tasks
-                .spawn_until(&done, follow_presence(presence.clone(), shared.clone()));
+            let follow = follow_presence(presence.clone(), shared.clone());
+            presence.tasks.spawn_until(&done, follow);
         }
-        // An application that is stuck must lose its locks.
+
+        // Renewals run on the application's runtime: an application that is stuck must lose its
+        // locks.
+        let task_end = end.clone();
         registry.tasks().on_current_runtime().spawn(async move {
-            task.run(ended).await;
-            drop((permit, finished));
+            task.run(task_end).await;
+            drop((permit, done_guard));
         });
+
         Ok(Self {
             shared,
             registry,
@@ -209,13 +217,12 @@ impl Session {
     /// is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        match *self.shared.lost.borrow() {
-            Some(_) => Duration::ZERO,
-            None => self
-                .shared
-                .deadline()
-                .saturating_duration_since(Instant::now()),
+        let lost = self.shared.lost.borrow();
+        if lost.is_some() {
+            return Duration::ZERO;
         }
+        let deadline = self.shared.deadline();
+        deadline.saturating_duration_since(Instant::now())
     }
 
     /// Waits until the session can no longer be trusted, and returns the reason.
@@ -224,8 +231,7 @@ impl Session {
     }
 
     /// Reports the session as lost when `query` shows that it no longer holds the key, or fails too
-    /// often. Stops when the returned guard is dropped, or with the session, which it does not
-    /// keep alive.
+    /// often. Stops when the returned guard is dropped, or when the session is lost or ended.
     pub(super) fn monitor<T: Send + 'static>(
         &self,
         key: String,
@@ -236,6 +242,7 @@ impl Session {
         let stopped = CancellationToken::new();
         let stop = stopped.clone();
         let session = self.clone();
+
         self.registry.tasks().spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
@@ -284,21 +291,29 @@ impl Shared {
 
     /// Reports a loss. The first reason stays.
     fn report(&self, lost: Lost) {
-        self.lost
-            .send_if_modified(|known| known.replace(known.unwrap_or(lost)).is_none());
+        self.lost.send_if_modified(|reason| {
+            let is_first = reason.is_none();
+            reason.get_or_insert(lost);
+            is_first
+        });
     }
 
+    /// Waits for a loss. Every waiter watches the deadline itself, so that an expiry is noticed
+    /// even if the session's task does not run.
     async fn lost(&self) -> Lost {
         let mut changed = self.lost.subscribe();
         loop {
             if let Some(lost) = *changed.borrow_and_update() {
                 return lost;
             }
+
+            // The next round returns the reason, which may be an earlier one than this.
             let deadline = self.deadline();
             if Instant::now() >= deadline {
                 self.report(Lost::Expired);
                 continue;
             }
+
             // Returns with the reason, or at the deadline, which a renewal may have moved
             // meanwhile.
             let _ = tokio::time::timeout_at(deadline, changed.changed()).await;
@@ -335,22 +350,27 @@ async fn until_taken<T>(
 /// runtime is busy. This does not extend the lease: a holder whose runtime is stuck still loses its
 /// session.
 async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
-    let mut told = None;
+    let mut reported = None;
     let mut failures = 0;
-    // A renewal that failed may have taken effect, so another one follows whatever the presence is
-    // by then.
-    while let Ok(id) = presence
-        .id
-        .wait_for(|id| failures > 0 || *id != told)
-        .await
-        .map(|id| *id)
-    {
+    loop {
+        // A renewal that failed may have taken effect, so another one follows whatever the presence
+        // is by then.
+        let due = presence.id.wait_for(|id| failures > 0 || *id != reported);
+        let Ok(id) = due.await.map(|id| *id) else {
+            return;
+        };
+
+        // After the deadline the holder has given up, and a renewal would keep its keys locked.
         let timeout = shared.renewal_timeout(&presence.api);
         if Instant::now() >= shared.deadline() {
             return;
         }
+
         match presence.api.session_renew(&shared.id, id, timeout).await {
-            Ok(_) => (told, failures) = (id, 0),
+            Ok(_) => {
+                reported = id;
+                failures = 0;
+            }
             Err(error) => {
                 debug!(
                     session = shared.id,
@@ -373,66 +393,67 @@ struct SessionTask {
 }
 
 impl SessionTask {
+    /// Keeps the session alive until it is lost or `end` is cancelled, then ends it in the
+    /// registry.
     async fn run(self, end: CancellationToken) {
-        let lost = tokio::select! {
+        let mut lost = tokio::select! {
             biased;
             () = end.cancelled() => Lost::Closed,
             lost = self.shared.lost() => lost,
             lost = self.renew() => lost,
             () = self.until_gone() => Lost::Ended,
         };
-        // Holders must not rely on the session while it is being ended.
+
+        // The report comes first: holders must not rely on the session while it is being ended.
         self.shared.report(lost);
         if lost == Lost::Closed {
             debug!(session = self.shared.id, "ending session");
         } else {
             warn!(session = self.shared.id, reason = ?lost, "session lost");
         }
-        let lost = match lost {
-            // The key may still be locked. No other client may acquire it before the holder has
-            // stopped.
-            Lost::Unwatched => tokio::select! {
+
+        // An unreadable key may still be locked. The session is kept until the guard is dropped, so
+        // that no other client acquires the key before the holder has stopped.
+        if lost == Lost::Unwatched {
+            lost = tokio::select! {
                 biased;
                 () = end.cancelled() => Lost::Closed,
                 lost = self.renew() => lost,
                 () = self.until_gone() => Lost::Ended,
-            },
-            lost => lost,
-        };
-        // After a loss the lock delay applies, which gives the holder time to finish.
-        let held = self
-            .shared
-            .release_at_end
-            .lock()
-            .take()
-            .filter(|_| lost == Lost::Closed);
-        if lost != Lost::Ended {
-            self.destroy(held).await;
+            };
+        }
+
+        let held = self.shared.release_at_end.lock().take();
+        match lost {
+            Lost::Ended => {}
+            Lost::Closed => self.destroy(held).await,
+            // The key is not released after a loss, so the lock delay applies. It gives the holder
+            // time to finish.
+            Lost::Expired | Lost::Taken | Lost::Unwatched => self.destroy(None).await,
         }
     }
 
     /// Renews the session until it is lost.
     async fn renew(&self) -> Lost {
         loop {
-            let (at, deadline) = {
+            let (renew_at, deadline) = {
                 let lease = self.shared.lease.lock();
                 (lease.renew_at(), lease.deadline())
             };
-            tokio::time::sleep_until(at).await;
+            tokio::time::sleep_until(renew_at).await;
+
+            // The lease counts from before the request, so that it ends before the server's TTL.
             let sent = Instant::now();
             if sent >= deadline {
                 return Lost::Expired;
             }
+
             let api = self.registry.api();
-            let presence = self
-                .presence
-                .as_ref()
-                .and_then(|presence| *presence.id.borrow());
-            let renewal = match api
-                .session_renew(&self.shared.id, presence, self.shared.renewal_timeout(api))
-                .await
-            {
+            let presence = self.presence.as_ref().and_then(|held| *held.id.borrow());
+            let timeout = self.shared.renewal_timeout(api);
+            let renewal = match api.session_renew(&self.shared.id, presence, timeout).await {
                 Ok(Some(_)) => Renewal::Done,
+                // The registry does not know the session.
                 Ok(None) => return Lost::Ended,
                 Err(error) => {
                     warn!(
@@ -443,10 +464,9 @@ impl SessionTask {
                     Renewal::Failed
                 }
             };
-            self.shared
-                .lease
-                .lock()
-                .record(renewal, sent, Instant::now(), fastrand::u32(..));
+
+            let mut lease = self.shared.lease.lock();
+            lease.record(renewal, sent, Instant::now(), fastrand::u32(..));
         }
     }
 
@@ -458,27 +478,25 @@ impl SessionTask {
         while !matches!(query.next().await, Update::Changed(None)) {}
     }
 
+    /// Releases the key, if there is one, and then ends the session in the registry.
     async fn destroy(&self, held: Option<HeldKey>) {
-        let api = self.registry.api();
         for _ in 0..END_ATTEMPTS {
-            if let Some(held) = &held {
-                let how = KvPut {
-                    flags: held.flags,
-                    release: Some(self.shared.id.clone()),
-                    ..KvPut::default()
-                };
-                if let Err(error) = api.kv_put(&held.key, held.value.clone(), &how).await {
-                    debug!(
-                        key = held.key,
-                        error = chain(&error),
-                        "could not release lock"
-                    );
-                    if error.is_retryable() {
-                        continue;
-                    }
+            // A session that ends with a locked key starts the lock delay. So the release comes
+            // first, and is repeated if that may help.
+            if let Some(held) = &held
+                && let Err(error) = self.release(held).await
+            {
+                debug!(
+                    key = held.key,
+                    error = chain(&error),
+                    "could not release lock"
+                );
+                if error.is_retryable() {
+                    continue;
                 }
             }
-            match api.session_destroy(&self.shared.id).await {
+
+            match self.registry.api().session_destroy(&self.shared.id).await {
                 Ok(()) => return,
                 Err(error) => debug!(
                     session = self.shared.id,
@@ -487,9 +505,21 @@ impl SessionTask {
                 ),
             }
         }
+
         warn!(
             session = self.shared.id,
             "could not end session; it expires after its TTL"
         );
+    }
+
+    /// Unlocks a key. Returns whether the session held it.
+    async fn release(&self, held: &HeldKey) -> Result<bool, Error> {
+        let release = KvPut {
+            flags: held.flags,
+            release: Some(self.shared.id.clone()),
+            ..KvPut::default()
+        };
+        let api = self.registry.api();
+        api.kv_put(&held.key, held.value.clone(), &release).await
     }
 }

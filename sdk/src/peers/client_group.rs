@@ -3,6 +3,7 @@
 //! It claims a number for this client (`client_ordinal`). Without the registry, balancers keep the
 //! last number.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,25 +31,20 @@ pub(crate) struct ClientGroup {
 impl ClientGroup {
     /// Runs until it is dropped. The session ends then, and its keys are deleted.
     pub(crate) async fn run(self) {
+        // The number of a client that has left is free for another one at once.
         let settings = SessionSettings {
             name: format!("client of {}", self.service),
             lock_delay: Duration::ZERO,
             behavior: SessionBehavior::Delete,
             ..SessionSettings::default()
         };
+
         let mut failures = 0u32;
         loop {
             match Session::create(self.registry.clone(), &settings).await {
                 Ok(session) => {
                     failures = 0;
-                    tokio::select! {
-                        lost = session.lost() => debug!(
-                            service = self.service,
-                            reason = ?lost,
-                            "session of the client group lost"
-                        ),
-                        () = self.claim_ordinal(&session) => {}
-                    }
+                    self.take_part(&session).await;
                 }
                 Err(Error::Closed) => return,
                 Err(error) => {
@@ -62,68 +58,81 @@ impl ClientGroup {
                     failures = failures.saturating_add(1);
                 }
             }
+
+            // A lost session is followed by a pause too.
             sleep(self.registry.backoff(failures.max(1))).await;
         }
     }
 
-    /// Claims a number for this client and passes it to the balancers. Never returns.
-    async fn claim_ordinal(&self, session: &Session) {
+    /// Holds a number for this client until the session is lost.
+    async fn take_part(&self, session: &Session) {
+        tokio::select! {
+            lost = session.lost() => debug!(
+                service = self.service,
+                reason = ?lost,
+                "session of the client group lost"
+            ),
+            () = self.maintain_ordinal(session) => {}
+        }
+    }
+
+    /// Follows the numbers of all clients, claims one for this client and passes it to the
+    /// balancers. Never returns.
+    async fn maintain_ordinal(&self, session: &Session) {
         let prefix = format!("callboard/clients/{}/", self.service);
         let mut query = self.query(&prefix);
         let mut claims = OrdinalClaims::default();
-        let mut full = false;
+        let mut has_warned = false;
+
         loop {
             match query.next().await {
                 Update::Changed(keys) => {
-                    let number = |key: &String| key.strip_prefix(&prefix)?.parse().ok();
-                    let keys = keys.unwrap_or_default();
-                    claims.update(
-                        keys.iter()
-                            .filter_map(number)
-                            .filter(|n| *n < CLIENTS_MAX)
-                            .collect(),
-                    );
+                    claims.update(taken_numbers(&keys.unwrap_or_default(), &prefix));
                 }
+                // A claim that failed is repeated even if the list is the same.
                 Update::Unchanged => {}
                 Update::Failed(_) => continue,
             }
-            while let Some(number) = claims.next_claim(fastrand::u32(..)) {
-                let name = Bytes::from(std::process::id().to_string());
-                match self
-                    .registry
-                    .api()
-                    .kv_put(&format!("{prefix}{number}"), name, &acquire(session))
-                    .await
-                {
-                    Ok(won) => {
-                        if let Some(old) = claims.record(number, won) {
-                            self.delete(&format!("{prefix}{old}")).await;
-                        }
-                    }
-                    Err(error) => {
-                        debug!(
-                            service = self.service,
-                            number,
-                            error = chain(&error),
-                            "could not claim a client number"
-                        );
-                        sleep(self.registry.backoff(1)).await;
-                        // If this session did acquire the key, the next update shows it as taken.
-                        break;
-                    }
-                }
+            self.claim_if_needed(&mut claims, &prefix, session).await;
+
+            // Even with the same number, the number of clients may have changed.
+            if let Some(ordinal) = claims.ordinal() {
+                self.shared.set_ordinal(ordinal);
+            } else if claims.clients() == CLIENTS_MAX && !has_warned {
+                has_warned = true;
+                warn!(
+                    service = self.service,
+                    max = CLIENTS_MAX,
+                    "too many clients; using a random client number"
+                );
             }
-            match claims.ordinal() {
-                Some(ordinal) => self.shared.set_ordinal(ordinal),
-                None if !full && claims.clients() == CLIENTS_MAX => {
-                    full = true;
-                    warn!(
+        }
+    }
+
+    /// Claims numbers until this client needs no other one, or a request fails.
+    async fn claim_if_needed(&self, claims: &mut OrdinalClaims, prefix: &str, session: &Session) {
+        let api = self.registry.api();
+        while let Some(number) = claims.next_claim(fastrand::u32(..)) {
+            let key = format!("{prefix}{number}");
+            let process_id = Bytes::from(std::process::id().to_string());
+            let won = match api.kv_put(&key, process_id, &acquire(session)).await {
+                Ok(won) => won,
+                Err(error) => {
+                    debug!(
                         service = self.service,
-                        max = CLIENTS_MAX,
-                        "too many clients; using a random client number"
+                        number,
+                        error = chain(&error),
+                        "could not claim a client number"
                     );
+                    sleep(self.registry.backoff(1)).await;
+                    // If this session did acquire the key, the next update shows it as taken.
+                    return;
                 }
-                None => {}
+            };
+
+            // The old number is released last, so that the client is never without one.
+            if let Some(old) = claims.record(number, won) {
+                self.delete(&format!("{prefix}{old}")).await;
             }
         }
     }
@@ -140,25 +149,30 @@ impl ClientGroup {
     }
 
     fn query(&self, prefix: &str) -> QueryLoop<Vec<String>> {
-        let read = |response: &ApiResponse| {
-            let keys: Vec<String> = from_json(response)?;
-            if keys.len() > KEYS_MAX {
-                return Err(Error::Bound {
-                    what: "keys of the clients of one service",
-                    max: KEYS_MAX,
-                });
-            }
-            Ok(Some(keys))
-        };
         // A list that is older than this client's own write would make the write look undone.
         let query = BlockingQuery::new(leader_only(&self.registry));
-        QueryLoop::new(
-            &self.registry,
-            format!("{}?keys", kv_path(prefix)),
-            query,
-            read,
-        )
+        let path = format!("{}?keys", kv_path(prefix));
+        QueryLoop::new(&self.registry, path, query, decode_keys)
     }
+}
+
+fn decode_keys(response: &ApiResponse) -> Result<Option<Vec<String>>, Error> {
+    let keys: Vec<String> = from_json(response)?;
+    if keys.len() > KEYS_MAX {
+        return Err(Error::Bound {
+            what: "keys of the clients of one service",
+            max: KEYS_MAX,
+        });
+    }
+    Ok(Some(keys))
+}
+
+/// Returns the numbers that the keys stand for. Other keys below the prefix are ignored.
+fn taken_numbers(keys: &[String], prefix: &str) -> BTreeSet<u32> {
+    keys.iter()
+        .filter_map(|key| key.strip_prefix(prefix)?.parse().ok())
+        .filter(|number| *number < CLIENTS_MAX)
+        .collect()
 }
 
 fn acquire(session: &Session) -> KvPut {

@@ -42,15 +42,20 @@ impl OrdinalClaims {
     pub(super) fn next_claim(&self, random: u32) -> Option<u32> {
         let free = || (0..CLIENTS_MAX).filter(|number| !self.taken.contains(number));
         let lowest = free().next()?;
+
+        // Each refusal doubles the range of free numbers from which a new client draws.
         let Some(own) = self.own else {
             let spread = 1u32 << self.refused.min(SPREAD_BITS);
             let nth = (u64::from(random) * u64::from(spread)) >> 32;
             return free().nth(nth as usize).or(Some(lowest));
         };
-        let highest = self.taken.last() == Some(&own);
+
+        // Only the client with the highest number moves, so that clients do not compete for a gap.
+        let is_highest = self.taken.last() == Some(&own);
         let numbers = own as usize + 1;
-        let gaps = numbers - self.taken.len().min(numbers);
-        (highest && lowest < own && gaps * FREE_SHARE > numbers).then_some(lowest)
+        let gaps = numbers.saturating_sub(self.taken.len());
+        let is_sparse = gaps * FREE_SHARE > numbers;
+        (is_highest && is_sparse && lowest < own).then_some(lowest)
     }
 
     /// Records the response to a claim. Returns the old number, which must be released.
@@ -60,12 +65,11 @@ impl OrdinalClaims {
             self.refused = self.refused.saturating_add(1);
             return None;
         }
+
         self.refused = 0;
-        let left = self.own.replace(number).filter(|left| *left != number);
-        if let Some(left) = left {
-            self.taken.remove(&left);
-        }
-        left
+        let old = self.own.replace(number).filter(|old| *old != number)?;
+        self.taken.remove(&old);
+        Some(old)
     }
 
     /// Returns the number and the number of clients, for the balancers.

@@ -11,5 +11,4 @@ mod client_ordinal;
 
 pub(crate) use client_group::ClientGroup;
 
-#[allow(deprecated)]
 pub use crate::deprecated::peers::*;
