@@ -32,37 +32,37 @@ impl Follower {
 
     /// Applies the limits that an earlier process has saved.
     pub(super) fn restore(&mut self, store: &Store) {
-        let read = || -> Result<Value, Cause> {
-            Ok(store
-                .load()?
-                .map_or(Ok(Value::Null), |saved| serde_json::from_slice(&saved.body))?)
-        };
-        match read() {
+        match read_cached(store) {
+            // These limits come from the cache file, so a change need not be saved.
             Ok(written) => _ = self.apply(written),
             Err(error) => {
                 warn!(
                     service = self.service,
                     %error,
                     "could not read cached rate limits; ignoring them"
-                )
+                );
             }
         }
     }
 
     /// Applies each change until the future is dropped.
     pub(super) async fn run(mut self, mut query: QueryLoop<Value>, cache: Option<Writer>) {
-        let mut failing = false;
+        let mut is_failing = false;
         loop {
             let update = query.next().await;
-            let was_failing = std::mem::replace(&mut failing, matches!(update, Update::Failed(_)));
+            let was_failing = is_failing;
+            is_failing = matches!(update, Update::Failed(_));
+
             match update {
                 Update::Changed(entry) => {
-                    if self.apply(entry.map_or(Value::Null, |entry| entry["RateLimits"].clone()))
-                        && let Some(cache) = &cache
-                    {
+                    // A deleted entry removes the limits.
+                    let written = entry.map_or(Value::Null, |entry| entry["RateLimits"].clone());
+                    let has_changed = self.apply(written);
+                    if has_changed && let Some(cache) = &cache {
                         cache.write(LastGood::now(Index::ZERO, self.written.to_string().into()));
                     }
                 }
+                // An outage is logged once.
                 Update::Failed(error) if !was_failing => {
                     let error = chain(&error);
                     warn!(
@@ -80,6 +80,8 @@ impl Follower {
         if written == self.written {
             return false;
         }
+
+        // A newer control node may know more fields.
         match Limits::parse(&written, Unknown::Ignore) {
             Ok(limits) => {
                 info!(service = self.service, limits = %written, "rate limits applied");
@@ -90,10 +92,19 @@ impl Follower {
             Err(error) => {
                 warn!(
                     service = self.service,
-                    error, "invalid rate limits; keeping the previous ones"
+                    error = error.to_string(),
+                    "invalid rate limits; keeping the previous ones"
                 );
                 false
             }
         }
+    }
+}
+
+/// Returns the saved value of `RateLimits`; null if there is no file.
+fn read_cached(store: &Store) -> Result<Value, Cause> {
+    match store.load()? {
+        Some(saved) => Ok(serde_json::from_slice(&saved.body)?),
+        None => Ok(Value::Null),
     }
 }

@@ -75,6 +75,8 @@ fn refusal<R: Default>(as_grpc: bool) -> Response<R> {
     );
     // Every bucket gains a token within a second.
     headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+
+    // gRPC reports an error with HTTP status 200. Its code 8 is `RESOURCE_EXHAUSTED`.
     if as_grpc {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         headers.insert("grpc-status", HeaderValue::from_static("8"));

@@ -27,6 +27,7 @@ pub struct RateLimiter {
 }
 
 impl RateLimiter {
+    /// Starts to follow the limits of a service. `client` is kept alive as long as the limiter.
     pub(crate) fn start(
         registry: &RegistryHandle,
         service: &str,
@@ -36,15 +37,20 @@ impl RateLimiter {
         let (permit, end) = registry.follow()?;
         let limits = Arc::default();
         let mut follower = Follower::new(service, Arc::clone(&limits));
-        let cache = store
-            .inspect(|store| follower.restore(store))
-            .map(|store| store.start(registry.tasks()));
+
+        // The saved limits apply from the first request on, even while the registry is away.
+        if let Some(store) = &store {
+            follower.restore(store);
+        }
+        let cache = store.map(|store| store.start(registry.tasks()));
+
         let query = QueryLoop::config_entry(registry, "service-defaults", service);
         let alive = Arc::new((end.clone().drop_guard(), client));
         registry.tasks().spawn(async move {
             end.run_until_cancelled(follower.run(query, cache)).await;
             drop(permit);
         });
+
         Ok(Self {
             limits,
             health_paths: Arc::default(),
@@ -73,6 +79,7 @@ impl RateLimiter {
         self.is_health_check(&call) || limits.take(&call)
     }
 
+    /// Returns whether a request is a health check, which no limit may refuse.
     fn is_health_check(&self, call: &CallView<'_>) -> bool {
         let path = call.uri.path();
         if !self.health_paths.iter().any(|health| health == path) {
@@ -81,11 +88,13 @@ impl RateLimiter {
                 Some("Check" | "Watch" | "List")
             );
         }
-        (path != "/" && matches!(*call.method, Method::GET | Method::HEAD))
-            || call
-                .headers
-                .get(USER_AGENT)
-                .is_some_and(|agent| agent == "Consul Health Check")
+
+        // Callers use `/` too, so only the user agent tells a check of that path from them.
+        if path != "/" && matches!(*call.method, Method::GET | Method::HEAD) {
+            return true;
+        }
+        let user_agent = call.headers.get(USER_AGENT);
+        user_agent.is_some_and(|agent| agent == "Consul Health Check")
     }
 }
 

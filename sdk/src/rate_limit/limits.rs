@@ -1,13 +1,13 @@
 //! Reads `RateLimits` of a `service-defaults` entry, and finds the bucket of a request.
 
-use callboard_proto::api::decode::{Unknown, from_value};
+use callboard_proto::api::decode::{DecodeError, Unknown, from_value};
 use callboard_proto::config_entry::{ConfigEntry, HttpMatch};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::route::{CallView, Matcher, normalized};
+use crate::route::{CallView, Matcher, RuleError, normalized};
 use crate::token_bucket::TokenBucket;
 
 /// Checks the rate limits of a config entry, if it has any.
@@ -18,9 +18,37 @@ pub fn validate(entry: &ConfigEntry) -> Result<(), String> {
     let ConfigEntry::Defaults(defaults) = entry else {
         return Ok(());
     };
-    defaults.rate_limits.as_ref().map_or(Ok(()), |written| {
-        Limits::parse(written, Unknown::Refuse).map(drop)
-    })
+    if let Some(written) = &defaults.rate_limits {
+        Limits::parse(written, Unknown::Refuse).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Why the value of `RateLimits` cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidLimits {
+    #[error("RateLimits: {}", .0.detail())]
+    Malformed(DecodeError),
+    #[error("RateLimits.InstanceLevel: RequestsMaxBurst needs RequestsPerSecond")]
+    BurstWithoutRate,
+    #[error("RateLimits.InstanceLevel.Routes[{position}]: {reason}")]
+    Route {
+        position: usize,
+        reason: InvalidRoute,
+    },
+}
+
+/// Why the limit of a route cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidRoute {
+    #[error("exactly one of PathExact, PathPrefix and PathRegex is required")]
+    PathCount,
+    #[error("the path must begin with /")]
+    RelativePath,
+    #[error("RequestsPerSecond must be at least 1")]
+    ZeroRate,
+    #[error(transparent)]
+    Matcher(#[from] RuleError),
 }
 
 /// The buckets of one instance. The default limits nothing.
@@ -57,32 +85,27 @@ struct Route {
 
 impl Limits {
     /// Builds full buckets from the value of `RateLimits`, which may be null.
-    pub(super) fn parse(written: &Value, unknown: Unknown) -> Result<Self, String> {
+    pub(super) fn parse(written: &Value, unknown: Unknown) -> Result<Self, InvalidLimits> {
         if written.is_null() {
             return Ok(Self::default());
         }
-        let Written {
-            instance_level: level,
-        } = from_value(written.clone(), unknown)
-            .map_err(|error| format!("RateLimits: {}", error.detail()))?;
+        let limits: Written =
+            from_value(written.clone(), unknown).map_err(InvalidLimits::Malformed)?;
+        let level = limits.instance_level;
+
+        // Without a rate for the instance, only its routes are limited.
         let rest = match (level.requests_per_second, level.requests_max_burst) {
             (0, 0) => None,
-            (0, _) => {
-                return Err(
-                    "RateLimits.InstanceLevel: RequestsMaxBurst needs RequestsPerSecond".to_owned(),
-                );
-            }
+            (0, _) => return Err(InvalidLimits::BurstWithoutRate),
             (per_second, burst) => Some(Mutex::new(TokenBucket::new(per_second.into(), burst))),
         };
-        let routes = level.routes.into_iter().enumerate().map(|(number, route)| {
-            route
-                .compile()
-                .map_err(|reason| format!("RateLimits.InstanceLevel.Routes[{number}]: {reason}"))
-        });
-        Ok(Self {
-            routes: routes.collect::<Result<_, _>>()?,
-            rest,
-        })
+
+        let mut routes = Vec::new();
+        for (position, route) in level.routes.into_iter().enumerate() {
+            let compiled = route.compile();
+            routes.push(compiled.map_err(|reason| InvalidLimits::Route { position, reason })?);
+        }
+        Ok(Self { routes, rest })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -91,58 +114,45 @@ impl Limits {
 
     /// Takes a token for a request. Returns false if its bucket is empty.
     pub(super) fn take(&self, call: &CallView<'_>) -> bool {
+        // Another spelling of a path must not escape the limit of its route.
         let uri = normalized(call.uri);
         let call = CallView { uri: &uri, ..*call };
-        let of_route = self
-            .routes
-            .iter()
-            .find(|(matcher, _)| matcher.matches(&call))
-            .map(|(_, bucket)| bucket);
+
+        let mut routes = self.routes.iter();
+        let bucket = match routes.find(|(matcher, _)| matcher.matches(&call)) {
+            Some((_, bucket)) => Some(bucket),
+            None => self.rest.as_ref(),
+        };
+
         // The time is read under the lock, so that it never goes backwards for a bucket.
-        of_route
-            .or(self.rest.as_ref())
-            .is_none_or(|bucket| bucket.lock().try_take(Instant::now()))
+        bucket.is_none_or(|bucket| bucket.lock().try_take(Instant::now()))
     }
 }
 
 impl Route {
-    fn compile(self) -> Result<(Matcher, Mutex<TokenBucket>), String> {
-        let Self {
-            path_exact,
-            path_prefix,
-            path_regex,
-            requests_per_second,
-            requests_max_burst,
-        } = self;
-        if [&path_exact, &path_prefix, &path_regex]
-            .iter()
-            .filter(|path| !path.is_empty())
-            .count()
-            != 1
-        {
-            return Err(
-                "exactly one of PathExact, PathPrefix and PathRegex is required".to_owned(),
-            );
+    /// Validates the route, and builds its matcher and a full bucket.
+    fn compile(self) -> Result<(Matcher, Mutex<TokenBucket>), InvalidRoute> {
+        // An empty field is one that is not set.
+        let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
+        if paths.iter().filter(|path| !path.is_empty()).count() != 1 {
+            return Err(InvalidRoute::PathCount);
         }
-        if [&path_exact, &path_prefix]
-            .iter()
-            .any(|path| !path.is_empty() && !path.starts_with('/'))
-        {
-            return Err("the path must begin with /".to_owned());
+        for literal in [&self.path_exact, &self.path_prefix] {
+            if !literal.is_empty() && !literal.starts_with('/') {
+                return Err(InvalidRoute::RelativePath);
+            }
         }
-        if requests_per_second == 0 {
-            return Err("RequestsPerSecond must be at least 1".to_owned());
+        if self.requests_per_second == 0 {
+            return Err(InvalidRoute::ZeroRate);
         }
+
         let matcher = Matcher::new(&HttpMatch {
-            path_exact,
-            path_prefix,
-            path_regex,
+            path_exact: self.path_exact,
+            path_prefix: self.path_prefix,
+            path_regex: self.path_regex,
             ..HttpMatch::default()
-        });
-        let bucket = TokenBucket::new(requests_per_second.into(), requests_max_burst);
-        Ok((
-            matcher.map_err(|error| error.to_string())?,
-            Mutex::new(bucket),
-        ))
+        })?;
+        let bucket = TokenBucket::new(self.requests_per_second.into(), self.requests_max_burst);
+        Ok((matcher, Mutex::new(bucket)))
     }
 }

@@ -23,31 +23,12 @@ impl HeaderChanges {
         let Some(entry) = entry else {
             return Ok(Self::default());
         };
-        let name = |text: &String| {
-            HeaderName::from_bytes(text.as_bytes()).map_err(|_| RuleError::Malformed {
-                what: "header name",
-                text: text.clone(),
-            })
-        };
-        let pair = |(header, text): (&String, &String)| {
-            let value = HeaderValue::from_str(text).map_err(|_| RuleError::Malformed {
-                what: "header value",
-                text: text.clone(),
-            })?;
-            Ok((name(header)?, value))
-        };
+
+        let remove = entry.remove.iter().map(|name| header_name(name));
         Ok(Self {
-            remove: entry.remove.iter().map(name).collect::<Result<_, _>>()?,
-            set: entry
-                .set
-                .iter()
-                .map(pair)
-                .collect::<Result<_, RuleError>>()?,
-            add: entry
-                .add
-                .iter()
-                .map(pair)
-                .collect::<Result<_, RuleError>>()?,
+            remove: remove.collect::<Result<_, _>>()?,
+            set: entry.set.iter().map(header).collect::<Result<_, _>>()?,
+            add: entry.add.iter().map(header).collect::<Result<_, _>>()?,
         })
     }
 
@@ -69,6 +50,18 @@ impl HeaderChanges {
             headers.append(name, value.clone());
         }
     }
+}
+
+// The errors of `http` say no more than that a name or value is invalid.
+pub(super) fn header_name(text: &str) -> Result<HeaderName, RuleError> {
+    HeaderName::from_bytes(text.as_bytes())
+        .map_err(|_invalid| RuleError::malformed("header name", text))
+}
+
+fn header((name, value): (&String, &String)) -> Result<(HeaderName, HeaderValue), RuleError> {
+    let value = HeaderValue::from_str(value)
+        .map_err(|_invalid| RuleError::malformed("header value", value))?;
+    Ok((header_name(name)?, value))
 }
 
 /// Replaces the path, or path prefix, that a route matched.
@@ -100,6 +93,7 @@ impl Rewrite {
         let Ok(path) = PathAndQuery::try_from(format!("{}{rest}{query}", self.with)) else {
             return;
         };
+
         let mut parts = uri.clone().into_parts();
         parts.path_and_query = Some(path);
         if let Ok(changed) = Uri::from_parts(parts) {

@@ -8,10 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use callboard_proto::config_entry::{
-    FailoverTarget, RingHashConfig, RouteDestination, ServiceResolver,
-};
-use callboard_proto::duration::GoDuration;
+use callboard_proto::config_entry::{FailoverTarget, HttpMatch, RouteDestination, ServiceResolver};
 use callboard_proto::spill::{self, Spill};
 
 use super::change::{HeaderChanges, Rewrite};
@@ -28,6 +25,12 @@ use super::subset::Subset;
 const TARGETS_MAX: usize = 256;
 /// Maximum number of routes of one service.
 const ROUTES_MAX: usize = 1024;
+/// The weight of a whole split: weights count in steps of 0.01 %.
+const WHOLE_SPLIT: u64 = 10_000;
+/// Maximum number of nested splits. Their weights multiply, and four levels fit into a `u64`.
+const SPLIT_LEVELS_MAX: u32 = 4;
+/// Envoy's defaults for the minimum and maximum number of points on a ring.
+const RING_SIZE_DEFAULTS: (u32, u32) = (1024, 8 << 20);
 
 /// Compiles the rules of a service; none when no entry affects its clients. `datacenter` is the
 /// client's own, empty when it is not known.
@@ -59,53 +62,38 @@ pub fn compile(
     service: &str,
     datacenter: &str,
 ) -> Result<Option<Rules>, RuleError> {
-    let bounded = entries
-        .defaults(service)
-        .is_some_and(|entry| entry.max_inbound_connections > 0);
-    let unaffected = entries.router(service).is_none()
-        && entries.splitter(service).is_none()
-        && entries.resolver(service).is_none()
-        && !bounded;
-    if unaffected {
+    if !affects_clients(entries, service) {
         return Ok(None);
     }
+
+    // The targets are collected while the routes are followed.
     let mut compiler = Compiler {
         entries,
         datacenter,
         targets: Vec::new(),
-        places: HashMap::new(),
+        positions: HashMap::new(),
         skipped: Vec::new(),
     };
     let routes = compiler.routes(service)?;
-    let hashes = match entries
-        .resolver(service)
-        .and_then(|entry| entry.load_balancer.as_ref())
-    {
-        Some(entry) => Hashes::new(&entry.hash_policies)?,
-        None => Hashes::default(),
-    };
-    let Compiler {
-        targets, skipped, ..
-    } = compiler;
-    let resolver = |target: &Target| entries.resolver(spill::split(&target.service).0);
-    let ring_sizes = targets
-        .iter()
-        .map(|target| ring_size(resolver(target)))
-        .collect();
-    let spills = targets.iter().map(|target| {
-        let leaves = target
-            .failover
-            .iter()
-            .any(|other| targets[*other].datacenter() != target.datacenter());
-        resolver(target)
-            .map(|resolver| Spill::of(resolver, leaves))
-            .unwrap_or_default()
-    });
-    let spills = spills.collect();
-    let strict = targets
-        .iter()
-        .map(|target| resolver(target).is_some_and(spill::has_strict_subsets))
-        .collect();
+    let hashes = hash_sources(entries.resolver(service))?;
+    let targets = compiler.targets;
+
+    // These settings come from the resolver of each target, which may be another service. A spill
+    // depends on the failover targets, so all targets must be known first.
+    let mut ring_sizes = Vec::new();
+    let mut spills = Vec::new();
+    let mut strict = Vec::new();
+    for target in &targets {
+        let resolver = entries.resolver(spill::split(&target.service).0);
+        let mut failover = target.failover.iter().map(|position| &targets[*position]);
+        let leaves_datacenter = failover.any(|other| other.datacenter() != target.datacenter());
+        let spill = resolver.map(|resolver| Spill::of(resolver, leaves_datacenter));
+
+        ring_sizes.push(ring_size(resolver));
+        spills.push(spill.unwrap_or_default());
+        strict.push(resolver.is_some_and(spill::has_strict_subsets));
+    }
+
     Ok(Some(Rules {
         service: service.into(),
         routes,
@@ -114,83 +102,142 @@ pub fn compile(
         spills,
         strict,
         hashes,
-        skipped,
+        skipped: compiler.skipped,
     }))
+}
+
+/// Returns whether a service has an entry that its clients must follow. Of `service-defaults`, only
+/// the limit of connections is a rule.
+fn affects_clients(entries: &Entries, service: &str) -> bool {
+    entries.router(service).is_some()
+        || entries.splitter(service).is_some()
+        || entries.resolver(service).is_some()
+        || connections_max(entries, service).is_some()
+}
+
+fn connections_max(entries: &Entries, service: &str) -> Option<u32> {
+    let limit = entries.defaults(service)?.max_inbound_connections;
+    (limit > 0).then_some(limit)
+}
+
+fn hash_sources(resolver: Option<&ServiceResolver>) -> Result<Hashes, RuleError> {
+    match resolver.and_then(|entry| entry.load_balancer.as_ref()) {
+        Some(balancer) => Hashes::new(&balancer.hash_policies),
+        None => Ok(Hashes::default()),
+    }
 }
 
 /// Returns the bounds of the ring that a resolver configures, with Envoy's defaults.
 fn ring_size(resolver: Option<&ServiceResolver>) -> (u32, u32) {
     let config = resolver.and_then(|entry| entry.load_balancer.as_ref()?.ring_hash_config.as_ref());
-    let size = |of: fn(&RingHashConfig) -> u64, default| match config.map_or(0, of) {
-        0 => default,
-        size => u32::try_from(size).unwrap_or(u32::MAX),
+    let Some(config) = config else {
+        return RING_SIZE_DEFAULTS;
     };
     (
-        size(|config| config.minimum_ring_size, 1024),
-        size(|config| config.maximum_ring_size, 8 << 20),
+        size_or(config.minimum_ring_size, RING_SIZE_DEFAULTS.0),
+        size_or(config.maximum_ring_size, RING_SIZE_DEFAULTS.1),
     )
+}
+
+fn size_or(configured: u64, default: u32) -> u32 {
+    match configured {
+        0 => default,
+        size => u32::try_from(size).unwrap_or(u32::MAX),
+    }
+}
+
+/// Parses the `Policy` of a resolver; none leaves the choice to the application.
+fn algorithm(policy: &str) -> Result<Option<Algorithm>, RuleError> {
+    match policy {
+        "" => Ok(None),
+        "random" => Ok(Some(Algorithm::Random)),
+        "round_robin" => Ok(Some(Algorithm::RoundRobin)),
+        "least_request" => Ok(Some(Algorithm::LeastRequest)),
+        "ring_hash" => Ok(Some(Algorithm::RingHash)),
+        "maglev" => Ok(Some(Algorithm::Maglev)),
+        other => Err(RuleError::malformed("policy", other)),
+    }
+}
+
+/// Identifies a target: the lower-case name under which its service is watched, and its subset.
+type TargetKey = (String, String);
+
+fn target_key(name: &str, subset: &str) -> TargetKey {
+    (name.to_ascii_lowercase(), subset.to_owned())
 }
 
 struct Compiler<'a> {
     entries: &'a Entries,
     datacenter: &'a str,
     targets: Vec<Target>,
-    places: HashMap<(String, String), usize>,
+    /// The position of each target in `targets`.
+    positions: HashMap<TargetKey, usize>,
     skipped: Vec<String>,
 }
 
 impl Compiler<'_> {
+    /// Compiles the routes of a service in their order. The last one matches every call.
     fn routes(&mut self, service: &str) -> Result<Vec<(Matcher, Action)>, RuleError> {
+        let router = self.entries.router(service);
+        let default_destination = RouteDestination::default();
+
         let mut routes = Vec::new();
-        let entries = self.entries;
-        for route in entries
-            .router(service)
-            .map_or(&[][..], |router| &router.routes)
-        {
+        for route in router.iter().flat_map(|router| &router.routes) {
             if routes.len() >= ROUTES_MAX {
-                return Err(RuleError::Bound {
-                    service: service.to_owned(),
-                    what: "routes",
-                    max: ROUTES_MAX,
-                });
+                return Err(RuleError::too_many("routes", ROUTES_MAX, service));
             }
-            let http = route
-                .matches
-                .as_ref()
-                .and_then(|matches| matches.http.as_ref());
-            let matcher = http.map_or_else(|| Ok(Matcher::default()), Matcher::new)?;
-            let none = RouteDestination::default();
-            let destination = route.destination.as_ref().unwrap_or(&none);
-            let mut action = self.action(
-                filled(&destination.service, service),
-                &destination.service_subset,
-            )?;
-            action.rewrite = Rewrite::new(&destination.prefix_rewrite, http);
-            action.request = HeaderChanges::new(destination.request_headers.as_ref())?;
-            action.response = HeaderChanges::new(destination.response_headers.as_ref())?;
-            action.timeout = destination.request_timeout.positive();
-            action.retry = retry::policy(destination, matcher.names_methods());
-            routes.push((matcher, action));
+            let conditions = route.matches.as_ref();
+            let http = conditions.and_then(|conditions| conditions.http.as_ref());
+            let destination = route.destination.as_ref().unwrap_or(&default_destination);
+            routes.push(self.route(service, http, destination)?);
         }
+
+        // A call that matches no route goes to the service itself.
         routes.push((Matcher::default(), self.action(service, "")?));
         Ok(routes)
     }
 
+    /// Compiles one route of a service. Without conditions it matches every call.
+    fn route(
+        &mut self,
+        service: &str,
+        http: Option<&HttpMatch>,
+        destination: &RouteDestination,
+    ) -> Result<(Matcher, Action), RuleError> {
+        let matcher = match http {
+            Some(http) => Matcher::new(http)?,
+            None => Matcher::default(),
+        };
+
+        let to_service = non_empty_or(&destination.service, service);
+        let mut action = self.action(to_service, &destination.service_subset)?;
+        action.rewrite = Rewrite::new(&destination.prefix_rewrite, http);
+        action.request = HeaderChanges::new(destination.request_headers.as_ref())?;
+        action.response = HeaderChanges::new(destination.response_headers.as_ref())?;
+        action.timeout = destination.request_timeout.positive();
+        action.retry = retry::policy(destination, matcher.names_methods());
+        Ok((matcher, action))
+    }
+
+    /// Builds an action that divides the calls of a service or subset, and changes nothing else.
     fn action(&mut self, service: &str, subset: &str) -> Result<Action, RuleError> {
-        let mut branches = Vec::new();
-        let whole = Branch {
+        let all_calls = Branch {
             weight: 1,
             target: 0,
             request: Vec::new(),
             response: Vec::new(),
         };
-        self.branches(service, subset, &whole, 0, &mut branches)?;
-        let weights: Vec<u64> = branches.iter().map(|branch| branch.weight).collect();
+        let mut branches = Vec::new();
+        self.add_branches(service, subset, &all_calls, 0, &mut branches)?;
+
+        // With a single branch, a call needs no draw.
         let split = if branches.len() > 1 {
+            let weights: Vec<u64> = branches.iter().map(|branch| branch.weight).collect();
             Split::new(&weights)
         } else {
             None
         };
+
         Ok(Action {
             split,
             branches,
@@ -202,177 +249,179 @@ impl Compiler<'_> {
         })
     }
 
-    /// Adds the shares of a service, or of one of its subsets, within `part` of the calls.
-    fn branches(
+    /// Flattens the splits of a service into `branches`. `parent` has the weight and the header
+    /// changes of the `depth` splitters that led here.
+    fn add_branches(
         &mut self,
         service: &str,
         subset: &str,
-        part: &Branch,
-        depth: usize,
-        found: &mut Vec<Branch>,
+        parent: &Branch,
+        depth: u32,
+        branches: &mut Vec<Branch>,
     ) -> Result<(), RuleError> {
+        // A splitter applies only to calls that name no subset.
         let entries = self.entries;
-        let splitter = if subset.is_empty() {
-            entries.splitter(service)
-        } else {
-            None
+        let splits = match entries.splitter(service) {
+            Some(splitter) if subset.is_empty() => splitter.splits.as_slice(),
+            _ => &[],
         };
-        let shares: Vec<(u64, _)> = splitter
-            .map_or(&[][..], |splitter| &splitter.splits)
+        let shares: Vec<_> = splits
             .iter()
-            // Weights count in steps of 0.01 %.
-            .map(|split| {
-                (
-                    (split.weight.clamp(0.0, 100.0) * 100.0).round() as u64,
-                    split,
-                )
-            })
+            .map(|split| (weight_of(split.weight), split))
             .filter(|(weight, _)| *weight > 0)
             .collect();
+
         if shares.is_empty() {
-            let target = self.target(service, subset, &mut Vec::new())?;
-            found.push(Branch {
-                target,
-                ..part.clone()
-            });
+            let mut branch = parent.clone();
+            branch.target = self.target(service, subset)?;
+            branches.push(branch);
             return Ok(());
         }
-        // Nested splits multiply the weights: four levels fit into the numbers, and more are
-        // treated as a cycle.
-        if depth >= 4 {
-            return Err(RuleError::Loop {
-                what: "splits",
-                service: service.to_owned(),
-            });
+        // A cycle of splitters ends here too.
+        if depth >= SPLIT_LEVELS_MAX {
+            return Err(RuleError::cycle("splits", service));
         }
-        // A direct target counts in the same steps as a nested split, so that the shares add up.
+
         for (weight, split) in shares {
-            let mut part = part.clone();
-            part.weight = part.weight.saturating_mul(weight);
-            part.request
-                .push(HeaderChanges::new(split.request_headers.as_ref())?);
-            part.response
-                .push(HeaderChanges::new(split.response_headers.as_ref())?);
-            let to = filled(&split.service, service);
+            let request = HeaderChanges::new(split.request_headers.as_ref())?;
+            let response = HeaderChanges::new(split.response_headers.as_ref())?;
+            let mut branch = parent.clone();
+            branch.weight = branch.weight.saturating_mul(weight);
+            branch.request.push(request);
+            branch.response.push(response);
+
             // A split to the service itself means its instances, not the splitter again.
-            if to.eq_ignore_ascii_case(service)
-                || !split.service_subset.is_empty()
-                || entries.splitter(to).is_none()
-            {
-                part.weight = part.weight.saturating_mul(10_000u64.pow(3 - depth as u32));
-                part.target = self.target(to, &split.service_subset, &mut Vec::new())?;
-                found.push(part);
+            let to_service = non_empty_or(&split.service, service);
+            let is_nested = !to_service.eq_ignore_ascii_case(service)
+                && split.service_subset.is_empty()
+                && entries.splitter(to_service).is_some();
+            if is_nested {
+                self.add_branches(to_service, "", &branch, depth + 1, branches)?;
             } else {
-                self.branches(to, "", &part, depth + 1, found)?;
+                // Each unused level counts as a whole split, so that the weights of all depths
+                // have one unit.
+                let unused_levels = SPLIT_LEVELS_MAX - 1 - depth;
+                branch.weight = branch.weight.saturating_mul(WHOLE_SPLIT.pow(unused_levels));
+                branch.target = self.target(to_service, &split.service_subset)?;
+                branches.push(branch);
             }
-            if found.len() > TARGETS_MAX {
-                return Err(RuleError::Bound {
-                    service: service.to_owned(),
-                    what: "shares",
-                    max: TARGETS_MAX,
-                });
+
+            if branches.len() > TARGETS_MAX {
+                return Err(RuleError::too_many("shares", TARGETS_MAX, service));
             }
         }
         Ok(())
     }
 
-    /// Returns the position of a target, which the first call resolves. `seen` contains the
-    /// services on the way to it.
-    fn target(
-        &mut self,
-        name: &str,
-        subset: &str,
-        seen: &mut Vec<(String, String)>,
-    ) -> Result<usize, RuleError> {
-        let (service, datacenter) = self.split(name);
-        let entries = self.entries;
-        let resolver = entries.resolver(service);
-        let key = (name.to_ascii_lowercase(), subset.to_owned());
-        if seen.len() >= DEPTH_MAX || seen.contains(&key) {
-            return Err(RuleError::Loop {
-                what: "redirects",
-                service: service.to_owned(),
-            });
-        }
-        if let Some(redirect) = resolver.and_then(|entry| entry.redirect.as_ref()) {
-            for place in [&redirect.peer, &redirect.sameness_group] {
-                if !place.is_empty() {
-                    return Err(RuleError::Elsewhere {
-                        service: service.to_owned(),
-                        place: place.clone(),
-                    });
-                }
-            }
-            let to = filled(&redirect.service, service);
-            let to_subset = filled(
-                &redirect.service_subset,
-                if to.eq_ignore_ascii_case(service) {
-                    subset
-                } else {
-                    ""
-                },
-            );
-            let to = self.name(to, filled(&redirect.datacenter, &datacenter));
-            // A redirect to a datacenter or subset of the same service ends there.
-            if !to.eq_ignore_ascii_case(name) || to_subset != subset {
-                seen.push(key);
-                return self.target(&to, to_subset, seen);
-            }
-        }
+    /// Returns the position of the target that a name and a subset lead to. The first call for a
+    /// target adds it, with its failover targets.
+    fn target(&mut self, name: &str, subset: &str) -> Result<usize, RuleError> {
+        let (name, subset) = self.follow_redirects(name, subset)?;
+        let (service, _) = self.split_name(&name);
+        let resolver = self.entries.resolver(service);
         let subset = match resolver {
-            Some(entry) if subset.is_empty() => &entry.default_subset,
-            _ => subset,
+            Some(resolver) if subset.is_empty() => &resolver.default_subset,
+            _ => &subset,
         };
-        let key = (name.to_ascii_lowercase(), subset.to_owned());
-        if let Some(place) = self.places.get(&key) {
-            return Ok(*place);
+
+        let key = target_key(&name, subset);
+        if let Some(position) = self.positions.get(&key) {
+            return Ok(*position);
         }
         if self.targets.len() >= TARGETS_MAX {
-            return Err(RuleError::Bound {
+            return Err(RuleError::too_many("targets", TARGETS_MAX, service));
+        }
+
+        // The target is added before its failover is followed, because that may lead back to it.
+        let target = self.resolve(&name, subset, resolver)?;
+        let position = self.targets.len();
+        self.positions.insert(key, position);
+        self.targets.push(target);
+
+        if let Some(resolver) = resolver {
+            let wanted = spill::failover(resolver, subset, self.datacenter);
+            self.targets[position].failover = self.failover(&name, subset, &wanted, position)?;
+        }
+        Ok(position)
+    }
+
+    /// Returns the name and the subset at the end of a chain of redirects, which may be empty.
+    fn follow_redirects(&self, name: &str, subset: &str) -> Result<(String, String), RuleError> {
+        let mut name = name.to_owned();
+        let mut subset = subset.to_owned();
+        let mut visited = Vec::new();
+        loop {
+            let key = target_key(&name, &subset);
+            if visited.len() >= DEPTH_MAX || visited.contains(&key) {
+                return Err(RuleError::cycle("redirects", spill::split(&name).0));
+            }
+
+            let Some((to_name, to_subset)) = self.redirect(&name, &subset)? else {
+                return Ok((name, subset));
+            };
+            visited.push(key);
+            name = to_name;
+            subset = to_subset;
+        }
+    }
+
+    /// Returns the name and the subset to which a resolver redirects, if they are others.
+    fn redirect(&self, name: &str, subset: &str) -> Result<Option<(String, String)>, RuleError> {
+        let (service, datacenter) = self.split_name(name);
+        let resolver = self.entries.resolver(service);
+        let Some(redirect) = resolver.and_then(|entry| entry.redirect.as_ref()) else {
+            return Ok(None);
+        };
+
+        // Unlike a failover target, a redirect has no alternative, so it cannot be skipped.
+        let unsupported = non_empty_or(&redirect.peer, &redirect.sameness_group);
+        if !unsupported.is_empty() {
+            return Err(RuleError::Elsewhere {
                 service: service.to_owned(),
-                what: "targets",
-                max: TARGETS_MAX,
+                place: unsupported.to_owned(),
             });
         }
-        let target = self.resolve(name, subset, resolver)?;
-        let place = self.targets.len();
-        self.places.insert(key, place);
-        self.targets.push(target);
-        if let Some(resolver) = resolver {
-            let failover = self.failover(
-                name,
-                subset,
-                &spill::failover(resolver, subset, self.datacenter),
-                place,
-            )?;
-            self.targets[place].failover = failover;
+
+        // Subsets belong to their service, so a redirect to another service does not keep one.
+        let to_service = non_empty_or(&redirect.service, service);
+        let keeps_subset = to_service.eq_ignore_ascii_case(service);
+        let inherited_subset = if keeps_subset { subset } else { "" };
+        let to_subset = non_empty_or(&redirect.service_subset, inherited_subset);
+        let to_name = self.name(to_service, non_empty_or(&redirect.datacenter, &datacenter));
+
+        // A redirect to a datacenter or subset of the same service ends there.
+        if to_name.eq_ignore_ascii_case(name) && to_subset == subset {
+            return Ok(None);
         }
-        Ok(place)
+        Ok(Some((to_name, to_subset.to_owned())))
     }
 
     /// Returns the name under which a service of a datacenter is watched.
     fn name(&self, service: &str, datacenter: &str) -> String {
-        match datacenter.eq_ignore_ascii_case(self.datacenter) {
-            true => service.to_owned(),
-            false => spill::in_datacenter(service, datacenter),
+        if datacenter.eq_ignore_ascii_case(self.datacenter) {
+            service.to_owned()
+        } else {
+            spill::in_datacenter(service, datacenter)
         }
     }
 
-    /// Returns the service and the datacenter of such a name.
-    fn split<'n>(&self, name: &'n str) -> (&'n str, String) {
+    /// Returns the service and the datacenter of a name that [`Self::name`] has built.
+    fn split_name<'n>(&self, name: &'n str) -> (&'n str, String) {
         let (service, datacenter) = spill::split(name);
         (service, datacenter.unwrap_or(self.datacenter).to_owned())
     }
 
+    /// Builds a target from the settings of its resolver, still without its failover.
     fn resolve(
         &self,
         name: &str,
         subset: &str,
         resolver: Option<&ServiceResolver>,
     ) -> Result<Target, RuleError> {
-        let (service, datacenter) = self.split(name);
-        let definition = resolver.and_then(|entry| entry.subsets.get(subset));
-        let part = match definition {
+        let (service, datacenter) = self.split_name(name);
+
+        // The empty name stands for all endpoints; any other must be defined.
+        let subset = match resolver.and_then(|entry| entry.subsets.get(subset)) {
             _ if subset.is_empty() => None,
             Some(definition) => Some(Subset::new(service, subset, definition)?),
             None => {
@@ -382,75 +431,63 @@ impl Compiler<'_> {
                 });
             }
         };
-        let balancer = resolver.and_then(|entry| entry.load_balancer.as_ref());
-        let algorithm = match resolver.map_or("", |entry| spill::policy(entry, &datacenter)) {
-            "" => None,
-            "random" => Some(Algorithm::Random),
-            "round_robin" => Some(Algorithm::RoundRobin),
-            "least_request" => Some(Algorithm::LeastRequest),
-            "ring_hash" => Some(Algorithm::RingHash),
-            "maglev" => Some(Algorithm::Maglev),
-            other => {
-                return Err(RuleError::Malformed {
-                    what: "policy",
-                    text: other.to_owned(),
-                });
-            }
-        };
-        let time = |of: fn(&ServiceResolver) -> GoDuration| {
-            resolver.and_then(|entry| of(entry).positive())
-        };
-        let connections = self
-            .entries
-            .defaults(service)
-            .map_or(0, |entry| entry.max_inbound_connections);
+
+        // A resolver may set another policy for each datacenter.
+        let policy = resolver.map_or("", |entry| spill::policy(entry, &datacenter));
         Ok(Target {
             service: Arc::from(name),
-            subset: part,
-            algorithm,
-            hashes: balancer.map_or_else(
-                || Ok(Hashes::default()),
-                |entry| Hashes::new(&entry.hash_policies),
-            )?,
-            connect_timeout: time(|entry| entry.connect_timeout),
-            request_timeout: time(|entry| entry.request_timeout),
-            connections_max: (connections > 0).then_some(connections),
+            subset,
+            algorithm: algorithm(policy)?,
+            hashes: hash_sources(resolver)?,
+            connect_timeout: resolver.and_then(|entry| entry.connect_timeout.positive()),
+            request_timeout: resolver.and_then(|entry| entry.request_timeout.positive()),
+            connections_max: connections_max(self.entries, service),
             failover: Vec::new(),
         })
     }
 
-    /// Resolves the failover targets. The failover of these targets themselves is ignored.
+    /// Returns the positions of the failover targets of the target at `primary`, which has this
+    /// name and subset. The failover of these targets themselves is not part of the list.
     fn failover(
         &mut self,
         name: &str,
         subset: &str,
         wanted: &[FailoverTarget],
-        own: usize,
+        primary: usize,
     ) -> Result<Vec<usize>, RuleError> {
-        let (service, datacenter) = self.split(name);
-        let mut places = Vec::new();
+        let (service, datacenter) = self.split_name(name);
+        let mut positions = Vec::new();
         for target in wanted {
+            // Peers are not supported, but the other targets still serve.
             if !target.peer.is_empty() {
-                self.skipped
-                    .push(format!("failover of {service} to {}", target.peer));
+                let description = format!("failover of {service} to {}", target.peer);
+                self.skipped.push(description);
                 continue;
             }
-            let to = filled(&target.service, service);
-            let keeps_subset = to.eq_ignore_ascii_case(service) && !target.datacenter.is_empty();
-            let to_subset = filled(
-                &target.service_subset,
-                if keeps_subset { subset } else { "" },
-            );
-            let to = self.name(to, filled(&target.datacenter, &datacenter));
-            let place = self.target(&to, to_subset, &mut Vec::new())?;
-            if place != own && !places.contains(&place) {
-                places.push(place);
+
+            // A failover to the same service in another datacenter stays in its subset.
+            let to_service = non_empty_or(&target.service, service);
+            let keeps_subset =
+                to_service.eq_ignore_ascii_case(service) && !target.datacenter.is_empty();
+            let inherited_subset = if keeps_subset { subset } else { "" };
+            let to_subset = non_empty_or(&target.service_subset, inherited_subset);
+            let to_name = self.name(to_service, non_empty_or(&target.datacenter, &datacenter));
+
+            // Redirects and default subsets can lead several entries to the same target.
+            let position = self.target(&to_name, to_subset)?;
+            if position != primary && !positions.contains(&position) {
+                positions.push(position);
             }
         }
-        Ok(places)
+        Ok(positions)
     }
 }
 
-fn filled<'a>(text: &'a str, otherwise: &'a str) -> &'a str {
+/// Converts the percentage of a split into a part of [`WHOLE_SPLIT`].
+fn weight_of(percent: f64) -> u64 {
+    (percent.clamp(0.0, 100.0) * 100.0).round() as u64
+}
+
+fn non_empty_or<'a>(text: &'a str, otherwise: &'a str) -> &'a str {
     if text.is_empty() { otherwise } else { text }
 }

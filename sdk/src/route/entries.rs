@@ -59,7 +59,9 @@ impl Entries {
 impl FromIterator<ConfigEntry> for Entries {
     fn from_iter<I: IntoIterator<Item = ConfigEntry>>(entries: I) -> Self {
         let mut all = Self::default();
-        entries.into_iter().for_each(|entry| all.add(entry));
+        for entry in entries {
+            all.add(entry);
+        }
         all
     }
 }

@@ -68,3 +68,27 @@ pub enum RuleError {
         max: usize,
     },
 }
+
+impl RuleError {
+    pub(super) fn malformed(what: &'static str, text: &str) -> Self {
+        Self::Malformed {
+            what,
+            text: text.to_owned(),
+        }
+    }
+
+    pub(super) fn too_many(what: &'static str, max: usize, service: &str) -> Self {
+        Self::Bound {
+            service: service.to_owned(),
+            what,
+            max,
+        }
+    }
+
+    pub(super) fn cycle(what: &'static str, service: &str) -> Self {
+        Self::Loop {
+            what,
+            service: service.to_owned(),
+        }
+    }
+}

@@ -13,6 +13,7 @@ use http::header::COOKIE;
 use http::{HeaderName, HeaderValue};
 
 use super::call_view::CallView;
+use super::change::header_name;
 use super::error::RuleError;
 use crate::balance::hash::xx64;
 
@@ -25,6 +26,7 @@ enum HashSource {
 }
 
 /// Computes the hash of a call.
+// Each source comes with whether it is terminal.
 #[derive(Debug, Default)]
 pub struct Hashes(Vec<(HashSource, bool)>);
 
@@ -60,31 +62,11 @@ impl Hashes {
     /// # Errors
     /// [`RuleError::Malformed`] for an unknown source.
     pub fn new(list: &[HashPolicy]) -> Result<Self, RuleError> {
-        let source = |entry: &HashPolicy| {
-            if entry.source_ip {
-                return Ok((HashSource::SourceAddress, entry.terminal));
-            }
-            let name = entry.field_value.clone();
-            let bad = |what| RuleError::Malformed {
-                what,
-                text: name.clone(),
-            };
-            let source = match entry.field.as_str() {
-                "header" => HashSource::Header(
-                    HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("header name"))?,
-                ),
-                "cookie" => HashSource::Cookie(name, entry.cookie_config.clone()),
-                "query_parameter" => HashSource::Query(name),
-                other => {
-                    return Err(RuleError::Malformed {
-                        what: "field of a hash policy",
-                        text: other.to_owned(),
-                    });
-                }
-            };
-            Ok((source, entry.terminal))
-        };
-        list.iter().map(source).collect::<Result<_, _>>().map(Self)
+        let mut sources = Vec::new();
+        for policy in list {
+            sources.push((HashSource::new(policy)?, policy.terminal));
+        }
+        Ok(Self(sources))
     }
 
     /// Returns whether the list is empty.
@@ -97,36 +79,64 @@ impl Hashes {
     /// `random` is any random number, from which a new cookie is made.
     #[must_use]
     pub fn hash(&self, call: &CallView<'_>, random: u64) -> (Option<u64>, Option<NewCookie>) {
-        let mut sum: Option<u64> = None;
-        let mut new = None;
-        for (source, terminal) in &self.0 {
-            let mut hash = source.of(call);
-            if let (None, HashSource::Cookie(name, Some(config))) = (hash, source)
-                && (config.session || config.ttl.0 > 0)
-                && new.is_none()
+        let mut combined: Option<u64> = None;
+        let mut new_cookie = None;
+        for (source, is_terminal) in &self.0 {
+            let mut hash = source.hash(call);
+
+            // A missing cookie is created, at most one for a call. It is hashed as the text that
+            // the client sends back, so that later calls reach the same endpoint.
+            if hash.is_none()
+                && new_cookie.is_none()
+                && let Some(cookie) = source.new_cookie(random)
             {
-                let ttl = config.ttl.positive();
                 hash = Some(xx64(format!("{random:016x}").as_bytes()));
-                new = Some(NewCookie {
-                    name: name.clone(),
-                    value: random,
-                    path: config.path.clone(),
-                    ttl,
-                });
+                new_cookie = Some(cookie);
             }
-            if let Some(hash) = hash {
-                sum = Some(sum.map_or(hash, |sum| sum.rotate_left(1) ^ hash));
-                if *terminal {
-                    break;
-                }
+
+            let Some(hash) = hash else {
+                continue;
+            };
+            combined = Some(combined.map_or(hash, |previous| previous.rotate_left(1) ^ hash));
+            if *is_terminal {
+                break;
             }
         }
-        (sum, new)
+        (combined, new_cookie)
     }
 }
 
 impl HashSource {
-    fn of(&self, call: &CallView<'_>) -> Option<u64> {
+    fn new(policy: &HashPolicy) -> Result<Self, RuleError> {
+        if policy.source_ip {
+            return Ok(Self::SourceAddress);
+        }
+
+        let name = &policy.field_value;
+        match policy.field.as_str() {
+            "header" => Ok(Self::Header(header_name(name)?)),
+            "cookie" => Ok(Self::Cookie(name.clone(), policy.cookie_config.clone())),
+            "query_parameter" => Ok(Self::Query(name.clone())),
+            other => Err(RuleError::malformed("field of a hash policy", other)),
+        }
+    }
+
+    /// Returns a cookie with this value, if the source is a cookie with a configured lifetime.
+    fn new_cookie(&self, value: u64) -> Option<NewCookie> {
+        let Self::Cookie(name, Some(config)) = self else {
+            return None;
+        };
+        let has_lifetime = config.session || config.ttl.0 > 0;
+        has_lifetime.then(|| NewCookie {
+            name: name.clone(),
+            value,
+            path: config.path.clone(),
+            ttl: config.ttl.positive(),
+        })
+    }
+
+    /// Returns the hash of this source's value; none if the call has no such value.
+    fn hash(&self, call: &CallView<'_>) -> Option<u64> {
         match self {
             HashSource::Header(name) => call.headers.get(name).map(|value| xx64(value.as_bytes())),
             HashSource::Cookie(name, _) => call
@@ -136,7 +146,7 @@ impl HashSource {
                 .filter_map(|value| value.to_str().ok())
                 .flat_map(|value| value.split(';'))
                 .filter_map(|pair| pair.split_once('='))
-                .find(|(given, _)| given.trim() == name)
+                .find(|(cookie_name, _)| cookie_name.trim() == name)
                 .map(|(_, value)| xx64(value.trim().as_bytes())),
             HashSource::Query(name) => {
                 let params = Params::parse(call.uri.query()?).ok()?;

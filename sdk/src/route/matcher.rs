@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, Method, Uri};
 use regex::{Regex, RegexBuilder};
 
 use super::call_view::CallView;
+use super::change::header_name;
 use super::error::RuleError;
 
 #[derive(Debug)]
@@ -21,13 +22,15 @@ enum Condition {
 }
 
 impl Condition {
-    /// `fold`: compare without regard to case. The text of the condition is lower-case already.
-    fn holds(&self, text: &str, fold: bool) -> bool {
-        let text = if fold {
+    /// Returns whether a text satisfies the condition. With `ignores_case`, the text of the
+    /// condition is lower-case already.
+    fn holds(&self, text: &str, ignores_case: bool) -> bool {
+        let text = if ignores_case {
             Cow::Owned(text.to_ascii_lowercase())
         } else {
             Cow::Borrowed(text)
         };
+
         match self {
             Condition::Present => true,
             Condition::Exact(exact) => *text == **exact,
@@ -40,10 +43,16 @@ impl Condition {
 }
 
 #[derive(Debug)]
+struct OnPath {
+    condition: Condition,
+    ignores_case: bool,
+}
+
+#[derive(Debug)]
 struct OnHeader {
     name: HeaderName,
     condition: Condition,
-    fold: bool,
+    ignores_case: bool,
     invert: bool,
 }
 
@@ -56,13 +65,26 @@ struct OnQuery {
 /// The conditions of a route. The default matches every call.
 #[derive(Debug, Default)]
 pub struct Matcher {
-    path: Option<(Condition, bool)>,
+    path: Option<OnPath>,
     headers: Vec<OnHeader>,
     query: Vec<OnQuery>,
     methods: Vec<Method>,
 }
 
-/// The whole text must match, as in Envoy.
+/// Returns the text of a condition in the form in which [`Condition::holds`] compares it.
+fn comparable(text: &str, ignores_case: bool) -> String {
+    if ignores_case {
+        text.to_ascii_lowercase()
+    } else {
+        text.to_owned()
+    }
+}
+
+fn method(name: &str) -> Result<Method, RuleError> {
+    Method::from_bytes(name.as_bytes()).map_err(|_invalid| RuleError::malformed("method", name))
+}
+
+/// Compiles a pattern that the whole text must match, as in Envoy.
 fn whole(pattern: &str) -> Result<Regex, RuleError> {
     RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(PATTERN_BYTES_MAX)
@@ -79,41 +101,13 @@ impl Matcher {
     /// # Errors
     /// [`RuleError::Pattern`] and [`RuleError::Malformed`].
     pub fn new(http: &HttpMatch) -> Result<Self, RuleError> {
-        let fold = http.case_insensitive;
-        let folded = |text: &String| {
-            if fold {
-                text.to_ascii_lowercase()
-            } else {
-                text.clone()
-            }
-        };
-        let path = if !http.path_exact.is_empty() {
-            Some((Condition::Exact(folded(&http.path_exact)), fold))
-        } else if !http.path_prefix.is_empty() {
-            Some((Condition::Prefix(folded(&http.path_prefix)), fold))
-        } else if !http.path_regex.is_empty() {
-            Some((Condition::Regex(whole(&http.path_regex)?), false))
-        } else {
-            None
-        };
-        let methods = http.methods.iter().map(|method| {
-            Method::from_bytes(method.as_bytes()).map_err(|_| RuleError::Malformed {
-                what: "method",
-                text: method.clone(),
-            })
-        });
+        let headers = http.header.iter().map(OnHeader::new);
+        let query = http.query_param.iter().map(OnQuery::new);
+        let methods = http.methods.iter().map(|name| method(name));
         Ok(Self {
-            path,
-            headers: http
-                .header
-                .iter()
-                .map(OnHeader::new)
-                .collect::<Result<_, _>>()?,
-            query: http
-                .query_param
-                .iter()
-                .map(OnQuery::new)
-                .collect::<Result<_, _>>()?,
+            path: OnPath::new(http)?,
+            headers: headers.collect::<Result<_, _>>()?,
+            query: query.collect::<Result<_, _>>()?,
             methods: methods.collect::<Result<_, _>>()?,
         })
     }
@@ -127,15 +121,18 @@ impl Matcher {
     /// Returns whether the route matches a call.
     #[must_use]
     pub fn matches(&self, call: &CallView<'_>) -> bool {
-        self.path
-            .as_ref()
-            .is_none_or(|(condition, fold)| condition.holds(call.uri.path(), *fold))
-            && (self.methods.is_empty() || self.methods.contains(call.method))
-            && self
-                .headers
-                .iter()
-                .all(|header| header.matches(call.headers))
-            && self.matches_query(call.uri)
+        if let Some(path) = &self.path
+            && !path.condition.holds(call.uri.path(), path.ignores_case)
+        {
+            return false;
+        }
+        if self.names_methods() && !self.methods.contains(call.method) {
+            return false;
+        }
+
+        // The query comes last, because it has to be parsed.
+        let mut headers = self.headers.iter();
+        headers.all(|header| header.matches(call.headers)) && self.matches_query(call.uri)
     }
 
     fn matches_query(&self, uri: &Uri) -> bool {
@@ -154,37 +151,53 @@ impl Matcher {
     }
 }
 
-impl OnHeader {
-    fn new(entry: &HeaderMatch) -> Result<Self, RuleError> {
-        let name =
-            HeaderName::from_bytes(entry.name.as_bytes()).map_err(|_| RuleError::Malformed {
-                what: "header name",
-                text: entry.name.clone(),
-            })?;
-        let text = |text: &String| {
-            if entry.ignore_case {
-                text.to_ascii_lowercase()
-            } else {
-                text.clone()
-            }
+impl OnPath {
+    /// Compiles the condition on the path, if there is one.
+    fn new(http: &HttpMatch) -> Result<Option<Self>, RuleError> {
+        let mut ignores_case = http.case_insensitive;
+        let condition = if !http.path_exact.is_empty() {
+            Condition::Exact(comparable(&http.path_exact, ignores_case))
+        } else if !http.path_prefix.is_empty() {
+            Condition::Prefix(comparable(&http.path_prefix, ignores_case))
+        } else if !http.path_regex.is_empty() {
+            // As in Envoy, `CaseInsensitive` does not apply to a pattern.
+            ignores_case = false;
+            Condition::Regex(whole(&http.path_regex)?)
+        } else {
+            return Ok(None);
         };
+
+        Ok(Some(Self {
+            condition,
+            ignores_case,
+        }))
+    }
+}
+
+impl OnHeader {
+    /// Compiles the first condition that is set. Without any, the header only has to be present.
+    fn new(entry: &HeaderMatch) -> Result<Self, RuleError> {
+        let name = header_name(&entry.name)?;
+
+        let ignores_case = entry.ignore_case;
         let condition = if !entry.exact.is_empty() {
-            Condition::Exact(text(&entry.exact))
+            Condition::Exact(comparable(&entry.exact, ignores_case))
         } else if !entry.prefix.is_empty() {
-            Condition::Prefix(text(&entry.prefix))
+            Condition::Prefix(comparable(&entry.prefix, ignores_case))
         } else if !entry.suffix.is_empty() {
-            Condition::Suffix(text(&entry.suffix))
+            Condition::Suffix(comparable(&entry.suffix, ignores_case))
         } else if !entry.contains.is_empty() {
-            Condition::Contains(text(&entry.contains))
+            Condition::Contains(comparable(&entry.contains, ignores_case))
         } else if !entry.regex.is_empty() {
             Condition::Regex(whole(&entry.regex)?)
         } else {
             Condition::Present
         };
+
         Ok(Self {
             name,
             condition,
-            fold: entry.ignore_case,
+            ignores_case,
             invert: entry.invert,
         })
     }
@@ -196,6 +209,8 @@ impl OnHeader {
             .get_all(&self.name)
             .iter()
             .map(|value| String::from_utf8_lossy(value.as_bytes()));
+
+        // A single value, the usual case, is compared without a copy.
         let text = match (values.next(), values.next()) {
             (None, _) => return self.invert && matches!(self.condition, Condition::Present),
             (Some(only), None) => only,
@@ -208,7 +223,7 @@ impl OnHeader {
                 Cow::Owned(all)
             }
         };
-        self.condition.holds(&text, self.fold) != self.invert
+        self.condition.holds(&text, self.ignores_case) != self.invert
     }
 }
 

@@ -176,8 +176,8 @@ impl Rules {
             && self.targets[other].service == self.targets[target].service
     }
 
-    /// As [`Self::choose`]. The share of a subset that is not served goes to the other subsets of
-    /// its service.
+    /// As [`Self::choose`]. `is_served` returns whether the target at a position has a usable
+    /// endpoint. The share of a subset without one goes to the other subsets of its service.
     pub(crate) fn choose_among(
         &self,
         call: &CallView<'_>,
@@ -185,61 +185,77 @@ impl Rules {
         turn: u64,
         is_served: impl Fn(usize) -> bool,
     ) -> Chosen<'_> {
-        let matching = self
-            .routes
-            .iter()
-            .position(|(matcher, _)| matcher.matches(call));
+        // The first route that matches applies. The last one matches every call.
+        let mut routes = self.routes.iter();
+        let matching = routes.position(|(matcher, _)| matcher.matches(call));
         let route = matching.unwrap_or(self.routes.len() - 1);
-        let action = &self.routes[route].1;
+        let (_, action) = &self.routes[route];
+
+        // The hash of the called service keeps a client on its side of a split.
         let random = crate::balance::hash::mix(turn);
-        let (sticky, mut cookie) = match hash {
+        let (split_hash, mut cookie) = match hash {
             Some(hash) => (Some(hash), None),
             None => self.hashes.hash(call, random),
         };
-        let place = match (&action.split, sticky) {
+        let position = match (&action.split, split_hash) {
             (None, _) => 0,
             (Some(split), Some(hash)) => split.by_hash(hash),
             (Some(split), None) => split.by_turn(turn),
         };
-        let mut branch = &action.branches[place];
+
+        let mut branch = &action.branches[position];
         if action.split.is_some() && !is_served(branch.target) {
-            let stands_in = |other: &Branch| {
-                self.may_stand_in(other.target, branch.target) && is_served(other.target)
-            };
-            let weights: Vec<u64> = action
-                .branches
-                .iter()
-                .map(|other| other.weight * u64::from(stands_in(other)))
-                .collect();
-            if let Some(split) = Split::new(&weights) {
-                branch = &action.branches[split.by_hash(sticky.unwrap_or(random).rotate_left(32))];
-            }
+            let draw = split_hash.unwrap_or(random);
+            let substitute = self.substitute(action, branch.target, draw, &is_served);
+            branch = substitute.unwrap_or(branch);
         }
+
+        // The target may be another service, whose own hash sources then choose the endpoint.
         let target = &self.targets[branch.target];
-        let mut own = sticky;
+        let mut endpoint_hash = split_hash;
         if hash.is_none() && !target.hashes.is_empty() {
-            let (named, made) = target.hashes.hash(call, random);
-            own = named.or(own);
-            cookie = made.or(cookie);
+            let (target_hash, target_cookie) = target.hashes.hash(call, random);
+            endpoint_hash = target_hash.or(split_hash);
+            cookie = target_cookie.or(cookie);
         }
+
         Chosen {
             target: branch.target,
             route,
             action,
-            hash: own,
+            hash: endpoint_hash,
             cookie,
             branch,
         }
+    }
+
+    /// Chooses by weight among the branches that may take the calls of the target `unserved`; none
+    /// if there is no such branch. An equal `draw` leads to the same branch.
+    fn substitute<'a>(
+        &self,
+        action: &'a Action,
+        unserved: usize,
+        draw: u64,
+        is_served: &impl Fn(usize) -> bool,
+    ) -> Option<&'a Branch> {
+        let weights = action.branches.iter().map(|other| {
+            let qualifies = self.may_stand_in(other.target, unserved) && is_served(other.target);
+            if qualifies { other.weight } else { 0 }
+        });
+        let split = Split::new(&weights.collect::<Vec<_>>())?;
+
+        // The hashes that led to the unserved target share one arc of the circle. Rotated, they
+        // spread over all of it.
+        Some(&action.branches[split.by_hash(draw.rotate_left(32))])
     }
 }
 
 impl Chosen<'_> {
     /// Changes the request headers: first as the splitters say, then as the route says.
     pub fn change_request(&self, headers: &mut HeaderMap) {
-        self.branch
-            .request
-            .iter()
-            .for_each(|changes| changes.apply(headers));
+        for changes in &self.branch.request {
+            changes.apply(headers);
+        }
         self.action.request.apply(headers);
     }
 
@@ -253,10 +269,9 @@ impl Chosen<'_> {
 
     /// Changes the response headers in the same way, and adds the cookie if there is one.
     pub fn change_response(&self, headers: &mut HeaderMap) {
-        self.branch
-            .response
-            .iter()
-            .for_each(|changes| changes.apply(headers));
+        for changes in &self.branch.response {
+            changes.apply(headers);
+        }
         self.action.response.apply(headers);
         if let Some(cookie) = self.cookie.as_ref().and_then(NewCookie::header) {
             headers.append(http::header::SET_COOKIE, cookie);

@@ -23,6 +23,7 @@ impl Split {
         if total == 0 {
             return None;
         }
+
         let mut sum = 0u128;
         let ends = weights.iter().map(|weight| {
             sum += u128::from(*weight);

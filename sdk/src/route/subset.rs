@@ -82,6 +82,7 @@ const fn field(name: &'static str, kind: Kind) -> Field {
     Field { name, kind }
 }
 
+// `Fields::get` takes the position of a field in these lists.
 static ROW: Schema = Schema {
     fields: &[
         field("Service", Kind::Object(|| &SERVICE)),

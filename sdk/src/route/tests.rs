@@ -358,10 +358,11 @@ proptest! {
     #[test]
     fn compiling_ends(edges in proptest::collection::vec((0u8..6, 0u8..6, any::<bool>(), 0u32..100), 0..12)) {
         let name = |n: u8| if n == 0 { "web".to_owned() } else { format!("s{n}") };
-        let list = edges.iter().map(|(from, to, redirect, weight)| match redirect {
-            true => resolver(&name(*from), json!({"Redirect": {"Service": name(*to)}})),
-            false => entry("service-splitter", &name(*from), json!({"Splits": [
-                {"Weight": weight, "Service": name(*to)}, {"Weight": 100 - weight}]})),
+        let list = edges.iter().map(|(from, to, redirect, weight)| if *redirect {
+            resolver(&name(*from), json!({"Redirect": {"Service": name(*to)}}))
+        } else {
+            entry("service-splitter", &name(*from), json!({"Splits": [
+                {"Weight": weight, "Service": name(*to)}, {"Weight": 100 - weight}]}))
         });
         if let Ok(Some(rules)) = compile(&entries(list), "web", "") {
             let total = shares(&rules).values().sum::<usize>();
