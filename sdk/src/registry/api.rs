@@ -41,28 +41,25 @@ pub(crate) struct Api {
     pub(crate) request_timeout: Duration,
     datacenter: Option<String>,
     // `&node=…&node-address=…`, or empty.
-    node: String,
+    node_query: String,
 }
 
 impl Api {
     pub(crate) fn new(transport: Transport, settings: &ApiSettings) -> Self {
-        let ApiSettings {
-            request_timeout,
-            datacenter,
-            node,
-        } = settings.clone();
-        let node = node.map_or_else(String::new, |(name, address)| {
-            format!(
+        let node_query = match &settings.node {
+            Some((name, address)) => format!(
                 "&{NODE_PARAM}={}&{NODE_ADDRESS_PARAM}={}",
-                escape(&name),
-                escape(&address)
-            )
-        });
+                escape(name),
+                escape(address)
+            ),
+            None => String::new(),
+        };
+
         Self {
             transport,
-            request_timeout,
-            datacenter,
-            node,
+            request_timeout: settings.request_timeout,
+            datacenter: settings.datacenter.clone(),
+            node_query,
         }
     }
 
@@ -78,7 +75,7 @@ impl Api {
 
     /// Builds the target of an agent route, which names this process's node.
     pub(crate) fn agent_target(&self, path: &str) -> String {
-        join(path, &self.node)
+        join(path, &self.node_query)
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, Error> {
@@ -103,7 +100,8 @@ impl Api {
         })
     }
 
-    /// Reads a response that may be a 404.
+    /// Sends a read, which is a blocking query if the options have an index. Returns the response
+    /// with any status, such as 404.
     pub(crate) async fn read_raw(
         &self,
         path: &str,
@@ -111,36 +109,37 @@ impl Api {
     ) -> Result<ApiResponse, Error> {
         if options.index.is_none() {
             let target = self.target(path, options);
-            let method = &Method::GET;
-            let body = &Bytes::new();
+            let no_body = Bytes::new();
+            let timeout = self.request_timeout;
             return self
                 .transport
-                .send(
-                    method,
-                    &target,
-                    body,
-                    Idempotency::Safe,
-                    self.request_timeout,
-                )
+                .send(&Method::GET, &target, &no_body, Idempotency::Safe, timeout)
                 .await;
         }
+
+        // While other queries wait for a connection, the turn shortens the wait of this one.
         let turn = self.transport.turn().await;
-        let wait = turn.limit(options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX));
+        let requested_wait = options.wait.unwrap_or(WAIT_DEFAULT);
+        let wait = turn.limit(requested_wait.min(WAIT_MAX));
+        let target = if wait == requested_wait {
+            self.target(path, options)
+        } else {
+            let shortened = ReadOptions {
+                wait: Some(wait),
+                ..options.clone()
+            };
+            self.target(path, &shortened)
+        };
+
+        let timeout = self.blocking_timeout(wait);
+        self.transport.wait(&target, timeout).await
+    }
+
+    /// Returns the time within which a server responds to a blocking query with this wait.
+    pub(crate) fn blocking_timeout(&self, wait: Duration) -> Duration {
         // Servers add up to a sixteenth to the wait, so that not all clients return at the same
         // time.
-        let timeout = wait + wait / 16 + self.request_timeout;
-        let target =
-            match Some(wait) == options.wait || options.wait.is_none() && wait == WAIT_DEFAULT {
-                true => self.target(path, options),
-                false => self.target(
-                    path,
-                    &ReadOptions {
-                        wait: Some(wait),
-                        ..options.clone()
-                    },
-                ),
-            };
-        self.transport.wait(&target, timeout).await
+        wait + wait / 16 + self.request_timeout
     }
 
     /// Sends a blocking query, to which the server may respond with a change stream.
@@ -151,7 +150,8 @@ impl Api {
     ) -> Result<Followed, Error> {
         let wait = options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
         // A server without streams responds when the wait is over.
-        let timeout = wait + wait / 16 + self.request_timeout;
+        let timeout = self.blocking_timeout(wait);
+
         if let Some(followed) = self
             .transport
             .follow(&self.target(path, options), timeout)
@@ -193,6 +193,7 @@ impl Api {
     }
 }
 
+/// Appends parameters, each beginning with `&`, to a path that may already have a query.
 fn join(path: &str, query: &str) -> String {
     match query.strip_prefix('&') {
         Some(rest) if !path.contains('?') => format!("{path}?{rest}"),
@@ -209,7 +210,7 @@ pub(crate) fn response_meta(doing: &str, response: &ApiResponse) -> Result<ReadM
     read_meta(doing, |name| response.header(name))
 }
 
-/// Reads the metadata of a response from its headers.
+/// Reads the metadata of a response with a function that looks up its headers.
 pub(crate) fn read_meta<'a>(
     doing: &str,
     header: impl Fn(&str) -> Option<&'a str>,

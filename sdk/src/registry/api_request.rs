@@ -8,6 +8,11 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use crate::error::{Cause, Error};
 
+/// The maximum number of bytes of a response that an error quotes.
+const ERROR_TEXT_MAX: usize = 1024;
+
+static NO_BODY: Bytes = Bytes::new();
+
 /// A complete response with any status.
 #[derive(Debug, Clone)]
 pub struct ApiResponse {
@@ -33,7 +38,8 @@ impl ApiResponse {
         if self.status.is_success() {
             return Ok(self);
         }
-        let text = &self.body[..self.body.len().min(1024)];
+
+        let text = &self.body[..self.body.len().min(ERROR_TEXT_MAX)];
         Err(Error::Status {
             doing: doing.to_owned(),
             server: self.server,
@@ -85,7 +91,8 @@ pub(super) struct ApiRequest<'a> {
 }
 
 impl<'a> ApiRequest<'a> {
-    /// A request whose kind follows from its method and target.
+    /// Builds a request whose kind follows from its method and target. With a safe method, such as
+    /// GET, it may be sent again whatever `idempotency` says.
     pub(super) fn new(
         method: &'a Method,
         target: &'a str,
@@ -98,12 +105,12 @@ impl<'a> ApiRequest<'a> {
         } else {
             idempotency
         };
-        let reads = method.is_safe() && !is_blocking_query(target);
-        let kind = if reads {
+        let kind = if method.is_safe() && !is_blocking_query(target) {
             RequestKind::Read
         } else {
             RequestKind::Other
         };
+
         Self {
             method,
             target,
@@ -115,21 +122,60 @@ impl<'a> ApiRequest<'a> {
         }
     }
 
+    /// Builds a GET request of the given kind.
+    pub(super) fn get(target: &'a str, kind: RequestKind, timeout: Duration) -> Self {
+        Self {
+            method: &Method::GET,
+            target,
+            body: &NO_BODY,
+            idempotency: Idempotency::Safe,
+            timeout,
+            kind,
+            token: None,
+        }
+    }
+
     /// Describes the request for an error.
     pub(super) fn doing(&self) -> String {
         format!("{} {}", self.method, path(self.target))
     }
 
-    /// Returns whether a response says that its server has no leader. Consul also says so in
-    /// errors, and on routes that an agent serves itself, where it means nothing.
+    /// Returns whether a response says that its server has no leader.
     pub(super) fn finds_no_leader(&self, status: StatusCode, headers: &HeaderMap) -> bool {
-        let is_under = |prefix| self.target.starts_with(prefix);
-        headers
+        let says_no_leader = headers
             .get(KNOWN_LEADER)
-            .is_some_and(|known| known == "false")
-            && (status.is_success() || status == StatusCode::NOT_FOUND && is_under("/v1/kv/"))
-            && !is_under("/v1/agent/")
-            && !is_under("/v1/event/")
+            .is_some_and(|value| value == "false");
+        if !says_no_leader {
+            return false;
+        }
+
+        // Consul also says so in errors, and on routes that an agent serves itself. There it means
+        // nothing.
+        let is_missing_key = status == StatusCode::NOT_FOUND && self.target.starts_with("/v1/kv/");
+        let is_served_by_agent =
+            self.target.starts_with("/v1/agent/") || self.target.starts_with("/v1/event/");
+        (status.is_success() || is_missing_key) && !is_served_by_agent
+    }
+
+    /// Returns the error of a request whose timeout has passed.
+    pub(super) fn timed_out(&self, server: &impl ToString) -> Error {
+        Error::Timeout {
+            doing: self.doing(),
+            server: server.to_string(),
+            after: self.timeout,
+        }
+    }
+
+    /// Returns the failure of a request for which no connection could be opened.
+    pub(super) fn not_connected(&self, server: &impl ToString, source: Cause) -> Failure {
+        let unsent = true;
+        self.unreachable(server, unsent, source)
+    }
+
+    /// Returns the failure of a request whose connection broke after it may have been sent.
+    pub(super) fn broken(&self, server: &impl ToString, source: Cause) -> Failure {
+        let unsent = false;
+        self.unreachable(server, unsent, source)
     }
 
     /// Returns the failure of a request that got no response. `unsent`: no byte of it was sent.

@@ -3,8 +3,8 @@
 //!
 //! Over HTTP/1.1 each pending request needs a connection. Blocking queries beyond the limit take
 //! turns: each waits for a shorter time, so that every query has its turn within [`CYCLE`]. Over
-//! HTTP/2 they share a connection, and pipes in memory are not counted. Used by `transport` and
-//! `api`.
+//! HTTP/2 they share a connection, and pipes in memory are not counted. Used by `transport`,
+//! `failover` and `api`.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -27,10 +27,9 @@ pub(super) struct ConnectionLimits {
 
 impl Default for ConnectionLimits {
     fn default() -> Self {
-        let semaphore = || Semaphore::new(CONNECTIONS_MAX);
         Self {
-            queries: semaphore(),
-            requests: semaphore(),
+            queries: Semaphore::new(CONNECTIONS_MAX),
+            requests: Semaphore::new(CONNECTIONS_MAX),
             pending: AtomicUsize::new(0),
         }
     }

@@ -110,16 +110,14 @@ impl RegistryHandle {
     /// [`Error::Closed`] after a shutdown, [`Error::Bound`] when the limit is reached.
     pub(crate) fn follow(&self) -> Result<(OwnedSemaphorePermit, CancellationToken), Error> {
         self.ensure_open()?;
-        let permit = Arc::clone(&self.shared.follow_permits).try_acquire_owned();
-        let max = self.shared.settings.follow_max;
-        let bound = Error::Bound {
-            what: "keys, entries and sessions followed at the same time",
-            max,
-        };
-        Ok((
-            permit.map_err(|_| bound)?,
-            self.shared.shutdown.child_token(),
-        ))
+
+        let permit = Arc::clone(&self.shared.follow_permits)
+            .try_acquire_owned()
+            .map_err(|_no_permits| Error::Bound {
+                what: "keys, entries and sessions followed at the same time",
+                max: self.shared.settings.follow_max,
+            })?;
+        Ok((permit, self.shared.shutdown.child_token()))
     }
 
     /// Checks that the client was not shut down.

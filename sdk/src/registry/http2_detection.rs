@@ -14,7 +14,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The preface and the empty SETTINGS frame that must follow it (RFC 9113, sections 3.4 and 6.5).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
+/// The type of a SETTINGS frame, its flag for an acknowledgement, and the size of one setting.
 const SETTINGS: u8 = 4;
+const ACK: u8 = 1;
+const SETTING_BYTES: usize = 6;
 /// SETTINGS_MAX_CONCURRENT_STREAMS (RFC 9113, section 6.5.2).
 const STREAMS: u16 = 3;
 /// Maximum frame size before another is negotiated (RFC 9113, section 4.2).
@@ -52,17 +55,23 @@ async fn first_frame(
 ) -> io::Result<Option<u32>> {
     stream.write_all(PREFACE).await?;
     stream.flush().await?;
+
+    // The frame header of RFC 9113, section 4.1.
     let mut head = [0; 9];
     stream.read_exact(&mut head).await?;
-    let len = usize::from(head[0]) << 16 | usize::from(head[1]) << 8 | usize::from(head[2]);
-    let is_settings = head[3] == SETTINGS && head[4] & 1 == 0 && head[5..] == [0; 4];
-    if !is_settings || len > FRAME_MAX || !len.is_multiple_of(6) {
+    let [high, middle, low, frame_type, flags, stream_id @ ..] = head;
+    let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+    let is_settings = frame_type == SETTINGS && flags & ACK == 0 && stream_id == [0; 4];
+    if !is_settings || length > FRAME_MAX || !length.is_multiple_of(SETTING_BYTES) {
         return Ok(None);
     }
-    let mut settings = vec![0; len];
+
+    let mut settings = vec![0; length];
     stream.read_exact(&mut settings).await?;
+
+    // A setting is an identifier of two bytes and a value of four. The last occurrence counts.
     let mut streams = STREAMS_DEFAULT;
-    for setting in settings.chunks_exact(6) {
+    for setting in settings.chunks_exact(SETTING_BYTES) {
         if u16::from_be_bytes([setting[0], setting[1]]) == STREAMS {
             let value = u32::from_be_bytes([setting[2], setting[3], setting[4], setting[5]]);
             streams = value.min(STREAMS_DEFAULT);

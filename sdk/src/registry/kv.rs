@@ -102,12 +102,15 @@ impl Api {
     ) -> Result<Read<Option<T>>, Error> {
         let response = self.read_raw(&path, options).await?;
         let doing = format!("GET {path}");
+
+        // A 404 has an index too, from which a blocking query waits for the key to appear.
         if response.status == StatusCode::NOT_FOUND {
             return Ok(Read {
                 meta: response_meta(&doing, &response)?,
                 value: None,
             });
         }
+
         let response = response.success(&doing)?;
         Ok(Read {
             meta: response_meta(&doing, &response)?,
@@ -115,6 +118,7 @@ impl Api {
         })
     }
 
+    /// Writes a key; false when a condition of `how` did not hold.
     pub(crate) async fn kv_put(&self, key: &str, value: Bytes, how: &KvPut) -> Result<bool, Error> {
         let mut query = String::new();
         if how.flags != 0 {
@@ -128,8 +132,10 @@ impl Api {
                 let _ = write!(query, "&{name}={}", escape(session));
             }
         }
-        let conditional = how.cas.is_some() || how.acquire.is_some() || how.release.is_some();
-        let idempotency = if conditional {
+
+        // Sent twice, a conditional write could report false although the first one took effect.
+        let is_conditional = how.cas.is_some() || how.acquire.is_some() || how.release.is_some();
+        let idempotency = if is_conditional {
             Idempotency::Unsafe
         } else {
             Idempotency::Safe
@@ -148,6 +154,7 @@ impl Api {
             .await
     }
 
+    /// Sends a write and returns whether it took effect. Each parameter of `query` begins with `&`.
     async fn kv_write(
         &self,
         method: &Method,

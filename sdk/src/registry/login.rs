@@ -2,7 +2,7 @@
 //! pod.
 //!
 //! A login happens before the first request, when the file with the bearer token has changed, and
-//! when the registry no longer knows the token. `transport` sends the requests.
+//! when the registry does not know the token any more. `token_renewal` sends the requests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::api_request::ApiResponse;
-use crate::error::{Error, chain};
+use crate::error::{Cause, Error, chain};
 use crate::net::TokenFile;
 
 /// The least time between two logins of a client without a token.
@@ -28,23 +28,51 @@ const RENEWAL_RETRY: Duration = Duration::from_secs(10);
 pub(crate) struct Login {
     auth_method: String,
     bearer: TokenFile,
-    granted: Mutex<Option<Granted>>,
+    grant: Mutex<Option<Grant>>,
     /// Held during a login.
     attempt: tokio::sync::Mutex<Attempt>,
 }
 
+/// The result of a successful login.
 #[derive(Clone)]
-struct Granted {
+struct Grant {
     token: HeaderValue,
+    /// The bearer token that was exchanged for it.
     bearer: Option<String>,
     at: Instant,
 }
 
+/// What the last login or logout means for the next login.
 enum Attempt {
     None,
-    /// With the refusal, if a server has responded.
-    Failed(Instant, Result<ApiResponse, String>),
+    Failed(Instant, LoginFailure),
     LoggedOut,
+}
+
+/// Why a login failed. Kept instead of the [`Error`], which cannot be cloned.
+enum LoginFailure {
+    /// A server responded with a status other than 2xx.
+    Refused(ApiResponse),
+    /// The future of the login was dropped.
+    Interrupted,
+    /// The text of any other error.
+    Other(String),
+}
+
+impl LoginFailure {
+    /// Returns the failure once more, for a request that comes too early for another login.
+    fn repeat(&self, doing: String) -> Result<(), Error> {
+        let reason = match self {
+            Self::Refused(response) => return response.clone().success(&doing).map(drop),
+            Self::Interrupted => "the last attempt was interrupted",
+            Self::Other(text) => text,
+        };
+        Err(Error::Unreachable {
+            doing,
+            server: "the registry".to_owned(),
+            source: reason.into(),
+        })
+    }
 }
 
 #[derive(Deserialize)]
@@ -69,31 +97,32 @@ impl Login {
                 setting: "login",
                 reason,
             })?,
-            granted: Mutex::new(None),
+            grant: Mutex::new(None),
             attempt: Attempt::None.into(),
         })
     }
 
     pub(super) fn token(&self) -> Option<HeaderValue> {
-        self.granted
-            .lock()
-            .as_ref()
-            .map(|granted| granted.token.clone())
+        self.grant.lock().as_ref().map(|grant| grant.token.clone())
     }
 
-    /// Forgets a token that has expired or was deleted. Only the text tells that from a missing
-    /// permission. A new token is kept, because it may not have reached every server.
-    pub(super) fn observe(&self, response: &ApiResponse, sent: Option<&HeaderValue>) {
-        if response.status == StatusCode::FORBIDDEN
-            && String::from_utf8_lossy(&response.body).contains("ACL not found")
-        {
-            self.granted
-                .lock()
-                .take_if(|granted| Some(&granted.token) == sent && granted.at.elapsed() > RETRY);
+    /// Forgets the token that was sent, if the response says that it has expired or was deleted.
+    pub(super) fn forget_if_rejected(&self, response: &ApiResponse, sent: Option<&HeaderValue>) {
+        // Only the text tells an unknown token from a missing permission.
+        let is_unknown = response.status == StatusCode::FORBIDDEN
+            && String::from_utf8_lossy(&response.body).contains("ACL not found");
+        if !is_unknown {
+            return;
         }
+
+        // A new token is kept, because it may not have reached every server.
+        self.grant
+            .lock()
+            .take_if(|grant| Some(&grant.token) == sent && grant.at.elapsed() > RETRY);
     }
 
-    /// Logs in if that is due. `post` takes a path, a token and a body.
+    /// Logs in if there is no token or the bearer token has changed. Fails only if the client is
+    /// left without a token. `post` takes a path, a token and a body.
     pub(super) async fn renew<F>(
         &self,
         post: impl Fn(&'static str, HeaderValue, Bytes) -> F,
@@ -101,54 +130,45 @@ impl Login {
     where
         F: Future<Output = Result<ApiResponse, Error>>,
     {
+        // While another task logs in, only a request without a token waits for it.
         let mut attempt = match self.attempt.try_lock() {
             Ok(attempt) => attempt,
-            Err(_) if self.token().is_some() => return Ok(()),
-            Err(_) => self.attempt.lock().await,
+            Err(_locked) if self.token().is_some() => return Ok(()),
+            Err(_locked) => self.attempt.lock().await,
         };
+
         let bearer = self.bearer.token();
-        let former = self.granted.lock().clone();
-        let doing = || format!("logging in with auth method {}", self.auth_method);
-        match (&*attempt, &former) {
+        let previous = self.grant.lock().clone();
+        match (&*attempt, &previous) {
             (Attempt::LoggedOut, _) => return Err(Error::Closed),
-            (_, Some(granted)) if granted.bearer == bearer => return Ok(()),
+            (_, Some(grant)) if grant.bearer == bearer => return Ok(()),
+            // Every request comes here, so a failed login must not be repeated at once.
             (Attempt::Failed(at, _), Some(_)) if at.elapsed() < RENEWAL_RETRY => return Ok(()),
             (Attempt::Failed(at, failure), None) if at.elapsed() < RETRY => {
-                let unreachable = |reason: String| Error::Unreachable {
-                    doing: doing(),
-                    server: "the registry".to_owned(),
-                    source: reason.into(),
-                };
-                return failure
-                    .clone()
-                    .map_err(unreachable)?
-                    .success(&doing())
-                    .map(drop);
+                return failure.repeat(self.doing());
             }
             _ => {}
         }
-        *attempt = Attempt::Failed(
-            Instant::now(),
-            Err("the last attempt was interrupted".to_owned()),
-        );
+
+        // This state stays if the caller drops the future during the request.
+        *attempt = Attempt::Failed(Instant::now(), LoginFailure::Interrupted);
         let body = json!({"AuthMethod": self.auth_method, "BearerToken": bearer}).to_string();
         let response = post("/v1/acl/login", HeaderValue::from_static(""), body.into()).await;
-        let refusal = response
-            .as_ref()
-            .ok()
-            .filter(|response| !response.status.is_success())
-            .cloned();
-        match response.and_then(|response| token_of(response, &doing())) {
-            Ok(token) => {
-                *self.granted.lock() = Some(Granted {
-                    token,
-                    bearer,
-                    at: Instant::now(),
-                })
-            }
+
+        let refusal = match &response {
+            Ok(response) if !response.status.is_success() => Some(response.clone()),
+            _ => None,
+        };
+        let token = match response.and_then(|response| token_of(response, &self.doing())) {
+            Ok(token) => token,
             Err(error) => {
-                *attempt = Attempt::Failed(Instant::now(), refusal.ok_or_else(|| chain(&error)));
-                if former.is_none() {
+                let failure = match refusal {
+                    Some(response) => LoginFailure::Refused(response),
+                    None => LoginFailure::Other(chain(&error)),
+                };
+                *attempt = Attempt::Failed(Instant::now(), failure);
+
+                if previous.is_none() {
                     return Err(error);
                 }
                 warn!(
@@ -157,11 +177,24 @@ impl Login {
                 );
                 return Ok(());
             }
-        }
+        };
+
+        *self.grant.lock() = Some(Grant {
+            token,
+            bearer,
+            at: Instant::now(),
+        });
         *attempt = Attempt::None;
         info!(auth_method = self.auth_method, "logged in");
-        log_out(former, post).await;
+
+        // The replaced token would otherwise stay valid until it expires.
+        log_out(previous, post).await;
         Ok(())
+    }
+
+    /// Describes the login for an error.
+    fn doing(&self) -> String {
+        format!("logging in with auth method {}", self.auth_method)
     }
 
     /// Logs out for good.
@@ -170,29 +203,36 @@ impl Login {
         F: Future<Output = Result<ApiResponse, Error>>,
     {
         *self.attempt.lock().await = Attempt::LoggedOut;
-        let granted = self.granted.lock().take();
-        log_out(granted, post).await;
+        let grant = self.grant.lock().take();
+        log_out(grant, post).await;
     }
 }
 
+/// Returns the token in the response to a login, as a header value that is never logged.
 fn token_of(response: ApiResponse, doing: &str) -> Result<HeaderValue, Error> {
-    let unusable = |source| Error::Answer {
-        doing: doing.to_owned(),
-        source,
-    };
-    let token: Token = serde_json::from_slice(&response.success(doing)?.body)
-        .map_err(|error| unusable(error.into()))?;
-    let mut token = HeaderValue::try_from(token.secret).map_err(|error| unusable(error.into()))?;
+    let body = response.success(doing)?.body;
+    let Token { secret } = serde_json::from_slice(&body).map_err(|error| unusable(doing, error))?;
+
+    let mut token = HeaderValue::try_from(secret).map_err(|error| unusable(doing, error))?;
     token.set_sensitive(true);
     Ok(token)
 }
 
-async fn log_out<F>(granted: Option<Granted>, post: impl Fn(&'static str, HeaderValue, Bytes) -> F)
+fn unusable(doing: &str, source: impl Into<Cause>) -> Error {
+    Error::Answer {
+        doing: doing.to_owned(),
+        source: source.into(),
+    }
+}
+
+/// Deletes the token of a grant, if there is one. A failure is only logged.
+async fn log_out<F>(grant: Option<Grant>, post: impl Fn(&'static str, HeaderValue, Bytes) -> F)
 where
     F: Future<Output = Result<ApiResponse, Error>>,
 {
-    let Some(granted) = granted else { return };
-    let response = post("/v1/acl/logout", granted.token, Bytes::new()).await;
+    let Some(grant) = grant else { return };
+
+    let response = post("/v1/acl/logout", grant.token, Bytes::new()).await;
     if let Err(error) = response.and_then(|response| response.success("logging out")) {
         warn!(
             error = chain(&error),

@@ -1,15 +1,19 @@
 //! The client of the registry's HTTP API: which server is used, how requests are sent, and what
 //! responses mean.
 //!
-//! [`Transport`] sends one request to the best server and fails over; `server_ranking` orders the
-//! servers, `connection_limits` bounds the connections and `server_identity` tells what a server
-//! understands. [`Api`] adds what the client's settings say and decodes responses.
+//! [`Transport`] holds the servers and the connections. It sends a request to the best server and
+//! then to the others (`failover`), opens streams (`streaming`) and keeps the token current
+//! (`token_renewal`). `server_ranking` orders the servers, `connection_limits` bounds the
+//! connections and `server_identity` tells what a server understands.
+//!
+//! [`Api`] adds what the client's settings say and decodes responses.
 //! [`RegistryHandle`] is used by locks, watches and registrations: the API, the limits and the
 //! shutdown of the client. `presence` lets the registry notice the end of the process.
 
 mod api;
 mod api_request;
 mod connection_limits;
+mod failover;
 mod handle;
 mod http2_detection;
 mod kv;
@@ -22,6 +26,8 @@ mod server_ranking;
 mod servers;
 mod sessions;
 mod streamed_response;
+mod streaming;
+mod token_renewal;
 mod transport;
 
 pub use api::Read;

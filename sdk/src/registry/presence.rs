@@ -53,9 +53,12 @@ impl Presence {
                 return (id, None);
             }
         }
+
         let (sender, id) = watch::channel(None);
         let sender = Arc::new(sender);
         *running = Arc::downgrade(&sender);
+
+        // The presence ends when its last registration or session drops its receiver.
         let task = async move {
             tokio::select! {
                 () = sender.closed() => {}
@@ -71,18 +74,22 @@ async fn hold(api: &Api, id: &watch::Sender<Option<u64>>) {
     // A silent connection stays open: when the network returns, its end could arrive before the
     // next heartbeat.
     let mut _silent = None;
+
     loop {
-        let mut next = Instant::now() + RETRY.mul_f64(1.0 + fastrand::f64());
+        let mut retry_at = Instant::now() + RETRY.mul_f64(1.0 + fastrand::f64());
+
         match api.transport.open_presence(api.request_timeout).await {
-            Ok(Some((opened, mut response))) => {
-                id.send_replace(Some(opened));
-                while let Ok(Ok(Some(_))) = timeout(SILENCE_MAX, response.piece()).await {}
+            Ok(Some((opened_id, mut response))) => {
+                id.send_replace(Some(opened_id));
+                // The lines only show that the presence is still open.
+                while let Ok(Ok(Some(_line))) = timeout(SILENCE_MAX, response.piece()).await {}
                 id.send_replace(None);
                 _silent = Some(response);
             }
-            Ok(None) => next += RETRY_REFUSED,
+            Ok(None) => retry_at += RETRY_REFUSED,
             Err(error) => debug!(error = chain(&error), "could not open a presence; retrying"),
         }
-        api.transport.pause_until(next).await;
+
+        api.transport.pause_until(retry_at).await;
     }
 }

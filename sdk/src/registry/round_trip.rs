@@ -1,4 +1,5 @@
-//! Sends one request to one server, with the client's credentials. `transport` selects the server.
+//! Sends one request to one server, with the client's credentials. `failover` or `streaming`
+//! selects the server.
 
 use std::hash::Hash;
 use std::pin::pin;
@@ -24,6 +25,9 @@ use crate::net::{
 /// Maximum size of a response in bytes: a hundred thousand instances with their checks.
 const RESPONSE_MAX: usize = 256 << 20;
 
+/// A request as a connection sends it.
+type HttpRequest = Request<ReplayBody<Full<Bytes>>>;
+
 /// Sends requests with the credentials that identify the client to servers.
 #[derive(Debug)]
 pub(super) struct Requester {
@@ -36,6 +40,8 @@ pub(super) struct Requester {
 }
 
 impl Requester {
+    /// Returns the token of the login if there is a login, else that of the file, else the fixed
+    /// one.
     pub(super) fn token(&self) -> Option<HeaderValue> {
         if let Some(login) = &self.login {
             return login.token();
@@ -53,7 +59,9 @@ impl Requester {
         server: &Server,
         request: ApiRequest<'_>,
     ) -> Result<StreamedResponse, Failure> {
-        let (connection, response) = self.begin(pool, server.id, server, request, true).await?;
+        let fresh = true;
+        let (connection, response) = self.begin(pool, server.id, server, request, fresh).await?;
+
         let (head, body) = response.into_parts();
         Ok(StreamedResponse {
             status: head.status,
@@ -78,10 +86,10 @@ impl Requester {
     where
         K: Copy + Eq + Hash + Send + 'static,
     {
-        let (mut connection, sent) = self.prepare(pool, key, server, request, fresh).await?;
-        let response = connection.send(sent).await;
-        let response = response.map_err(|error| {
-            request.unreachable(server, error.request.is_some(), error.cause.into())
+        let (mut connection, message) = self.prepare(pool, key, server, request, fresh).await?;
+        let response = connection.send(message).await.map_err(|error| {
+            let unsent = error.request.is_some();
+            request.unreachable(server, unsent, error.cause.into())
         })?;
         Ok((connection, response))
     }
@@ -94,33 +102,28 @@ impl Requester {
         server: &Server,
         request: ApiRequest<'_>,
         fresh: bool,
-    ) -> Result<
-        (
-            PooledConnection<K, Full<Bytes>>,
-            Request<ReplayBody<Full<Bytes>>>,
-        ),
-        Failure,
-    >
+    ) -> Result<(PooledConnection<K, Full<Bytes>>, HttpRequest), Failure>
     where
         K: Copy + Eq + Hash + Send + 'static,
     {
-        let authority = server.address.authority();
-        let sent = self.http_request(&server.address, pool.settings().protocol, request);
-        let sent = sent.map_err(|error| request.unusable(error.into()))?;
+        let message = self
+            .http_request(&server.address, pool.settings().protocol, request)
+            .map_err(|error| request.unusable(error.into()))?;
+
         let peer = Peer {
-            authority,
+            authority: server.address.authority(),
             socket: server.socket,
             bounds: Bounds::NONE,
             mesh: None,
         };
+        // Watches use the connection later, so it must not stop with the runtime of this request.
         let connection = self
             .tasks
             .adopt(pin!(pool.lease_to(key, &peer, fresh)))
-            .await;
-        Ok((
-            connection.map_err(|error| request.unreachable(server, true, error.into()))?,
-            sent,
-        ))
+            .await
+            .map_err(|error| request.not_connected(server, error.into()))?;
+
+        Ok((connection, message))
     }
 
     /// Sends a request and reads the complete response. If the server had closed a reused
@@ -138,23 +141,20 @@ impl Requester {
     {
         let mut fresh = false;
         loop {
-            let (mut connection, sent) = self.prepare(pool, key, server, request, fresh).await?;
-            let response = match connection.send(sent).await {
-                Ok(response) => response,
-                Err(error) => {
-                    let unsent = error.request.is_some();
-                    // The server closed an idle connection, which says nothing about its health.
-                    if connection.is_reused()
-                        && !fresh
-                        && (unsent || request.idempotency == Idempotency::Safe)
-                    {
-                        fresh = true;
-                        continue;
-                    }
-                    return Err(request.unreachable(server, unsent, error.cause.into()));
-                }
+            let (mut connection, message) = self.prepare(pool, key, server, request, fresh).await?;
+            let error = match connection.send(message).await {
+                Ok(response) => return read_whole(connection, response, server, request).await,
+                Err(error) => error,
             };
-            return whole(connection, response, server, request).await;
+
+            // A server may close an idle connection, which says nothing about its health.
+            let may_have_been_idle = connection.is_reused() && !fresh;
+            let unsent = error.request.is_some();
+            let may_repeat = unsent || request.idempotency == Idempotency::Safe;
+            if !may_have_been_idle || !may_repeat {
+                return Err(request.unreachable(server, unsent, error.cause.into()));
+            }
+            fresh = true;
         }
     }
 
@@ -166,51 +166,59 @@ impl Requester {
         request: ApiRequest<'_>,
         body: B,
     ) -> Result<ApiResponse, Failure> {
-        let head = self.http_request(&server.address, connection.protocol(), request);
-        let sent = head
+        let message = self
+            .http_request(&server.address, connection.protocol(), request)
             .map_err(|error| request.unusable(error.into()))?
-            .map(|_| ReplayBody::new(body));
-        let response = connection.send(sent).await;
-        let response =
-            response.map_err(|error| request.unreachable(server, false, error.cause.into()))?;
-        whole(connection, response, server, request).await
+            .map(|_empty_body| ReplayBody::new(body));
+
+        let response = connection
+            .send(message)
+            .await
+            .map_err(|error| request.broken(server, error.cause.into()))?;
+        read_whole(connection, response, server, request).await
     }
 
+    /// Builds the HTTP message of a request, with the credentials, in the form that the protocol
+    /// needs.
     fn http_request(
         &self,
         address: &Address,
         protocol: Protocol,
         request: ApiRequest<'_>,
-    ) -> Result<Request<ReplayBody<Full<Bytes>>>, http::Error> {
-        let accepted = match request.kind {
-            RequestKind::ChangeStream => "application/x-ndjson, application/json",
-            _ => "application/json",
-        };
-        let builder = Request::builder().method(request.method.clone());
+    ) -> Result<HttpRequest, http::Error> {
         // The path of a Unix socket is not a valid host.
         let authority = if address.is_unix() {
             "localhost"
         } else {
             address.authority()
         };
-        let path = address.path();
-        let mut builder = match protocol {
-            Protocol::Http1 if path.is_empty() => {
-                builder.uri(request.target).header(HOST, authority)
-            }
+        let prefix = address.path();
+        let target = request.target;
+
+        let mut builder = Request::builder().method(request.method.clone());
+        builder = match protocol {
+            Protocol::Http1 if prefix.is_empty() => builder.uri(target).header(HOST, authority),
             Protocol::Http1 => builder
-                .uri(format!("{path}{}", request.target))
+                .uri(format!("{prefix}{target}"))
                 .header(HOST, authority),
             // The authority is part of the target (RFC 9113, section 8.3.1).
-            Protocol::Http2 => builder.uri(format!("http://{authority}{path}{}", request.target)),
-        }
-        .header(ACCEPT, HeaderValue::from_static(accepted));
+            Protocol::Http2 => builder.uri(format!("http://{authority}{prefix}{target}")),
+        };
+
+        // This header asks for a change stream. A server that has none responds with plain JSON.
+        let accepted = match request.kind {
+            RequestKind::ChangeStream => "application/x-ndjson, application/json",
+            _ => "application/json",
+        };
+        builder = builder.header(ACCEPT, HeaderValue::from_static(accepted));
+
         if let Some(token) = request.token.cloned().or_else(|| self.token()) {
             builder = builder.header(meta::TOKEN, token);
         }
         if let Some(authorization) = &self.authorization {
             builder = builder.header(AUTHORIZATION, authorization.clone());
         }
+
         let body = request.body;
         builder.body(if body.is_empty() {
             ReplayBody::empty()
@@ -227,8 +235,8 @@ pub(super) fn is_change_stream(headers: &HeaderMap) -> bool {
         .is_some_and(|kind| kind == "application/x-ndjson")
 }
 
-/// Reads the rest of a response.
-pub(super) async fn whole<K, B: RequestBody>(
+/// Reads the body of a response, up to [`RESPONSE_MAX`], and returns the connection to its pool.
+pub(super) async fn read_whole<K, B: RequestBody>(
     connection: PooledConnection<K, B>,
     response: Response<Incoming>,
     server: &Server,
@@ -238,13 +246,16 @@ where
     K: Copy + Eq + Hash + Send + 'static,
 {
     let (head, incoming) = response.into_parts();
+
+    // A body that is announced as too long is not read at all.
     if incoming.size_hint().lower() > RESPONSE_MAX as u64 {
         return Err(request.unusable(format!("longer than {RESPONSE_MAX} bytes").into()));
     }
     let body = match Limited::new(incoming, RESPONSE_MAX).collect().await {
         Ok(collected) => collected.to_bytes(),
-        Err(error) => return Err(request.unreachable(server, false, error)),
+        Err(error) => return Err(request.broken(server, error)),
     };
+
     let fresh = !connection.is_reused();
     connection.give_back();
     Ok(ApiResponse {

@@ -4,14 +4,14 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::Method;
 
-use super::api_request::{ApiRequest, Idempotency, RequestKind};
+use super::api_request::{ApiRequest, RequestKind};
+use super::servers::Refresh;
 use super::transport::Transport;
 
 /// A route that only Callboard's control nodes have, and that needs no rights.
-const OWN_ROUTE: &str = "/v1/openapi.json";
+const CALLBOARD_ROUTE: &str = "/v1/openapi.json";
 
 impl Transport {
     /// Returns whether the preferred server is one of Callboard's control nodes, which understands
@@ -21,34 +21,30 @@ impl Transport {
         let Some(server) = self.preferred() else {
             return false;
         };
-        let mut known = server.is_callboard.lock().await;
-        if let Some(known) = *known {
-            return known;
+
+        // The lock is held during the request, so that concurrent callers share its result.
+        let mut detected = server.is_callboard.lock().await;
+        if let Some(is_callboard) = *detected {
+            return is_callboard;
         }
-        let method = &Method::OPTIONS;
-        let body = &Bytes::new();
-        let idempotency = Idempotency::Safe;
-        let kind = RequestKind::Other;
+
         let request = ApiRequest {
-            method,
-            target: OWN_ROUTE,
-            body,
-            idempotency,
-            timeout,
-            kind,
-            token: None,
+            method: &Method::OPTIONS,
+            ..ApiRequest::get(CALLBOARD_ROUTE, RequestKind::Other, timeout)
         };
         match self.send_to(&server, request).await {
-            Ok(response) if response.status.is_server_error() => false,
-            Ok(response) => *known.insert(response.status.is_success()),
-            Err(_) => false,
+            Ok(response) if !response.status.is_server_error() => {
+                *detected.insert(response.status.is_success())
+            }
+            // A failure does not show what the server is, so the next call asks again.
+            Ok(_) | Err(_) => false,
         }
     }
 
     /// Returns the local address from which the preferred server is reached; none for a Unix socket
     /// or a pipe, and while the server's name cannot be resolved.
     pub(crate) async fn local_address(&self) -> Option<IpAddr> {
-        self.resolve(false).await;
+        self.resolve(Refresh::IfNeeded).await;
         route_to(self.preferred()?.socket?).ok()
     }
 }

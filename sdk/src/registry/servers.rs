@@ -4,7 +4,7 @@
 //! A name stands for all its addresses. It is resolved before the first request, again after a
 //! failure, and periodically before a blocking query. If resolving fails, the known addresses stay.
 //! IP addresses and in-memory pipes are never resolved. `server_ranking` orders the servers,
-//! `transport` sends requests.
+//! `failover` sends requests.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -23,6 +23,15 @@ use crate::net::{Address, Resolver};
 const RESOLVE_AFTER_FAILURE: Duration = Duration::from_secs(2);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// When names are resolved again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Refresh {
+    /// Before the first request, and after a failure.
+    IfNeeded,
+    /// Also every [`RESOLVE_INTERVAL`]. For callers that can wait.
+    Periodic,
+}
+
 /// One server: an address of a name.
 pub(super) struct Server {
     /// Identifies its connections; never reused.
@@ -35,6 +44,30 @@ pub(super) struct Server {
     /// Whether it is one of Callboard's control nodes, once it is known.
     pub(super) is_callboard: tokio::sync::Mutex<Option<bool>>,
     pub(super) stream_slots: Arc<Mutex<StreamSlots>>,
+}
+
+impl Server {
+    fn new(id: u32, address: Address, socket: Option<SocketAddr>) -> Self {
+        Self {
+            id,
+            address,
+            socket,
+            protocol: tokio::sync::Mutex::default(),
+            is_callboard: tokio::sync::Mutex::default(),
+            stream_slots: Arc::default(),
+        }
+    }
+
+    fn is_at(&self, address: &Address, socket: Option<SocketAddr>) -> bool {
+        self.address == *address && self.socket == socket
+    }
+
+    /// Forgets what was detected about the server. After a failure, another program may listen at
+    /// its address.
+    pub(super) async fn forget_detected(&self) {
+        *self.protocol.lock().await = None;
+        *self.is_callboard.lock().await = None;
+    }
 }
 
 impl fmt::Debug for Server {
@@ -66,9 +99,10 @@ pub(super) struct Servers {
 struct State {
     servers: Vec<Arc<Server>>,
     ranking: ServerRanking,
-    ids: u32,
-    resolved: Option<Instant>,
-    failed: bool,
+    last_id: u32,
+    resolved_at: Option<Instant>,
+    /// Whether a server has failed, or had no leader, since the names were resolved.
+    has_failure: bool,
 }
 
 impl Servers {
@@ -77,16 +111,17 @@ impl Servers {
         let mut state = State {
             servers: Vec::new(),
             ranking: ServerRanking::new(0),
-            ids: 0,
-            resolved: None,
-            failed: false,
+            last_id: 0,
+            resolved_at: None,
+            has_failure: false,
         };
-        state.replace(
-            addresses
-                .iter()
-                .map(|address| (address.clone(), address.socket()))
-                .collect(),
-        );
+
+        // Until it is resolved, a name counts as one server.
+        let unresolved = addresses
+            .iter()
+            .map(|address| (address.clone(), address.socket()));
+        state.replace(unresolved.collect());
+
         Self {
             addresses,
             resolver,
@@ -99,72 +134,88 @@ impl Servers {
         &self.addresses
     }
 
-    /// Resolves the names if that is due; `idle` says that the caller can wait. Returns whether it
-    /// resolved them.
-    pub(super) async fn refresh(&self, idle: bool) -> bool {
+    /// Resolves the names if that is due. Returns whether it resolved them.
+    pub(super) async fn refresh(&self, refresh: Refresh) -> bool {
         let Some(resolver) = &self.resolver else {
             return false;
         };
-        if !self.state.lock().is_due(Instant::now(), idle) {
+        if !self.state.lock().is_due(Instant::now(), refresh) {
             return false;
         }
+
+        // Another task may have resolved the names while this one waited for the lock.
         let _one_at_a_time = self.resolving.lock().await;
-        if !self.state.lock().is_due(Instant::now(), idle) {
+        if !self.state.lock().is_due(Instant::now(), refresh) {
             return false;
         }
-        let mut list: Vec<(Address, Option<SocketAddr>)> = Vec::new();
+
+        let mut list = Vec::new();
         for address in &self.addresses {
-            if address.is_unix() {
-                list.push((address.clone(), None));
-                continue;
-            }
-            let found = match (address.socket(), address.authority().rsplit_once(':')) {
-                (None, Some((host, port))) => {
-                    resolver
-                        .addresses(host, port.parse().unwrap_or_default())
-                        .await
-                }
-                (socket, _) => Ok(socket.into_iter().collect()),
-            };
-            match found {
-                Ok(sockets) => {
-                    debug!(
-                        server = address.authority(),
-                        addresses = ?sockets,
-                        "resolved server name"
-                    );
-                    list.extend(
-                        sockets
-                            .into_iter()
-                            .map(|socket| (address.clone(), Some(socket))),
-                    );
-                }
-                Err(error) => {
-                    warn!(
-                        server = address.authority(),
-                        error = %error,
-                        "could not resolve server name; keeping the known addresses"
-                    );
-                    let state = self.state.lock();
-                    let known = state
-                        .servers
-                        .iter()
-                        .filter(|server| server.address == *address);
-                    list.extend(known.map(|server| (address.clone(), server.socket)));
-                }
-            }
+            let sockets = self.sockets_of(address, resolver).await;
+            list.extend(sockets.into_iter().map(|socket| (address.clone(), socket)));
         }
+
         let mut state = self.state.lock();
         state.replace(list);
-        state.resolved = Some(Instant::now());
-        state.failed = false;
+        state.resolved_at = Some(Instant::now());
+        state.has_failure = false;
         true
     }
 
+    /// Returns the [`Server::socket`] of each server that a configured address stands for. If its
+    /// name cannot be resolved, these are the servers that are in the list already.
+    async fn sockets_of(&self, address: &Address, resolver: &Resolver) -> Vec<Option<SocketAddr>> {
+        if address.is_unix() {
+            return vec![None];
+        }
+
+        let resolved = match (address.socket(), address.authority().rsplit_once(':')) {
+            (None, Some((host, port))) => {
+                let port = port.parse().unwrap_or_default();
+                resolver.addresses(host, port).await
+            }
+            // An IP address stands for itself.
+            (socket, _) => Ok(socket.into_iter().collect()),
+        };
+
+        match resolved {
+            Ok(sockets) => {
+                debug!(server = address.authority(), addresses = ?sockets, "resolved server name");
+                sockets.into_iter().map(Some).collect()
+            }
+            Err(error) => {
+                warn!(
+                    server = address.authority(),
+                    error = %error,
+                    "could not resolve server name; keeping the known addresses"
+                );
+                let state = self.state.lock();
+                state
+                    .servers
+                    .iter()
+                    .filter(|server| server.address == *address)
+                    .map(|server| server.socket)
+                    .collect()
+            }
+        }
+    }
+
     /// Returns all servers in the order in which they are tried.
-    pub(super) fn order(&self, try_others: bool) -> Vec<Arc<Server>> {
+    pub(super) fn order(&self) -> Vec<Arc<Server>> {
+        let explore = false;
+        self.ranked(explore)
+    }
+
+    /// Returns all servers as [`Self::order`]. The first may be one whose latency is unknown or
+    /// old, so that the read measures it.
+    pub(super) fn order_for_read(&self) -> Vec<Arc<Server>> {
+        let explore = true;
+        self.ranked(explore)
+    }
+
+    fn ranked(&self, explore: bool) -> Vec<Arc<Server>> {
         let state = self.state.lock();
-        let order = state.ranking.order(Instant::now(), try_others);
+        let order = state.ranking.order(Instant::now(), explore);
         order
             .into_iter()
             .map(|position| Arc::clone(&state.servers[position]))
@@ -178,24 +229,27 @@ impl Servers {
         update: impl FnOnce(&mut ServerRanking, usize, Instant),
     ) {
         let mut state = self.state.lock();
-        if let Some(position) = state.servers.iter().position(|known| known.id == server.id) {
+        if let Some(position) = state.servers.iter().position(|other| other.id == server.id) {
             update(&mut state.ranking, position, Instant::now());
         }
     }
 
-    /// Records that a server could not be reached, or responded with a 5xx.
-    pub(super) fn failed(&self, server: &Server) {
-        self.record(server, |ranking, position, now| {
-            ranking.failed(position, now)
-        });
-        self.state.lock().failed = true;
+    /// Records a good response whose duration says nothing about the server's latency.
+    pub(super) fn recovered(&self, server: &Server) {
+        self.record(server, ServerRanking::recovered);
     }
 
-    /// Records that a server has no leader. Returns whether there is another one.
+    /// Records that a server could not be reached, or responded with a 5xx.
+    pub(super) fn failed(&self, server: &Server) {
+        self.record(server, ServerRanking::failed);
+        self.state.lock().has_failure = true;
+    }
+
+    /// Records that a server has no leader. Returns whether there is another server.
     pub(super) fn leaderless(&self, server: &Server) -> bool {
         self.record(server, ServerRanking::leaderless);
         let mut state = self.state.lock();
-        state.failed = true;
+        state.has_failure = true;
         state.servers.iter().any(|other| other.id != server.id)
     }
 
@@ -220,47 +274,49 @@ impl Servers {
 }
 
 impl State {
-    fn is_due(&self, now: Instant, idle: bool) -> bool {
-        let Some(then) = self.resolved else {
+    /// Returns whether the names have to be resolved.
+    fn is_due(&self, now: Instant, refresh: Refresh) -> bool {
+        let Some(resolved_at) = self.resolved_at else {
             return true;
         };
-        let age = now.saturating_duration_since(then);
-        (self.failed && age >= RESOLVE_AFTER_FAILURE) || (idle && age >= RESOLVE_INTERVAL)
+        let age = now.saturating_duration_since(resolved_at);
+        (self.has_failure && age >= RESOLVE_AFTER_FAILURE)
+            || (refresh == Refresh::Periodic && age >= RESOLVE_INTERVAL)
     }
 
     /// Applies a new list. A server that was in the old list keeps its state.
     fn replace(&mut self, list: Vec<(Address, Option<SocketAddr>)>) {
         let mut servers: Vec<Arc<Server>> = Vec::with_capacity(list.len());
-        let mut before = Vec::with_capacity(list.len());
+        let mut old_positions = Vec::with_capacity(list.len());
+
         for (address, socket) in list {
-            let is_it = |server: &Arc<Server>| server.address == address && server.socket == socket;
             // Two names may resolve to one address, which is one server.
-            let twice =
-                |server: &Arc<Server>| socket.is_some() && server.socket == socket || is_it(server);
-            if servers.iter().any(twice) {
+            let is_duplicate = servers.iter().any(|server| {
+                (socket.is_some() && server.socket == socket) || server.is_at(&address, socket)
+            });
+            if is_duplicate {
                 continue;
             }
-            let known = self.servers.iter().position(is_it);
-            before.push(known);
-            servers.push(match known {
-                Some(position) => Arc::clone(&self.servers[position]),
-                None => {
-                    self.ids += 1;
-                    Arc::new(Server {
-                        id: self.ids,
-                        address,
-                        socket,
-                        protocol: tokio::sync::Mutex::default(),
-                        is_callboard: tokio::sync::Mutex::default(),
-                        stream_slots: Arc::default(),
-                    })
-                }
-            });
+
+            let old_position = self
+                .servers
+                .iter()
+                .position(|server| server.is_at(&address, socket));
+            old_positions.push(old_position);
+
+            if let Some(position) = old_position {
+                servers.push(Arc::clone(&self.servers[position]));
+            } else {
+                self.last_id += 1;
+                servers.push(Arc::new(Server::new(self.last_id, address, socket)));
+            }
         }
+
+        // The ranking identifies servers by their position, which may have changed.
         if self.servers.is_empty() {
             self.ranking = ServerRanking::new(servers.len());
         } else {
-            self.ranking.carry_over(&before);
+            self.ranking.carry_over(&old_positions);
         }
         self.servers = servers;
     }
@@ -275,11 +331,7 @@ mod tests {
     }
 
     fn sockets(servers: &Servers) -> Vec<String> {
-        servers
-            .order(false)
-            .iter()
-            .map(ToString::to_string)
-            .collect()
+        servers.order().iter().map(ToString::to_string).collect()
     }
 
     #[tokio::test]
@@ -293,7 +345,7 @@ mod tests {
             ["10.0.0.1:1", "localhost:8500"],
             "nothing was resolved yet"
         );
-        servers.refresh(false).await;
+        servers.refresh(Refresh::IfNeeded).await;
         let found = sockets(&servers);
         assert!(
             found.contains(&"localhost:8500 (127.0.0.1:8500)".to_owned()),
@@ -305,7 +357,7 @@ mod tests {
     #[tokio::test]
     async fn a_name_that_cannot_be_resolved_stays_in_the_list() {
         let servers = Servers::new(vec![address("not..a.name:1")], Some(Resolver::system()));
-        servers.refresh(false).await;
+        servers.refresh(Refresh::IfNeeded).await;
         assert_eq!(
             sockets(&servers),
             ["not..a.name:1"],
@@ -320,9 +372,9 @@ mod tests {
             None,
         );
         assert_eq!(sockets(&servers).len(), 2, "one server, named twice");
-        let second = servers.order(false).remove(1);
-        servers.failed(&servers.order(false)[0]);
-        assert_eq!(servers.order(false)[0].id, second.id);
+        let second = servers.order().remove(1);
+        servers.failed(&servers.order()[0]);
+        assert_eq!(servers.order()[0].id, second.id);
         let list = vec![
             (address("b:1"), None),
             (address("10.0.0.2:1"), second.socket),

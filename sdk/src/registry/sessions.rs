@@ -41,32 +41,25 @@ impl Api {
         if let Some(presence) = presence {
             // Behind a proxy, the registry could not tell the hosts apart that lose their
             // connections together.
-            let address = self
-                .transport
-                .local_address()
-                .await
-                .map(|address| address.to_string())
-                .unwrap_or_default();
+            let address = self.transport.local_address().await;
+            let address = address.map(|ip| ip.to_string()).unwrap_or_default();
             path = format!("{path}?presence={presence}&address={address}");
         }
         let target = self.target(&path, &ReadOptions::default());
+
+        let no_body = Bytes::new();
         let response = self
             .transport
-            .send(
-                &Method::PUT,
-                &target,
-                &Bytes::new(),
-                Idempotency::Safe,
-                timeout,
-            )
+            .send(&Method::PUT, &target, &no_body, Idempotency::Safe, timeout)
             .await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
+
+        // The API returns the session as a list of one.
         let doing = "renewing a session";
         let response = response.success(doing)?;
-        Ok(decode::<Vec<Session>>(doing, &response.body)?
-            .into_iter()
-            .next())
+        let sessions: Vec<Session> = decode(doing, &response.body)?;
+        Ok(sessions.into_iter().next())
     }
 }

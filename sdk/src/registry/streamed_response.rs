@@ -1,6 +1,6 @@
 //! A response whose body is read chunk by chunk, because it is long or has no end.
 //!
-//! Opened by `transport`. The caller may stop reading at any time, which closes the connection.
+//! Opened by `streaming`. The caller may stop reading at any time, which closes the connection.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -53,16 +53,18 @@ impl StreamedResponse {
     /// # Errors
     /// [`Error::Unreachable`] when the connection broke, or the body is longer than 1 MiB.
     pub async fn whole(self) -> Result<ApiResponse, Error> {
-        let doing = self.doing;
         let server = self.server;
-        let collected = Limited::new(self.body, WHOLE_MAX).collect().await;
-        let body = collected
-            .map_err(|source| Error::Unreachable {
-                doing,
-                server: server.clone(),
-                source,
-            })?
-            .to_bytes();
+        let body = match Limited::new(self.body, WHOLE_MAX).collect().await {
+            Ok(collected) => collected.to_bytes(),
+            Err(source) => {
+                return Err(Error::Unreachable {
+                    doing: self.doing,
+                    server,
+                    source,
+                });
+            }
+        };
+
         Ok(ApiResponse {
             status: self.status,
             headers: self.headers,
