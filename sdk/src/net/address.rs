@@ -2,7 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use http::uri::{Authority, PathAndQuery};
+
 use crate::error::Error;
+
+/// The default ports of the registry's API, without and with TLS.
+const HTTP_PORT: u16 = 8500;
+const HTTPS_PORT: u16 = 8501;
 
 /// Prefix of an authority that is the path of a Unix socket.
 pub(super) const UNIX: &str = "unix:";
@@ -25,72 +31,73 @@ impl Address {
     /// # Errors
     /// [`Error::Config`] for other schemes and malformed text.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let bad = |reason: String| Error::Config {
-            setting: "server",
-            reason,
-        };
         let (rest, https) = match text.split_once("://") {
             None => (text, false),
             Some(("http", rest)) => (rest, false),
             Some(("https", rest)) => (rest, true),
-            Some(("unix", path)) if path.starts_with('/') => {
-                return Ok(Self {
-                    authority: format!("{UNIX}{path}").into(),
-                    socket: None,
-                    https: false,
-                    path: "".into(),
-                });
-            }
-            Some(("unix", _)) => return Err(bad(format!("{text:?} is not unix:///path"))),
+            Some(("unix", path)) if path.starts_with('/') => return Ok(Self::unix(path)),
+            Some(("unix", _)) => return Err(invalid(format!("{text:?} is not unix:///path"))),
             Some((scheme, _)) => {
-                return Err(bad(format!(
+                return Err(invalid(format!(
                     "scheme {scheme:?} of {text:?} is not supported; use http://host:port"
                 )));
             }
         };
-        let (rest, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+
+        // The target of each request is appended to the path, so the path cannot end with a slash,
+        // a query or a fragment.
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let path = path.trim_end_matches('/');
-        if path.contains(['?', '#'])
-            || !path.is_empty() && path.parse::<http::uri::PathAndQuery>().is_err()
-        {
-            return Err(bad(format!("the path of {text:?} is not valid")));
+        let is_path = path.is_empty() || path.parse::<PathAndQuery>().is_ok();
+        if !is_path || path.contains(['?', '#']) {
+            return Err(invalid(format!("the path of {text:?} is not valid")));
         }
-        let parsed: http::uri::Authority = rest
-            .parse()
-            .map_err(|_| bad(format!("{text:?} is not http://host:port")))?;
-        if parsed.as_str().contains('@') || parsed.host().is_empty() {
-            return Err(bad(format!("{text:?} is not http://host:port")));
-        }
-        let port = match parsed.port_u16() {
-            Some(port) => port,
-            None if parsed.as_str() == parsed.host() => 8500 + u16::from(https),
-            None => {
-                return Err(bad(format!(
-                    "the port of {text:?} is not a number up to 65535"
-                )));
-            }
+
+        // The parser also accepts `user@host` and an empty host.
+        let authority = match authority.parse::<Authority>() {
+            Ok(parsed) if !parsed.as_str().contains('@') && !parsed.host().is_empty() => parsed,
+            _ => return Err(invalid(format!("{text:?} is not http://host:port"))),
         };
+
+        // `port_u16` does not tell a missing port from an invalid one.
+        let has_port = authority.as_str() != authority.host();
+        let port = match authority.port_u16() {
+            Some(port) => port,
+            None if has_port => {
+                let reason = format!("the port of {text:?} is not a number up to 65535");
+                return Err(invalid(reason));
+            }
+            None if https => HTTPS_PORT,
+            None => HTTP_PORT,
+        };
+
         Ok(Self {
             https,
             path: path.into(),
-            ..Self::new(parsed.host(), port)
+            ..Self::new(authority.host(), port)
         })
+    }
+
+    fn unix(socket_path: &str) -> Self {
+        Self {
+            authority: format!("{UNIX}{socket_path}").into(),
+            socket: None,
+            https: false,
+            path: "".into(),
+        }
     }
 
     /// Builds an address from a port and a host, which is a name or an IP address.
     #[must_use]
     pub fn new(host: &str, port: u16) -> Self {
-        let bare = host
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'))
-            .unwrap_or(host);
-        let socket = bare
-            .parse::<IpAddr>()
-            .ok()
-            .map(|ip| SocketAddr::new(ip, port));
+        let host = without_brackets(host);
+        let ip = host.parse::<IpAddr>().ok();
+        let socket = ip.map(|ip| SocketAddr::new(ip, port));
+
+        // The text of a socket address has the brackets that IPv6 needs.
         let authority = match socket {
             Some(socket) => socket.to_string(),
-            None => format!("{bare}:{port}"),
+            None => format!("{host}:{port}"),
         };
         Self {
             authority: authority.into(),
@@ -129,6 +136,20 @@ impl Address {
     #[must_use]
     pub fn socket(&self) -> Option<SocketAddr> {
         self.socket
+    }
+}
+
+/// Removes the brackets around an IPv6 address. Returns any other host as it is.
+pub(super) fn without_brackets(host: &str) -> &str {
+    host.strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+        .unwrap_or(host)
+}
+
+fn invalid(reason: String) -> Error {
+    Error::Config {
+        setting: "server",
+        reason,
     }
 }
 

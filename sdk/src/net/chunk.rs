@@ -51,21 +51,29 @@ impl From<Chunk<Bytes>> for Bytes {
     }
 }
 
+/// Converts the data of a frame to `Bytes`. Copies nothing when it is `Bytes` already.
+#[inline]
+pub(super) fn into_bytes<D: Buf>(frame: Frame<D>) -> Frame<Bytes> {
+    frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))
+}
+
 /// Returns the size of the frames that were read ahead together with the rest of the body.
 pub(super) fn size_hint<B: Body>(ahead: &VecDeque<Frame<Bytes>>, body: &B) -> SizeHint {
     let rest = body.size_hint();
     if ahead.is_empty() {
         return rest;
     }
-    let read = ahead
+
+    let ahead_bytes = ahead
         .iter()
         .filter_map(Frame::data_ref)
         .map(|data| data.len() as u64)
         .sum::<u64>();
+
     let mut hint = SizeHint::new();
-    hint.set_lower(rest.lower() + read);
+    hint.set_lower(rest.lower() + ahead_bytes);
     if let Some(upper) = rest.upper() {
-        hint.set_upper(upper + read);
+        hint.set_upper(upper + ahead_bytes);
     }
     hint
 }

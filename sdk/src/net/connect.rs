@@ -86,7 +86,7 @@ pub(crate) async fn open(
             authority: authority.to_owned(),
             source,
         }),
-        Err(_) => Err(ConnectError::Timeout {
+        Err(_elapsed) => Err(ConnectError::Timeout {
             authority: authority.to_owned(),
             after: timeout,
         }),
@@ -111,6 +111,7 @@ pub(super) async fn http1<B: RequestBody>(
         authority: authority.to_owned(),
         source: error.into(),
     })?;
+
     tasks::spawn(async move {
         // The pending request receives the error; the end of an idle connection needs no report.
         let _ = connection.with_upgrades().await;
@@ -119,7 +120,8 @@ pub(super) async fn http1<B: RequestBody>(
     Ok(sender)
 }
 
-/// Starts HTTP/2 with prior knowledge.
+/// Starts HTTP/2 with prior knowledge. A task drives the connection until it ends, and keeps the
+/// server's limit on streams in `usage` current.
 pub(super) async fn http2<B: RequestBody>(
     stream: Stream,
     authority: &str,
@@ -130,6 +132,7 @@ pub(super) async fn http2<B: RequestBody>(
     if let Err(error) = stream.detect_dead_host() {
         tracing::debug!(authority, %error, "no TCP keepalive; only pings detect a dead host");
     }
+
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         // Fixed windows, because adaptive ones cost a ping per round trip. Each stream can be full
@@ -147,6 +150,7 @@ pub(super) async fn http2<B: RequestBody>(
         authority: authority.to_owned(),
         source: error.into(),
     })?;
+
     tasks::spawn(async move {
         let mut connection = pin!(connection);
         // The limit of the server may arrive and change at any time.
@@ -157,6 +161,8 @@ pub(super) async fn http2<B: RequestBody>(
             }
             polled
         });
+
+        // The pending requests receive the error; the end of an idle connection needs no report.
         let _ = driving.await;
         drop(count);
     });

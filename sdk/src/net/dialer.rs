@@ -19,7 +19,7 @@ use super::small_write::poll_write_joined;
 use super::tls::Tls;
 
 /// Capacity of a pipe in each direction, in bytes.
-const PIPE: usize = 64 * 1024;
+const PIPE_BYTES: usize = 64 * 1024;
 /// After how long a silent host counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -94,12 +94,14 @@ impl Dialer {
             #[cfg(feature = "tls")]
             Dialer::Tls(tls) => Dialer::Tls(tls.for_service(service)),
             other => {
+                // Unused without the feature `tls`.
                 let _ = service;
                 other.clone()
             }
         }
     }
 
+    /// Opens a connection. With `socket`, the host of `authority` is not resolved.
     pub(super) async fn dial(
         &self,
         authority: &str,
@@ -115,15 +117,15 @@ impl Dialer {
             #[cfg(feature = "tls")]
             Dialer::Tls(tls) => {
                 let stream = tcp(authority, socket).await?;
-                tls.wrap(stream, authority)
-                    .await
-                    .map(|stream| Stream::Tls(Box::new(stream)))
+                let stream = tls.wrap(stream, authority).await?;
+                Ok(Stream::Tls(Box::new(stream)))
             }
             Dialer::Memory(memory) => {
-                let (ours, theirs) = tokio::io::duplex(PIPE);
-                let sent = memory.0.send((authority.to_owned(), theirs)).await;
-                sent.map(|()| Stream::Memory(ours))
-                    .map_err(|_| io::ErrorKind::ConnectionRefused.into())
+                let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
+                match memory.0.send((authority.to_owned(), server_end)).await {
+                    Ok(()) => Ok(Stream::Memory(client_end)),
+                    Err(_listener_dropped) => Err(io::ErrorKind::ConnectionRefused.into()),
+                }
             }
         }
     }
@@ -167,6 +169,8 @@ impl Stream {
             Stream::Tls(stream) => stream.get_ref().0,
             Stream::Unix(_) | Stream::Memory(_) => return Ok(()),
         });
+
+        // The user timeout covers data that is not acknowledged, the keepalive an idle connection.
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
         socket.set_tcp_keepalive(

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use bytes::Buf;
 use http_body::Body;
 use http_body_util::BodyExt as _;
 
@@ -24,21 +25,20 @@ where
     B: Body + Unpin,
 {
     let rest = async {
-        let mut read = 0;
+        let mut bytes_read = 0;
         loop {
-            match tokio::time::timeout(IDLE_MAX, body.frame()).await {
+            let frame = match tokio::time::timeout(IDLE_MAX, body.frame()).await {
+                Ok(Some(Ok(frame))) => frame,
                 Ok(None) => return true,
-                Ok(Some(Ok(frame))) => {
-                    read += frame
-                        .data_ref()
-                        .map_or(0, |data| bytes::Buf::remaining(data) as u64)
-                }
                 Ok(Some(Err(_))) | Err(_) => return false,
-            }
-            if read > BYTES_MAX {
+            };
+
+            bytes_read += frame.data_ref().map_or(0, Buf::remaining) as u64;
+            if bytes_read > BYTES_MAX {
                 return false;
             }
         }
     };
+
     tokio::time::timeout(TIME_MAX, rest).await.unwrap_or(false)
 }

@@ -32,13 +32,16 @@ pub fn find_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a 
 /// Removes a header in every spelling, because CGI and its descendants read an underscore as a
 /// hyphen.
 pub fn remove_header(headers: &mut HeaderMap, name: &HeaderName) {
-    let is_it = |key: &&HeaderName| {
-        key.as_str()
-            .bytes()
-            .map(|byte| if byte == b'_' { b'-' } else { byte })
-            .eq(name.as_str().bytes())
-    };
-    while let Some(key) = headers.keys().find(is_it).cloned() {
+    while let Some(key) = headers.keys().find(|key| is_spelling(key, name)).cloned() {
         headers.remove(key);
     }
+}
+
+/// Returns whether `key` equals `name` once its underscores are read as hyphens.
+#[inline]
+fn is_spelling(key: &HeaderName, name: &HeaderName) -> bool {
+    key.as_str()
+        .bytes()
+        .map(|byte| if byte == b'_' { b'-' } else { byte })
+        .eq(name.as_str().bytes())
 }

@@ -18,6 +18,9 @@ use super::connect::{ConnectionCount, Http1Sender};
 use super::pool_settings::{Bounds, Ping, PoolSettings};
 use super::shared_connections::SharedConnections;
 
+/// The minimum time between two sweeps.
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
 pub(super) struct IdleConnections<K, B> {
     pub(super) settings: PoolSettings,
     pub(super) ping: Ping,
@@ -70,6 +73,32 @@ pub(super) enum Reuse<B> {
     None,
 }
 
+/// A limit that forbids another connection.
+pub(super) struct LimitReached {
+    /// The limited resource.
+    pub(super) what: &'static str,
+    pub(super) max: usize,
+}
+
+/// The counts of a connection that is about to be opened.
+pub(super) struct Reservation {
+    /// Held while the connection is open.
+    pub(super) count: ConnectionCount,
+    /// Held until the connection is open.
+    pub(super) opening: Arc<()>,
+}
+
+impl<B> IdleConnection<B> {
+    /// Returns whether the server has closed the connection, or is about to by its `Keep-Alive`.
+    #[inline]
+    fn is_unusable(&self) -> bool {
+        self.sender.is_closed()
+            || self
+                .keep_alive
+                .is_some_and(|max| self.since.elapsed() >= max)
+    }
+}
+
 impl<B> Default for KeyConnections<B> {
     fn default() -> Self {
         Self {
@@ -106,57 +135,57 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         Arc::strong_count(&self.open) - 1
     }
 
-    /// Counts a connection that is about to be opened. Returns the count to hold while it is open,
-    /// and the one to hold until it is open.
-    ///
-    /// # Errors
-    /// The limit that was reached: its description and value.
-    pub(super) fn reserve(
-        &self,
-        key: K,
-        bounds: Bounds,
-    ) -> Result<(ConnectionCount, Arc<()>), (&'static str, usize)> {
-        let max = self.settings.connections_max;
-        if self.count() >= max {
-            return Err(("connections in total", max));
+    /// Counts a connection that is about to be opened, unless a limit forbids it.
+    pub(super) fn reserve(&self, key: K, bounds: Bounds) -> Result<Reservation, LimitReached> {
+        if self.count() >= self.settings.connections_max {
+            return Err(LimitReached {
+                what: "connections in total",
+                max: self.settings.connections_max,
+            });
         }
+
         // Checked and counted under one lock, so that a burst cannot exceed the limits.
         let mut keys = self.keys.lock();
-        let key = keys.entry(key).or_default();
-        if Arc::strong_count(&key.open) > bounds.connections as usize {
-            return Err(("connections to the endpoint", bounds.connections as usize));
+        let connections = keys.entry(key).or_default();
+
+        // A strong count includes the pool's own reference, so `>` means that the limit is reached.
+        if Arc::strong_count(&connections.open) > bounds.connections as usize {
+            return Err(LimitReached {
+                what: "connections to the endpoint",
+                max: bounds.connections as usize,
+            });
         }
-        if Arc::strong_count(&key.opening) > bounds.opening as usize {
-            return Err((
-                "requests waiting for a connection to the endpoint",
-                bounds.opening as usize,
-            ));
+        if Arc::strong_count(&connections.opening) > bounds.opening as usize {
+            return Err(LimitReached {
+                what: "requests waiting for a connection to the endpoint",
+                max: bounds.opening as usize,
+            });
         }
-        Ok((
-            (Arc::clone(&self.open), Arc::clone(&key.open)),
-            Arc::clone(&key.opening),
-        ))
+
+        Ok(Reservation {
+            count: (Arc::clone(&self.open), Arc::clone(&connections.open)),
+            opening: Arc::clone(&connections.opening),
+        })
     }
 
     /// Takes the connection that was used last, and drops closed and expired ones on the way.
     pub(super) fn take(&self, key: K) -> Reuse<B> {
         let mut keys = self.keys.lock();
-        let Some(key) = keys.get_mut(&key) else {
+        let Some(KeyConnections { idle, .. }) = keys.get_mut(&key) else {
             return Reuse::None;
         };
-        for position in (0..key.idle.len()).rev() {
-            let IdleConnection {
-                ref sender,
-                since,
-                keep_alive,
-            } = key.idle[position];
-            if sender.is_closed() || keep_alive.is_some_and(|max| since.elapsed() >= max) {
-                key.idle.remove(position);
-            } else if sender.is_ready() {
-                return Reuse::Ready(key.idle.remove(position).sender, keep_alive);
+
+        // The newest first, so that a few connections stay warm and the others time out.
+        for position in (0..idle.len()).rev() {
+            if idle[position].is_unusable() {
+                idle.remove(position);
+            } else if idle[position].sender.is_ready() {
+                let connection = idle.remove(position);
+                return Reuse::Ready(connection.sender, connection.keep_alive);
             }
         }
-        if key.idle.is_empty() {
+
+        if idle.is_empty() {
             Reuse::None
         } else {
             Reuse::Busy
@@ -165,14 +194,9 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
     /// Returns the shared HTTP/2 connections of a key; none may be open yet.
     pub(super) fn shared(&self, key: K) -> Arc<SharedConnections<B>> {
-        Arc::clone(
-            self.keys
-                .lock()
-                .entry(key)
-                .or_default()
-                .shared
-                .get_or_insert_default(),
-        )
+        let mut keys = self.keys.lock();
+        let connections = keys.entry(key).or_default();
+        Arc::clone(connections.shared.get_or_insert_default())
     }
 
     /// Closes the idle connections of keys that `keep` rejects.
@@ -182,37 +206,44 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
     /// Closes every idle connection.
     pub(super) fn clear(&self) {
-        self.keys.lock().retain(|_, key| {
-            key.idle.clear();
-            key.shared = None;
-            key.is_used()
+        self.keys.lock().retain(|_, connections| {
+            connections.idle.clear();
+            connections.shared = None;
+            connections.is_used()
         });
     }
 
-    /// Closes connections that have been idle for too long; returns whether no idle connection is
-    /// left.
+    /// Closes connections that have been idle for too long. Returns whether nothing is left for
+    /// another sweep.
     fn sweep(&self, now: Instant) -> bool {
         let idle_timeout = self.settings.idle_timeout;
         let mut keys = self.keys.lock();
-        let mut surplus = false;
-        keys.retain(|_, key| {
-            key.idle.retain(|idle| {
+
+        let mut has_surplus = false;
+        keys.retain(|_, connections| {
+            connections.idle.retain(|idle| {
                 !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout
             });
-            surplus |= key.shared.as_ref().is_some_and(|shared| shared.sweep());
-            !key.idle.is_empty() || key.shared.is_some() || key.is_used()
+            if let Some(shared) = &connections.shared {
+                has_surplus |= shared.sweep();
+            }
+
+            // A key with connections in use stays, because it holds their counts.
+            !connections.idle.is_empty() || connections.shared.is_some() || connections.is_used()
         });
-        let empty = !surplus && keys.values().all(|key| key.idle.is_empty());
-        if empty {
+
+        let is_done = !has_surplus && keys.values().all(|connections| connections.idle.is_empty());
+        if is_done {
             // Reset under the lock, so that a connection returned afterwards starts a new sweep.
             self.sweeping.store(false, Relaxed);
         }
-        empty
+        is_done
     }
 }
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
-    /// Keeps a connection for the next request.
+    /// Keeps a connection for the next request. Closes it instead if it may not be idle at all, or
+    /// its key has enough idle connections.
     pub(super) fn put(
         self: &Arc<Self>,
         key: K,
@@ -222,6 +253,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
         if self.settings.idle_timeout.is_zero() || keep_alive == Some(Duration::ZERO) {
             return;
         }
+
         {
             let mut keys = self.keys.lock();
             let idle = &mut keys.entry(key).or_default().idle;
@@ -234,16 +266,23 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
                 keep_alive,
             });
         }
+
         self.keep_sweeping();
     }
 
     /// Starts the sweep unless it runs.
     pub(super) fn keep_sweeping(self: &Arc<Self>) {
-        if !self.sweeping.load(Relaxed) && !self.sweeping.swap(true, Relaxed) {
+        // It usually runs, and a load costs less than a swap.
+        if self.sweeping.load(Relaxed) {
+            return;
+        }
+        let was_sweeping = self.sweeping.swap(true, Relaxed);
+        if !was_sweeping {
             self.start_sweeping();
         }
     }
 
+    /// Spawns the task that sweeps until nothing is left to close, or the pool is dropped.
     fn start_sweeping(self: &Arc<Self>) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             // The response was read outside a runtime; the next returned connection starts the
@@ -251,9 +290,12 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
             self.sweeping.store(false, Relaxed);
             return;
         };
+
+        // Weak, because the task must not keep the pool and its connections alive.
         let pool = Arc::downgrade(self);
         let dropped = self.dropped.clone();
-        let interval = (self.settings.idle_timeout / 4).max(Duration::from_millis(10));
+        let interval = (self.settings.idle_timeout / 4).max(SWEEP_INTERVAL_MIN);
+
         runtime.spawn(async move {
             while dropped
                 .run_until_cancelled(tokio::time::sleep(interval))

@@ -11,13 +11,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connect::{self, ConnectError, ConnectionCount, Http1Sender};
+use super::connect::{self, ConnectError, Http1Sender};
 use super::dialer::{Dialer, Stream};
-use super::idle_connections::{IdleConnections, Reuse};
+use super::idle_connections::{IdleConnections, Reservation, Reuse};
 use super::pool_settings::{Bounds, Ping, PoolSettings, Protocol};
 use super::pooled_connection::{PooledConnection, Sender};
 use super::request_body::RequestBody;
-use super::shared_connections::Usage;
+use super::shared_connections::{LeasedStream, Usage};
 
 /// The other end of a connection.
 pub(crate) struct Peer<'a> {
@@ -27,6 +27,13 @@ pub(crate) struct Peer<'a> {
     /// A dialer of the mesh, which replaces that of the pool, and the service in the peer's
     /// certificate.
     pub(crate) mesh: Option<(&'a Dialer, &'a str)>,
+}
+
+/// Whether a connection was opened for the request that leases it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    New,
+    Reused,
 }
 
 /// Connections by key, such as an endpoint or a server. Clones share them.
@@ -82,17 +89,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         socket: Option<SocketAddr>,
         bounds: Bounds,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        self.lease_to(
-            key,
-            &Peer {
-                authority,
-                socket,
-                bounds,
-                mesh: None,
-            },
-            false,
-        )
-        .await
+        let peer = Peer {
+            authority,
+            socket,
+            bounds,
+            mesh: None,
+        };
+        let fresh = false;
+        self.lease_to(key, &peer, fresh).await
     }
 
     /// Returns a connection that no request has used. With HTTP/2 it is a shared one.
@@ -107,17 +111,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         socket: Option<SocketAddr>,
         bounds: Bounds,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        self.lease_to(
-            key,
-            &Peer {
-                authority,
-                socket,
-                bounds,
-                mesh: None,
-            },
-            true,
-        )
-        .await
+        let peer = Peer {
+            authority,
+            socket,
+            bounds,
+            mesh: None,
+        };
+        let fresh = true;
+        self.lease_to(key, &peer, fresh).await
     }
 
     /// Returns a connection as [`Self::lease_fresh`] if `fresh`, otherwise as [`Self::lease`].
@@ -130,6 +131,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         if self.settings().protocol == Protocol::Http2 {
             return self.lease_shared(key, peer).await;
         }
+
         let mut found = if fresh {
             Reuse::None
         } else {
@@ -141,43 +143,44 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             found = self.shared.take(key);
         }
         if let Reuse::Ready(sender, keep_alive) = found {
-            return Ok(self.http1(key, sender, keep_alive, true));
+            return Ok(self.http1(key, sender, keep_alive, Origin::Reused));
         }
+
         // Handshakes are boxed, because every call copies its future and few open a connection.
-        let (stream, count, opening) = Box::pin(self.open(key, peer)).await?;
+        let (stream, Reservation { count, opening }) = Box::pin(self.open(key, peer)).await?;
         let sender = Box::pin(connect::http1(stream, peer.authority, count)).await?;
         drop(opening);
-        Ok(self.http1(key, sender, None, false))
+        Ok(self.http1(key, sender, None, Origin::New))
     }
 
+    /// Returns a stream of an HTTP/2 connection. Opens another connection only if the open ones
+    /// are full.
     async fn lease_shared(
         &self,
         key: K,
         peer: &Peer<'_>,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
         let shared = self.shared.shared(key);
-        let pooled = |(sender, stream), reused| PooledConnection {
-            sender: Sender::Http2 { sender, stream },
-            reused,
-        };
         if let Some(leased) = shared.lease() {
-            return Ok(pooled(leased, true));
+            return Ok(Self::http2(leased, Origin::Reused));
         }
-        let _opening = shared.opening.lock().await;
+
+        // Another request may have opened a connection while this one waited for the lock.
+        let _one_at_a_time = shared.opening.lock().await;
         if let Some(leased) = shared.lease() {
-            return Ok(pooled(leased, true));
+            return Ok(Self::http2(leased, Origin::Reused));
         }
-        let (stream, count, opening) = match Box::pin(self.open(key, peer)).await {
+
+        let (stream, Reservation { count, opening }) = match Box::pin(self.open(key, peer)).await {
             Ok(opened) => opened,
-            // The request waits for a stream of an open connection.
+            // At the limit on connections, the request waits for a stream of a full connection.
             Err(error @ ConnectError::Bound { .. }) => {
-                return shared
-                    .lease_any()
-                    .map(|leased| pooled(leased, true))
-                    .ok_or(error);
+                let leased = shared.lease_any().ok_or(error)?;
+                return Ok(Self::http2(leased, Origin::Reused));
             }
             Err(error) => return Err(error),
         };
+
         let usage = Usage::new();
         let sender = Box::pin(connect::http2(
             stream,
@@ -188,42 +191,36 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         ))
         .await?;
         drop(opening);
-        let (leased, surplus) = shared.add(sender, usage);
-        if surplus {
+
+        // The sweep closes a surplus connection once it is idle.
+        let (leased, is_surplus) = shared.add(sender, usage);
+        if is_surplus {
             self.shared.keep_sweeping();
         }
-        Ok(pooled(leased, false))
+        Ok(Self::http2(leased, Origin::New))
     }
 
-    /// Opens a connection within the limits.
-    async fn open(
-        &self,
-        key: K,
-        peer: &Peer<'_>,
-    ) -> Result<(Stream, ConnectionCount, Arc<()>), ConnectError> {
-        let Peer {
-            authority,
-            socket,
-            bounds,
-            mesh,
-        } = *peer;
-        let reached = |(what, max)| ConnectError::Bound {
-            authority: authority.to_owned(),
-            what,
-            max,
-        };
-        let (count, opening) = self.shared.reserve(key, bounds).map_err(reached)?;
+    /// Opens a connection within the limits, without the HTTP handshake.
+    async fn open(&self, key: K, peer: &Peer<'_>) -> Result<(Stream, Reservation), ConnectError> {
+        let reserved = self.shared.reserve(key, peer.bounds);
+        let reservation = reserved.map_err(|limit| ConnectError::Bound {
+            authority: peer.authority.to_owned(),
+            what: limit.what,
+            max: limit.max,
+        })?;
+
         let settings = self.settings();
-        let timeout = bounds.connect_timeout.unwrap_or(settings.connect_timeout);
-        let mesh = mesh.map(|(dialer, service)| dialer.for_service(service));
-        let stream = connect::open(
-            mesh.as_ref().unwrap_or(&settings.dialer),
-            authority,
-            socket,
-            timeout,
-        )
-        .await?;
-        Ok((stream, count, opening))
+        let timeout = peer
+            .bounds
+            .connect_timeout
+            .unwrap_or(settings.connect_timeout);
+        let mesh_dialer = peer
+            .mesh
+            .map(|(dialer, service)| dialer.for_service(service));
+        let dialer = mesh_dialer.as_ref().unwrap_or(&settings.dialer);
+
+        let stream = connect::open(dialer, peer.authority, peer.socket, timeout).await?;
+        Ok((stream, reservation))
     }
 
     fn http1(
@@ -231,7 +228,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         key: K,
         sender: Http1Sender<B>,
         keep_alive: Option<Duration>,
-        reused: bool,
+        origin: Origin,
     ) -> PooledConnection<K, B> {
         PooledConnection {
             sender: Sender::Http1 {
@@ -240,7 +237,15 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
                 pool: Arc::clone(&self.shared),
                 keep_alive,
             },
-            reused,
+            reused: origin == Origin::Reused,
+        }
+    }
+
+    #[inline]
+    fn http2((sender, stream): LeasedStream<B>, origin: Origin) -> PooledConnection<K, B> {
+        PooledConnection {
+            sender: Sender::Http2 { sender, stream },
+            reused: origin == Origin::Reused,
         }
     }
 

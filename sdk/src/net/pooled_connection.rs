@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
-use http::{HeaderMap, HeaderName, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 
@@ -88,12 +88,15 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
             } => {
                 let logs_in = authenticates_connection(request.headers());
                 let mut sent = sender.try_send_request(request).await;
+
                 if let Ok(headers) = sent.as_mut().map(Response::headers_mut) {
+                    // A connection that belongs to one user must not return to the pool.
                     *keep_alive = if logs_in {
                         Some(Duration::ZERO)
                     } else {
                         announced_keep_alive(headers).or(*keep_alive)
                     };
+
                     // RFC 9112 section 6.3: the length does not apply, and would cut the body off
                     // at the next hop.
                     if has_header(headers, &TRANSFER_ENCODING) {
@@ -104,6 +107,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
             }
             Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
         };
+
         sent.map_err(|mut error| SendError {
             request: error.take_message().map(Box::new),
             cause: error.into_error(),
@@ -135,37 +139,45 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
 /// Returns whether the server may serve all later requests of the connection as the user of this
 /// one (RFC 4559 section 6).
 fn authenticates_connection(headers: &HeaderMap) -> bool {
+    has_header(headers, &AUTHORIZATION)
+        && headers
+            .get_all(AUTHORIZATION)
+            .iter()
+            .any(is_connection_login)
+}
+
+/// Returns whether the value of an `Authorization` header logs a user in for the whole connection.
+fn is_connection_login(credentials: &HeaderValue) -> bool {
     /// The beginning of NTLM's first message in Base64. It names no user, and the login continues
     /// on its connection.
     const NTLM_OPENING: &[u8] = b"TlRMTVNTUAABAAAA";
-    has_header(headers, &AUTHORIZATION)
-        && headers.get_all(AUTHORIZATION).iter().any(|value| {
-            let mut words = value.as_bytes().trim_ascii().split(u8::is_ascii_whitespace);
-            let scheme = words.next().unwrap_or_default();
-            ["ntlm", "negotiate", "kerberos"]
-                .iter()
-                .any(|name| scheme.eq_ignore_ascii_case(name.as_bytes()))
-                && !words
-                    .next()
-                    .is_some_and(|token| token.starts_with(NTLM_OPENING))
-        })
+
+    let credentials = credentials.as_bytes().trim_ascii();
+    let mut words = credentials.split(u8::is_ascii_whitespace);
+    let scheme = words.next().unwrap_or_default();
+    let is_connection_scheme = ["ntlm", "negotiate", "kerberos"]
+        .iter()
+        .any(|name| scheme.eq_ignore_ascii_case(name.as_bytes()));
+    if !is_connection_scheme {
+        return false;
+    }
+
+    let token = words.next().unwrap_or_default();
+    !token.starts_with(NTLM_OPENING)
 }
 
 /// Returns how long a connection may be idle by `Keep-Alive: timeout=N`: a second less, and at
 /// least half, because a request that meets the server's close cannot be repeated safely.
 fn announced_keep_alive(headers: &HeaderMap) -> Option<Duration> {
-    let mut parameters = find_header(headers, &KEEP_ALIVE)?
-        .to_str()
-        .ok()?
+    let value = find_header(headers, &KEEP_ALIVE)?.to_str().ok()?;
+    let (_, seconds) = value
         .split([',', ';'])
-        .filter_map(|it| it.split_once('='));
-    let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
+        .filter_map(|parameter| parameter.split_once('='))
+        .find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
     let timeout = Duration::from_secs(seconds.trim().trim_matches('"').parse().ok()?);
-    Some(
-        timeout
-            .saturating_sub(Duration::from_secs(1))
-            .max(timeout / 2),
-    )
+
+    let a_second_less = timeout.saturating_sub(Duration::from_secs(1));
+    Some(a_second_less.max(timeout / 2))
 }
 
 #[cfg(test)]

@@ -9,11 +9,11 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 
-use super::chunk::{Chunk, size_hint};
+use super::chunk::{Chunk, into_bytes, size_hint};
 use super::upload::{SendingBody, Upload};
 
 /// A request body: empty, buffered or streamed.
@@ -52,6 +52,17 @@ struct Buffered {
     trailers: Option<HeaderMap>,
 }
 
+impl Buffered {
+    /// Takes the data, and at the next call the trailers.
+    #[inline]
+    fn next_frame<D>(&mut self) -> Option<Frame<Chunk<D>>> {
+        match self.data.take() {
+            Some(data) => Some(Frame::data(Chunk::Kept(data))),
+            None => self.trailers.take().map(Frame::trailers),
+        }
+    }
+}
+
 impl<B> ReplayBody<B> {
     /// Wraps a body.
     #[must_use]
@@ -74,10 +85,11 @@ impl<B> ReplayBody<B> {
     pub(crate) fn share(&mut self, keep_max: usize) -> Option<Upload<B>> {
         match std::mem::replace(&mut self.0, Content::Empty) {
             Content::Stream(ahead, body) => {
-                self.0 = Content::Sending(SendingBody::new(ahead, body, keep_max))
+                self.0 = Content::Sending(SendingBody::new(ahead, body, keep_max));
             }
             other => self.0 = other,
         }
+
         match &self.0 {
             Content::Sending(body) => Some(body.upload()),
             _ => None,
@@ -121,8 +133,7 @@ impl<B: Body + Unpin> ReplayBody<B> {
     /// # Errors
     /// When the body fails.
     pub async fn keep(self, max: usize) -> Result<Self, B::Error> {
-        let mut moved = || {};
-        self.keep_observed(max, &mut moved).await
+        self.keep_observed(max, &mut || {}).await
     }
 
     /// Buffers a body of a known length of at most `max` bytes, if it is there in one piece.
@@ -130,34 +141,34 @@ impl<B: Body + Unpin> ReplayBody<B> {
         let Content::Stream(ahead, body) = &mut self.0 else {
             return Ok(());
         };
-        if !ahead.is_empty()
-            || body
-                .size_hint()
-                .exact()
-                .is_none_or(|length| length > max as u64)
-        {
+        if !ahead.is_empty() {
             return Ok(());
         }
-        let Poll::Ready(frame) =
-            Pin::new(&mut *body).poll_frame(&mut Context::from_waker(Waker::noop()))?
-        else {
+        let length = body.size_hint().exact();
+        if length.is_none_or(|length| length > max as u64) {
+            return Ok(());
+        }
+
+        // Nothing waits here. The connection polls a pending body again, with its own waker.
+        let mut without_waker = Context::from_waker(Waker::noop());
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(&mut without_waker)? else {
             return Ok(());
         };
+
+        // If more frames follow, the body stays streamed and this frame is sent first.
         let has_ended = frame.is_none() || body.is_end_stream();
-        ahead.extend(
-            frame.map(|frame| frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))),
-        );
+        ahead.extend(frame.map(into_bytes));
         if has_ended {
             self.0 = Content::Buffered(join(std::mem::take(ahead)));
         }
         Ok(())
     }
 
-    /// Buffers a body as [`Self::keep`], and reports each frame.
+    /// Buffers a body as [`Self::keep`], and calls `on_frame` for each frame that arrives.
     pub(crate) async fn keep_observed(
         self,
         max: usize,
-        moved: &mut (dyn FnMut() + Send),
+        on_frame: &mut (dyn FnMut() + Send),
     ) -> Result<Self, B::Error> {
         let Content::Stream(mut ahead, mut body) = self.0 else {
             return Ok(self);
@@ -166,63 +177,65 @@ impl<B: Body + Unpin> ReplayBody<B> {
         if size.lower() > max as u64 {
             return Ok(Self(Content::Stream(ahead, body)));
         }
-        let known = size.exact().is_some();
-        let mut len = ahead
+
+        let has_known_length = size.exact().is_some();
+        let mut bytes_read = ahead
             .iter()
             .filter_map(Frame::data_ref)
             .map(Bytes::len)
             .sum::<usize>();
-        let ended = std::future::poll_fn(|cx| {
-            loop {
-                if body.is_end_stream() {
-                    return Poll::Ready(Ok(true));
-                }
-                match Pin::new(&mut body).poll_frame(cx) {
-                    Poll::Ready(None) => return Poll::Ready(Ok(true)),
+
+        let is_complete = std::future::poll_fn(|cx| {
+            while !body.is_end_stream() {
+                let frame = match Pin::new(&mut body).poll_frame(cx) {
+                    Poll::Ready(Some(Ok(frame))) => frame,
                     Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(error)),
-                    Poll::Ready(Some(Ok(frame))) => {
-                        moved();
-                        // Copies nothing when the data is `Bytes`.
-                        let frame = frame.map_data(|mut data| data.copy_to_bytes(data.remaining()));
-                        len = len.saturating_add(frame.data_ref().map_or(0, Bytes::len));
-                        ahead.push_back(frame);
-                        if len > max {
-                            return Poll::Ready(Ok(false));
-                        }
-                    }
-                    Poll::Pending if known => return Poll::Pending,
+                    Poll::Ready(None) => break,
+                    Poll::Pending if has_known_length => return Poll::Pending,
+                    // A body of unknown length may last as long as the call.
                     Poll::Pending => return Poll::Ready(Ok(false)),
+                };
+                on_frame();
+
+                let frame = into_bytes(frame);
+                bytes_read = bytes_read.saturating_add(frame.data_ref().map_or(0, Bytes::len));
+                ahead.push_back(frame);
+                if bytes_read > max {
+                    return Poll::Ready(Ok(false));
                 }
             }
+            Poll::Ready(Ok(true))
         })
         .await?;
-        Ok(Self(if ended {
-            Content::Buffered(join(ahead))
+
+        if is_complete {
+            Ok(Self(Content::Buffered(join(ahead))))
         } else {
-            Content::Stream(ahead, body)
-        }))
+            // The frames that were read are not lost: they are sent before the rest.
+            Ok(Self(Content::Stream(ahead, body)))
+        }
     }
 }
 
+/// Joins all frames of a body into one piece of data and the trailers.
 fn join(frames: VecDeque<Frame<Bytes>>) -> Buffered {
-    let mut kept = Buffered {
-        data: None,
-        trailers: None,
-    };
     let mut parts = Vec::new();
+    let mut trailers = None;
     for frame in frames {
         match frame.into_data() {
             Ok(data) => parts.push(data),
-            Err(frame) => kept.trailers = frame.into_trailers().ok(),
+            Err(frame) => trailers = frame.into_trailers().ok(),
         }
     }
+
+    // A single part needs no copy.
     parts.retain(|part| !part.is_empty());
-    kept.data = match parts.len() {
+    let data = match parts.len() {
         0 => None,
         1 => parts.pop(),
         _ => Some(parts.concat().into()),
     };
-    kept
+    Buffered { data, trailers }
 }
 
 impl<B: Body + Unpin> Body for ReplayBody<B> {
@@ -235,13 +248,7 @@ impl<B: Body + Unpin> Body for ReplayBody<B> {
     ) -> Poll<Option<Result<Frame<Self::Data>, B::Error>>> {
         match &mut self.get_mut().0 {
             Content::Empty => Poll::Ready(None),
-            Content::Buffered(kept) => {
-                let data = kept.data.take().map(|data| Frame::data(Chunk::Kept(data)));
-                Poll::Ready(
-                    data.or_else(|| kept.trailers.take().map(Frame::trailers))
-                        .map(Ok),
-                )
-            }
+            Content::Buffered(buffered) => Poll::Ready(buffered.next_frame().map(Ok)),
             Content::Stream(ahead, body) => match ahead.pop_front() {
                 Some(frame) => Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept)))),
                 None => Pin::new(body)

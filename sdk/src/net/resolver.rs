@@ -53,8 +53,10 @@ impl Resolver {
     /// # Errors
     /// When there is none, or no server responded in time.
     pub(crate) async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let looked = tokio::time::timeout(TIMEOUT, self.look_up(host, port)).await;
-        let mut found = looked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+        let mut found = tokio::time::timeout(TIMEOUT, self.look_up(host, port))
+            .await
+            .map_err(|_elapsed| io::ErrorKind::TimedOut)??;
+
         found.sort_unstable();
         found.dedup();
         if found.is_empty() {
@@ -87,8 +89,10 @@ impl Resolver {
                 "no DNS server configured",
             ));
         };
-        let looked = tokio::time::timeout(TIMEOUT, hickory::endpoints(hickory, name)).await;
-        looked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+
+        tokio::time::timeout(TIMEOUT, hickory::endpoints(hickory, name))
+            .await
+            .map_err(|_elapsed| io::ErrorKind::TimedOut)?
     }
 }
 
@@ -110,8 +114,8 @@ mod hickory {
 
     use crate::endpoint::Endpoint;
 
-    /// One request to one server; the caller limits the total time.
-    fn options(options: &mut ResolverOpts) {
+    fn set_options(options: &mut ResolverOpts) {
+        // This is the time for one request to one server. The caller limits the total time.
         options.timeout = Duration::from_millis(700);
         // Lookups are repeated because something failed, and a cached response could be the cause.
         options.cache_size = 0;
@@ -119,7 +123,7 @@ mod hickory {
 
     pub(super) fn system() -> Option<TokioResolver> {
         let mut builder = TokioResolver::builder_tokio().ok()?;
-        options(builder.options_mut());
+        set_options(builder.options_mut());
         builder.build().ok()
     }
 
@@ -132,7 +136,7 @@ mod hickory {
         let server = NameServerConfig::new(server.ip(), true, connections.into());
         let config = ResolverConfig::from_name_servers(vec![server]);
         let mut builder = Resolver::builder_with_config(config, TokioRuntimeProvider::default());
-        options(builder.options_mut());
+        set_options(builder.options_mut());
         builder.build().ok()
     }
 
@@ -145,50 +149,61 @@ mod hickory {
         Ok(found.iter().map(|ip| SocketAddr::new(ip, port)).collect())
     }
 
+    /// Returns an endpoint for each SRV record of the best priority whose target has an address.
     pub(super) async fn endpoints(
         resolver: &TokioResolver,
         name: &str,
     ) -> io::Result<Vec<Endpoint>> {
-        let answer = resolver.srv_lookup(name).await.map_err(io::Error::other)?;
-        let mut targets = Vec::new();
+        let response = resolver.srv_lookup(name).await.map_err(io::Error::other)?;
+
+        // A server may add the addresses of the targets, which saves a lookup for each.
+        let mut srv_records = Vec::new();
         let mut addresses: HashMap<String, IpAddr> = HashMap::new();
-        for record in answer.answers().iter().chain(answer.additionals()) {
+        for record in response.answers().iter().chain(response.additionals()) {
             match &record.data {
-                RData::SRV(srv) => targets.push(srv),
-                RData::A(a) => drop(addresses.insert(record.name.to_string(), a.0.into())),
-                RData::AAAA(a) => drop(
-                    addresses
-                        .entry(record.name.to_string())
-                        .or_insert(a.0.into()),
-                ),
+                RData::SRV(srv) => srv_records.push(srv),
+                RData::A(ipv4) => {
+                    addresses.insert(record.name.to_string(), ipv4.0.into());
+                }
+                // IPv4 takes precedence.
+                RData::AAAA(ipv6) => {
+                    let target = record.name.to_string();
+                    addresses.entry(target).or_insert(ipv6.0.into());
+                }
                 _ => {}
             }
         }
-        let best = targets.iter().map(|srv| srv.priority).min();
-        let mut found = Vec::new();
-        for srv in targets.into_iter().filter(|srv| Some(srv.priority) == best) {
+
+        // The lowest number is the best priority (RFC 2782).
+        let best_priority = srv_records.iter().map(|srv| srv.priority).min();
+        srv_records.retain(|srv| Some(srv.priority) == best_priority);
+
+        let mut endpoints = Vec::new();
+        for srv in srv_records {
             let target = srv.target.to_string();
             let ip = match addresses.get(&target) {
                 Some(ip) => Some(*ip),
-                // A target that cannot be resolved must not hide the others.
-                None => resolver
-                    .lookup_ip(&*target)
-                    .await
-                    .ok()
-                    .and_then(|found| found.iter().next()),
+                None => first_address(resolver, &target).await,
             };
+            // A target that cannot be resolved must not hide the others.
             let Some(ip) = ip else { continue };
+
+            // An endpoint with a weight of zero would never be picked.
             let weight = u32::from(srv.weight.max(1));
-            let endpoint =
-                Endpoint::new(&format!("{target}:{}", srv.port), &ip.to_string(), srv.port);
-            found.push(endpoint.weighted(weight, weight));
+            let id = format!("{target}:{}", srv.port);
+            endpoints.push(Endpoint::new(&id, &ip.to_string(), srv.port).weighted(weight, weight));
         }
-        if found.is_empty() {
+
+        if endpoints.is_empty() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 format!("{name} has no SRV record with an address"),
             ));
         }
-        Ok(found)
+        Ok(endpoints)
+    }
+
+    async fn first_address(resolver: &TokioResolver, host: &str) -> Option<IpAddr> {
+        resolver.lookup_ip(host).await.ok()?.iter().next()
     }
 }

@@ -130,16 +130,24 @@ impl<B> SharedConnections<B> {
         (leased, open.len() > 1)
     }
 
-    /// Closes surplus connections that are idle; returns whether there is one left to watch.
+    /// Closes surplus connections that are idle; returns whether a surplus connection is left.
     pub(super) fn sweep(&self) -> bool {
         let mut open = self.open.lock();
-        let mut position = 0;
+
+        // The first connection is no surplus, so it stays however long it is idle.
+        let mut is_first = true;
         open.retain_mut(|connection| {
-            let idle = connection.usage.streams.load(Relaxed) == 0;
-            connection.idle_sweeps = if idle { connection.idle_sweeps + 1 } else { 0 };
-            position += 1;
-            connection.is_usable() && (position == 1 || connection.idle_sweeps < IDLE_SWEEPS)
+            if connection.usage.streams.load(Relaxed) == 0 {
+                connection.idle_sweeps += 1;
+            } else {
+                connection.idle_sweeps = 0;
+            }
+
+            let is_needed = is_first || connection.idle_sweeps < IDLE_SWEEPS;
+            is_first = false;
+            connection.is_usable() && is_needed
         });
+
         open.len() > 1
     }
 }

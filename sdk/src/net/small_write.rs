@@ -26,6 +26,7 @@ pub fn poll_write_joined<W: AsyncWrite + ?Sized>(
     if slices.iter().map(|slice| slice.len()).sum::<usize>() > JOINED_MAX {
         return to.poll_write_vectored(cx, slices);
     }
+
     let mut joined = [0; JOINED_MAX];
     let mut length = 0;
     for slice in slices {

@@ -20,8 +20,8 @@ pub(crate) struct Tasks {
     thread: Option<Arc<RuntimeThread>>,
 }
 
-/// All tasks have one type, because tokio's code for tasks is compiled for each type: an eighth of
-/// the code of this crate.
+/// All tasks have one type, because tokio's code for tasks is compiled for each type. With a type
+/// per task, that would be an eighth of the code of this crate.
 type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A task that has not ended. It keeps its thread alive.
@@ -55,7 +55,8 @@ impl Tasks {
         }
     }
 
-    /// Waits for a future whose sockets, timers and tasks then belong to the thread.
+    /// Polls a future in the context of the thread's runtime, if there is a thread. The sockets,
+    /// timers and tasks that the future creates then belong to that runtime.
     pub(crate) async fn adopt<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
         poll_fn(|cx| {
             let _entered = self.thread.as_ref().map(|thread| thread.handle.enter());

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::address::without_brackets;
 use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
 use crate::error::Error;
@@ -64,39 +65,30 @@ impl TlsOptions {
         })
     }
 
+    /// Builds a configuration from the present content of the files: how the server is verified,
+    /// and the client certificate if there is one.
     fn config(&self) -> Result<ClientConfig, Error> {
-        let failed = |error: &dyn std::fmt::Display| bad(error.to_string());
-        let builder = versions(ring::default_provider()).map_err(|error| failed(&error))?;
+        let builder = versions(ring::default_provider()).map_err(rejected)?;
         let builder = if self.verify {
             builder.with_root_certificates(self.roots()?)
         } else {
+            let verifier = Arc::new(AnyCertificate(ring::default_provider()));
             builder
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(
-                    AnyCertificate(ring::default_provider()),
-                ))
+                .with_custom_certificate_verifier(verifier)
         };
+
         match (&self.client_cert, &self.client_key) {
             (None, None) => Ok(builder.with_no_client_auth()),
-            (Some(cert), Some(key)) => {
-                let chain = certificates(cert)?;
-                let bytes = std::fs::read(key)
-                    .map_err(|error| bad(format!("reading {}: {error}", key.display())))?;
-                let key = PrivateKeyDer::from_pem_slice(&bytes)
-                    .map_err(|_| bad(format!("{} holds no private key in PEM", key.display())))?;
-                builder
-                    .with_client_auth_cert(chain, key)
-                    .map_err(|error| failed(&error))
-            }
-            (Some(_), None) => Err(bad(
-                "a client certificate needs its key (client_key)".to_owned()
-            )),
-            (None, Some(_)) => Err(bad(
-                "a client key needs its certificate (client_cert)".to_owned()
-            )),
+            (Some(cert), Some(key)) => builder
+                .with_client_auth_cert(certificates(cert)?, private_key(key)?)
+                .map_err(rejected),
+            (Some(_), None) => Err(invalid("a client certificate needs its key (client_key)")),
+            (None, Some(_)) => Err(invalid("a client key needs its certificate (client_cert)")),
         }
     }
 
+    /// Builds the configuration with `build`, now and whenever the files have changed.
     fn follow(&self, build: Build) -> Result<Tls, Error> {
         let source = Source::Files(Arc::new(TlsFiles::load(self, build)?));
         Ok(Tls {
@@ -105,33 +97,39 @@ impl TlsOptions {
         })
     }
 
+    /// Returns the trusted CAs: those of `ca_file` and `ca_path`, or without both those of the
+    /// platform.
     fn roots(&self) -> Result<RootCertStore, Error> {
         let mut store = RootCertStore::empty();
         if self.ca_file.is_none() && self.ca_path.is_none() {
             store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             return Ok(store);
         }
+
         let mut files: Vec<PathBuf> = self.ca_file.iter().cloned().collect();
         if let Some(directory) = &self.ca_path {
-            let failed =
-                |error: io::Error| bad(format!("reading {}: {error}", directory.display()));
-            for entry in std::fs::read_dir(directory).map_err(failed)? {
-                files.push(entry.map_err(failed)?.path());
+            let entries = directory.read_dir();
+            for entry in entries.map_err(|error| unreadable(directory, &error))? {
+                let entry = entry.map_err(|error| unreadable(directory, &error))?;
+                files.push(entry.path());
             }
         }
+
         for file in files.iter().filter(|file| file.is_file()) {
             for certificate in certificates(file)? {
                 store
                     .add(certificate)
-                    .map_err(|error| bad(format!("{}: {error}", file.display())))?;
+                    .map_err(|error| invalid(format!("{}: {error}", file.display())))?;
             }
         }
+
+        // Without a CA every handshake would fail, with an error that names no file.
         if store.is_empty() {
             let files: Vec<String> = files
                 .iter()
                 .map(|file| file.display().to_string())
                 .collect();
-            return Err(bad(format!("no trusted CA in: {}", files.join(", "))));
+            return Err(invalid(format!("no trusted CA in: {}", files.join(", "))));
         }
         Ok(store)
     }
@@ -141,30 +139,44 @@ fn server_name(name: Option<&str>) -> Result<Option<ServerName<'static>>, Error>
     let Some(name) = name.filter(|name| !name.is_empty()) else {
         return Ok(None);
     };
-    let parsed = ServerName::try_from(name.to_owned());
-    parsed
-        .map(Some)
-        .map_err(|_| bad(format!("{name:?} is neither a DNS name nor an address")))
+    let parsed = ServerName::try_from(name.to_owned()).map_err(|_invalid_name| {
+        invalid(format!("{name:?} is neither a DNS name nor an address"))
+    })?;
+    Ok(Some(parsed))
 }
 
-fn bad(reason: String) -> Error {
+fn invalid(reason: impl Into<String>) -> Error {
     Error::Config {
         setting: "tls",
-        reason,
+        reason: reason.into(),
     }
 }
 
+/// Returns the error for settings that rustls does not accept.
+fn rejected(error: rustls::Error) -> Error {
+    invalid(error.to_string())
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Error {
+    invalid(format!("reading {}: {error}", path.display()))
+}
+
+fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
+    let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+    PrivateKeyDer::from_pem_slice(&bytes)
+        .map_err(|_not_a_key| invalid(format!("{} holds no private key in PEM", path.display())))
+}
+
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let bytes =
-        std::fs::read(path).map_err(|error| bad(format!("reading {}: {error}", path.display())))?;
+    let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
     parse_certificates(&bytes, &path.display().to_string())
 }
 
 fn parse_certificates(pem: &[u8], name: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|error| bad(format!("{name} is not PEM: {error}")))?;
+    let found = found.map_err(|error| invalid(format!("{name} is not PEM: {error}")))?;
     if found.is_empty() {
-        return Err(bad(format!("{name} holds no certificate in PEM")));
+        return Err(invalid(format!("{name} holds no certificate in PEM")));
     }
     Ok(found)
 }
@@ -226,31 +238,34 @@ impl Tls {
         identity: Option<&str>,
         name: Option<&str>,
     ) -> Result<Self, Error> {
-        let failed = |error: rustls::Error| bad(error.to_string());
-        let mut roots = if ca.is_some() {
-            RootCertStore::empty()
-        } else {
-            TlsOptions::default().roots()?
+        let roots = match ca {
+            Some(pem) => {
+                let mut roots = RootCertStore::empty();
+                for certificate in parse_certificates(pem.as_bytes(), "the CA")? {
+                    roots.add(certificate).map_err(rejected)?;
+                }
+                roots
+            }
+            // The default options trust the platform's CAs.
+            None => TlsOptions::default().roots()?,
         };
-        if let Some(ca) = ca {
-            parse_certificates(ca.as_bytes(), "the CA")?
-                .into_iter()
-                .try_for_each(|one| roots.add(one))
-                .map_err(failed)?;
-        }
         let builder = versions(ring::default_provider())
-            .map_err(failed)?
+            .map_err(rejected)?
             .with_root_certificates(roots);
+
         let config = match identity.map(str::as_bytes) {
             None => builder.with_no_client_auth(),
             Some(pem) => {
+                // Each parser skips the sections of the other kind.
                 let key = PrivateKeyDer::from_pem_slice(pem)
-                    .map_err(|error| bad(format!("the client key: {error}")))?;
+                    .map_err(|error| invalid(format!("the client key: {error}")))?;
+                let chain = parse_certificates(pem, "the client certificate")?;
                 builder
-                    .with_client_auth_cert(parse_certificates(pem, "the client certificate")?, key)
-                    .map_err(failed)?
+                    .with_client_auth_cert(chain, key)
+                    .map_err(rejected)?
             }
         };
+
         Ok(Self {
             source: Source::Fixed(Arc::new(config)),
             server_name: server_name(name)?,
@@ -312,19 +327,18 @@ impl Tls {
                 let host = authority
                     .rsplit_once(':')
                     .map_or(authority, |(host, _)| host);
-                let bare = host
-                    .strip_prefix('[')
-                    .and_then(|rest| rest.strip_suffix(']'))
-                    .unwrap_or(host);
-                ServerName::try_from(bare.to_owned())
+                ServerName::try_from(without_brackets(host).to_owned())
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?
             }
         };
+
         let config = match self.source.clone() {
+            // Looking for changed files blocks on the file system.
             Source::Files(files) => tokio::task::spawn_blocking(move || files.current()).await?,
             Source::Fixed(config) => config,
             Source::Mesh(service, config) => Arc::new(config(&service)?),
         };
+
         TlsConnector::from(config).connect(name, stream).await
     }
 }

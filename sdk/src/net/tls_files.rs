@@ -61,19 +61,24 @@ impl TlsFiles {
     pub(super) fn current(&self) -> Arc<ClientConfig> {
         let mut loaded = self.loaded.lock();
         let versions = versions(&self.options);
-        if versions != loaded.versions {
-            match (self.build)(&self.options).map_err(|error| chain(&error)) {
-                Ok(config) => {
-                    info!("TLS files changed; new connections use them");
-                    // Its session cache is empty, so no session of the old certificate is resumed.
-                    *loaded = Loaded {
-                        config: Arc::new(config),
-                        versions,
-                        failure: None,
-                    };
-                }
-                Err(error) if loaded.failure.as_ref() == Some(&error) => {}
-                Err(error) => {
+        if versions == loaded.versions {
+            return Arc::clone(&loaded.config);
+        }
+
+        match (self.build)(&self.options) {
+            Ok(config) => {
+                info!("TLS files changed; new connections use them");
+                // Its session cache is empty, so no session of the old certificate is resumed.
+                *loaded = Loaded {
+                    config: Arc::new(config),
+                    versions,
+                    failure: None,
+                };
+            }
+            Err(error) => {
+                // Each handshake tries the files again, but the same failure is logged only once.
+                let error = chain(&error);
+                if loaded.failure.as_ref() != Some(&error) {
                     warn!(
                         error,
                         "could not use the changed TLS files; keeping the previous ones"
@@ -82,6 +87,7 @@ impl TlsFiles {
                 }
             }
         }
+
         Arc::clone(&loaded.config)
     }
 }
@@ -89,19 +95,20 @@ impl TlsFiles {
 /// Returns the versions of all files. One that cannot be examined has none; reading it then reports
 /// the reason.
 fn versions(options: &TlsOptions) -> Vec<Option<Version>> {
-    let entries = options
-        .ca_path
-        .iter()
-        .filter_map(|directory| directory.read_dir().ok())
-        .flatten()
-        .flatten();
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    paths.sort();
+    let mut in_ca_path: Vec<PathBuf> = Vec::new();
+    if let Some(directory) = &options.ca_path
+        && let Ok(entries) = directory.read_dir()
+    {
+        in_ca_path.extend(entries.flatten().map(|entry| entry.path()));
+    }
+    // A directory lists its files in any order, and versions are compared by position.
+    in_ca_path.sort();
+
     let named = [&options.ca_file, &options.client_cert, &options.client_key];
     named
         .into_iter()
         .flatten()
-        .chain(&paths)
+        .chain(&in_ca_path)
         .map(|path| version(path))
         .collect()
 }

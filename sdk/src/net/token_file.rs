@@ -55,6 +55,7 @@ impl TokenFile {
             .map(|token| String::from_utf8_lossy(token.as_bytes()).into_owned())
     }
 
+    /// Reads the file again, and returns the latest token as a header value.
     pub(crate) fn header(&self) -> Option<HeaderValue> {
         let mut state = self.state.lock();
         let read = if self.is_followed {
@@ -62,6 +63,8 @@ impl TokenFile {
         } else {
             Ok(None)
         };
+
+        // Every request reads the file, so only the first of several failures in a row is logged.
         let was_failing = std::mem::replace(&mut state.is_failing, read.is_err());
         let path = self.path.display();
         match read {
@@ -74,21 +77,29 @@ impl TokenFile {
             }
             Ok(_) | Err(_) => {}
         }
+
         state.token.clone()
     }
 }
 
+/// Reads the token of a file; none if the file is empty.
 fn read(path: &Path) -> io::Result<Option<HeaderValue>> {
+    const BYTE_ORDER_MARK: char = '\u{feff}';
+
     let text = std::fs::read_to_string(path)?;
-    let mut token =
-        HeaderValue::from_str(text.trim_start_matches('\u{feff}').trim()).map_err(|_| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                "expected one line with the secret of a token",
-            )
-        })?;
+    let secret = text.trim_start_matches(BYTE_ORDER_MARK).trim();
+    if secret.is_empty() {
+        return Ok(None);
+    }
+
+    let mut token = HeaderValue::from_str(secret).map_err(|_invalid_character| {
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            "expected one line with the secret of a token",
+        )
+    })?;
     token.set_sensitive(true);
-    Ok(Some(token).filter(|token| !token.is_empty()))
+    Ok(Some(token))
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::chunk::{Chunk, size_hint};
+use super::chunk::{Chunk, into_bytes, size_hint};
 
 /// The caller of a request stopped sending its body before a response arrived. The endpoint is not
 /// at fault.
@@ -102,7 +102,8 @@ impl<B> SendingBody<B> {
 }
 
 impl<B: Body + Unpin> SendingBody<B> {
-    /// Reads the next frame.
+    /// Reads the next frame for the connection. Records the progress for the call, and keeps a copy
+    /// of the frame while the request may still be repeated.
     pub(super) fn poll(
         &self,
         cx: &mut Context<'_>,
@@ -112,19 +113,20 @@ impl<B: Body + Unpin> SendingBody<B> {
             state.keep(&frame);
             return Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept))));
         }
+
         let polled = match &mut state.body {
             Some(body) => Pin::new(body).poll_frame(cx),
+            // A body that ends early would break the response that refused it.
             None if state.reclaimed => Poll::Pending,
             None => return Poll::Ready(None),
         };
-        if polled.is_pending()
-            && !state
-                .waker
-                .as_ref()
-                .is_some_and(|waker| waker.will_wake(cx.waker()))
-        {
-            state.waker = Some(cx.waker().clone());
+
+        // If the call takes the body away, the call has to wake the connection in its place.
+        if polled.is_pending() {
+            state.remember_waker(cx.waker());
         }
+
+        // If no response arrives, the step and its time tell the call which side is at fault.
         state.step = match &polled {
             Poll::Pending => Step::Waiting,
             Poll::Ready(None) => Step::Ended,
@@ -134,12 +136,12 @@ impl<B: Body + Unpin> SendingBody<B> {
         if polled.is_ready() {
             state.moved_at = Some(Instant::now());
         }
+
         polled.map_ok(|frame| {
             if state.room.is_none() {
                 return frame.map_data(Chunk::Own);
             }
-            // Copies nothing when the data is `Bytes`.
-            let frame = frame.map_data(|mut data| data.copy_to_bytes(data.remaining()));
+            let frame = into_bytes(frame);
             state.keep(&frame);
             frame.map_data(Chunk::Kept)
         })
@@ -147,19 +149,21 @@ impl<B: Body + Unpin> SendingBody<B> {
 
     pub(super) fn is_end_stream(&self) -> bool {
         let state = self.0.lock();
-        state.ahead.is_empty()
-            && state
-                .body
-                .as_ref()
-                .map_or(!state.reclaimed, Body::is_end_stream)
+        if !state.ahead.is_empty() {
+            return false;
+        }
+        match &state.body {
+            Some(body) => body.is_end_stream(),
+            None => !state.reclaimed,
+        }
     }
 
     pub(super) fn size_hint(&self) -> SizeHint {
         let state = self.0.lock();
-        state.body.as_ref().map_or_else(
-            || SizeHint::with_exact(0),
-            |body| size_hint(&state.ahead, body),
-        )
+        match &state.body {
+            Some(body) => size_hint(&state.ahead, body),
+            None => SizeHint::with_exact(0),
+        }
     }
 }
 
@@ -167,21 +171,39 @@ impl<B> Drop for SendingBody<B> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.released = true;
-        let unneeded = if state.settled {
-            state.body.take()
-        } else {
-            None
-        };
+        let unneeded = state.take_unneeded_body();
+
+        // Dropping the body runs code of the application, so the lock is released first.
         drop(state);
         drop(unneeded);
     }
 }
 
 impl<B> State<B> {
+    #[inline]
+    fn remember_waker(&mut self, waker: &Waker) {
+        let is_current = self.waker.as_ref().is_some_and(|old| old.will_wake(waker));
+        if !is_current {
+            self.waker = Some(waker.clone());
+        }
+    }
+
+    /// Takes the body if neither the connection nor a repetition will read it.
+    #[inline]
+    fn take_unneeded_body(&mut self) -> Option<B> {
+        if self.released && self.settled {
+            self.body.take()
+        } else {
+            None
+        }
+    }
+
+    /// Keeps a copy of a frame that is sent. Once the body is too long, frees the copied data.
     fn keep(&mut self, frame: &Frame<Bytes>) {
         let Some(room) = self.room else { return };
         let length = frame.data_ref().map_or(0, Bytes::len);
         self.room = room.checked_sub(length);
+
         if self.room.is_none() {
             self.kept = Vec::new();
         } else if let Some(data) = frame.data_ref() {
@@ -216,11 +238,9 @@ impl<B> Upload<B> {
         state.room = None;
         state.kept = Vec::new();
         state.kept_trailers = None;
-        let unneeded = if state.released {
-            state.body.take()
-        } else {
-            None
-        };
+        let unneeded = state.take_unneeded_body();
+
+        // Dropping the body runs code of the application, so the lock is released first.
         drop(state);
         drop(unneeded);
     }
@@ -229,15 +249,21 @@ impl<B> Upload<B> {
     /// failed.
     pub(super) fn reclaim(&self) -> Option<Reclaimed<B>> {
         let mut state = self.0.lock();
-        state.room.filter(|_| state.step != Step::Failed)?;
-        let data =
-            Some(Bytes::from(std::mem::take(&mut state.kept))).filter(|data| !data.is_empty());
-        let trailers = state
-            .kept_trailers
-            .take()
-            .map(|trailers| Frame::trailers(*trailers));
-        let mut frames: VecDeque<_> = data.map(Frame::data).into_iter().chain(trailers).collect();
+        if state.room.is_none() || state.step == Step::Failed {
+            return None;
+        }
+
+        // What was sent comes first, then what was read ahead and not sent yet.
+        let mut frames = VecDeque::new();
+        let sent = Bytes::from(std::mem::take(&mut state.kept));
+        if !sent.is_empty() {
+            frames.push_back(Frame::data(sent));
+        }
+        if let Some(trailers) = state.kept_trailers.take() {
+            frames.push_back(Frame::trailers(*trailers));
+        }
         frames.append(&mut state.ahead);
+
         let body = state.body.take()?;
         state.reclaimed = true;
         Some(Reclaimed {
@@ -250,12 +276,15 @@ impl<B> Upload<B> {
 impl<B> Drop for Upload<B> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        let waiting = if std::mem::take(&mut state.reclaimed) {
+        let was_reclaimed = std::mem::take(&mut state.reclaimed);
+        let waiting = if was_reclaimed {
             state.waker.take()
         } else {
             None
         };
         drop(state);
+
+        // The connection of a reclaimed body has waited for this, and may end its request.
         if let Some(connection) = waiting {
             connection.wake();
         }
