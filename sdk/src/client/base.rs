@@ -48,54 +48,33 @@ impl Base {
     /// # Errors
     /// [`Error::Config`] when a setting cannot be used.
     pub(super) fn new(config: ClientBuilder) -> Result<Self, Error> {
-        let servers = config.check()?;
-        let dialer = config.dialer_to(&servers)?;
-        let token = config
-            .token
-            .as_deref()
-            .map(|text| secret("token", text))
-            .transpose()?;
-        let authorization = config
-            .authorization
-            .as_deref()
-            .map(|text| secret("authorization", text))
-            .transpose()?;
-        let encrypted = servers.iter().any(Address::is_https);
-        let transport = TransportSettings {
-            servers,
-            token,
-            authorization,
-            connect_timeout: config.connect_timeout,
-            // Connections with TLS always use HTTP/1.1.
-            multiplex: config.multiplex_waits && !encrypted,
-            dialer,
-            #[cfg(feature = "dns")]
-            name_server: config.name_server,
+        let transport = transport_settings(&config)?;
+        let tasks = watch_tasks(&config)?;
+        let login = match &config.login {
+            Some((auth_method, file)) => Some(Arc::new(Login::new(auth_method, file)?)),
+            None => None,
         };
-        let mut tasks = Tasks::default();
-        if config.watch_thread.unwrap_or(config.dialer.is_network()) {
-            let failed = |error| Error::Config {
-                setting: "watch_thread",
-                reason: format!("could not be started: {error}"),
-            };
-            tasks = tasks.on_new_thread("callboard-watch").map_err(failed)?;
-        }
-        let login = config
-            .login
-            .as_ref()
-            .map(|(method, file)| Login::new(method, file).map(Arc::new))
-            .transpose()?;
-        let requests = Transport::new(transport.clone())?
+
+        // The settings and the login are kept, because the heartbeat thread builds its own
+        // transport from them.
+        let shared_transport = Transport::new(transport.clone())?
             .with_tokens(config.token_file.clone(), login.clone())
             .driven_by(tasks.clone());
-        let api = Arc::new(Api::new(requests, &api_settings(&config)));
+        let api = Arc::new(Api::new(shared_transport, &api_settings(&config)));
         let settings = RegistrySettings {
             wait: config.wait,
             stale_reads: config.stale_reads,
             backoff: config.backoff,
             follow_max: config.watches_max,
         };
+
+        // Summaries and the certificate share the caller's name. A registration may set it later.
         let traffic = Arc::new(Traffic::new(config.caller.clone()));
+        let identity = Arc::new(CallerIdentity {
+            name: Arc::clone(&traffic.caller),
+            ..CallerIdentity::default()
+        });
+
         Ok(Self {
             #[cfg(feature = "dns")]
             dns: config.dns.clone().map(|(domain, server)| DnsSource {
@@ -105,10 +84,7 @@ impl Base {
             registry: RegistryHandle::new(api, settings, tasks),
             transport,
             login,
-            identity: Arc::new(CallerIdentity {
-                name: Arc::clone(&traffic.caller),
-                ..CallerIdentity::default()
-            }),
+            identity,
             traffic,
             config,
             probe_budget: Arc::new(ProbeBudget::new(PROBES_MAX, Clock::process())),
@@ -122,8 +98,52 @@ impl Base {
         self.config
             .cache_dir
             .as_deref()
-            .map(|folder| Store::new(folder, datacenter, name))
+            .map(|directory| Store::new(directory, datacenter, name))
     }
+}
+
+/// Validates the settings, and returns those that say how the servers are reached.
+fn transport_settings(config: &ClientBuilder) -> Result<TransportSettings, Error> {
+    let servers = config.check()?;
+    let dialer = config.dialer_to(&servers)?;
+
+    let token = match &config.token {
+        Some(text) => Some(secret("token", text)?),
+        None => None,
+    };
+    let authorization = match &config.authorization {
+        Some(text) => Some(secret("authorization", text)?),
+        None => None,
+    };
+
+    // Connections with TLS always use HTTP/1.1.
+    let multiplex = config.multiplex_waits && !servers.iter().any(Address::is_https);
+
+    Ok(TransportSettings {
+        servers,
+        token,
+        authorization,
+        connect_timeout: config.connect_timeout,
+        multiplex,
+        dialer,
+        #[cfg(feature = "dns")]
+        name_server: config.name_server,
+    })
+}
+
+/// Returns where watches run: on a new thread, or on the runtime that starts them.
+fn watch_tasks(config: &ClientBuilder) -> Result<Tasks, Error> {
+    let tasks = Tasks::default();
+    if !config.watch_thread.unwrap_or(config.dialer.is_network()) {
+        return Ok(tasks);
+    }
+
+    tasks
+        .on_new_thread("callboard-watch")
+        .map_err(|error| Error::Config {
+            setting: "watch_thread",
+            reason: format!("could not be started: {error}"),
+        })
 }
 
 pub(super) fn api_settings(config: &ClientBuilder) -> ApiSettings {
@@ -137,7 +157,7 @@ pub(super) fn api_settings(config: &ClientBuilder) -> ApiSettings {
 /// Builds a header value that is never logged.
 pub(super) fn secret(setting: &'static str, text: &str) -> Result<HeaderValue, Error> {
     let reason = "contains characters that are not allowed in a header";
-    let mut value = HeaderValue::from_str(text).map_err(|_| Error::Config {
+    let mut value = HeaderValue::from_str(text).map_err(|_invalid_character| Error::Config {
         setting,
         reason: reason.into(),
     })?;

@@ -38,16 +38,18 @@ impl Client {
     ) -> Result<UserEvent, Error> {
         let api = self.api();
         let mut path = format!("/v1/event/fire/{}?", escape(name));
-        for (name, value) in [
+        for (parameter, pattern) in [
             ("node", &filter.node),
             ("service", &filter.service),
             ("tag", &filter.tag),
         ] {
-            if !value.is_empty() {
-                let _ = write!(path, "&{name}={}", escape(value));
+            if !pattern.is_empty() {
+                let _ = write!(path, "&{parameter}={}", escape(pattern));
             }
         }
         let target = api.target(path.trim_end_matches('?'), &ReadOptions::default());
+
+        // A request that is sent twice would fire two events.
         let (doing, response) = api
             .call(&Method::PUT, &target, payload.into(), Idempotency::Unsafe)
             .await?;

@@ -1,34 +1,28 @@
-//! The client handle: starts watches, balancers and registrations, and shuts them down.
+//! The client handle: starts watches and balancers, and shuts down everything that the client has
+//! started.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio_util::sync::DropGuard;
-use tracing::warn;
 
-use super::base::{Base, api_settings};
+use super::base::Base;
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{
-    CallSource, CallStats, CallTotals, CallerIdentity, Declarations, HttpService, HttpSettings,
-    RulesWatch, ServiceCallStats, ServiceRules,
+    CallTotals, Declarations, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules,
 };
+use crate::catalog::Snapshot;
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::name::Selector;
 use crate::net::{RequestBody, Tasks};
-use crate::registration::{Registered, RegistrationContext, Service};
-use crate::registry::{Api, HeldPresence, Owner, Presence, RegistryHandle, Transport};
+use crate::registry::{Api, Presence, RegistryHandle};
 use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
 use crate::watch::{Listing, Watch, WatchHandle, WatchView};
-
-/// Timeout for opening a heartbeat connection. Short, so that the next attempt follows soon where
-/// packets are dropped.
-const HEARTBEAT_CONNECT_MAX: Duration = Duration::from_secs(1);
 
 /// The minimum time for which a service stays watched after its last handle is dropped.
 const RECENT: Duration = Duration::from_secs(30);
@@ -38,118 +32,34 @@ const RECENT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Client {
     pub(super) base: Arc<Base>,
-    started: Arc<Started>,
+    pub(super) started: Arc<Started>,
     /// The results of [`Self::service`], by lower-case name.
     pub(super) services: Arc<Mutex<HashMap<String, ServiceClient>>>,
 }
 
 /// The tasks and watches that a client has started. They end with the last clone of the client.
 #[derive(Default)]
-struct Started {
-    // Set by the first registration or session: the thread that sends heartbeats, over its own
-    // connections.
-    heartbeats: OnceLock<Option<(Tasks, Arc<Api>)>>,
-    presence: Presence,
-    watched: WatchedServices,
-    // The guard ends the task.
+pub(super) struct Started {
+    /// Set by the first registration or session; none if heartbeats have no thread of their own.
+    pub(super) heartbeats: OnceLock<Option<HeartbeatThread>>,
+    pub(super) presence: Presence,
+    pub(super) watched: WatchedServices,
+    /// The guard ends the task.
     rules: OnceLock<(Arc<RulesWatch>, DropGuard)>,
-    // Ends the task that sends traffic summaries, which starts with the first watch.
+    /// Ends the task that sends traffic summaries, which starts with the first watch.
     traffic: OnceLock<DropGuard>,
-    // Ends the task that obtains the certificate for calls into the mesh.
+    /// Ends the task that obtains the certificate for calls into the mesh.
     #[cfg(feature = "tls")]
-    certificate: OnceLock<DropGuard>,
-    // The rules that calls follow, by watch and settings.
-    followed: Mutex<HashMap<(Key, String), Arc<ServiceRules>>>,
+    pub(super) certificate: OnceLock<DropGuard>,
+    /// The rules that calls follow, by watch and settings.
+    pub(super) service_rules: Mutex<HashMap<(Key, String), Arc<ServiceRules>>>,
 }
 
-/// A client as its balancers hold it.
-struct Calls {
-    client: Client,
-    /// Runs the watch of the rules if the client has no thread, because an adapter may be built
-    /// outside of a runtime.
-    runtime: Option<Handle>,
-    /// Whether calls use mutual TLS where an instance declares it.
-    follows_mesh: bool,
-    /// Keeps alive what the balancer kept before.
-    _original: Balancer,
-}
-
-impl CallSource for Calls {
-    fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>> {
-        let Self {
-            client, runtime, ..
-        } = self;
-        if !client.base.config.follow_rules {
-            return None;
-        }
-        let _runtime = runtime.as_ref().map(Handle::enter);
-        let snapshot = balancer.snapshot();
-        let settings = balancer.settings();
-        let listing = client.started.watched.listing_of(balancer);
-        let key = (
-            (listing, snapshot.service().to_ascii_lowercase()),
-            format!("{settings:?}"),
-        );
-        let follow = || {
-            client
-                .rules()
-                .follow(snapshot.service(), settings.clone(), listing)
-        };
-        Some(Arc::clone(
-            client
-                .started
-                .followed
-                .lock()
-                .entry(key)
-                .or_insert_with(follow),
-        ))
-    }
-
-    fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error> {
-        let _runtime = self.runtime.as_ref().map(Handle::enter);
-        self.client.balancer_in(
-            balancer.snapshot().service(),
-            balancer.settings().clone(),
-            Listing::Mesh,
-        )
-    }
-
-    fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>> {
-        let Client { base, started, .. } = &self.client;
-        // Over the endpoints of the mesh, an application opens TLS itself.
-        if !cfg!(feature = "tls")
-            || !self.follows_mesh
-            || started.watched.listing_of(balancer) == Listing::Mesh
-        {
-            return None;
-        }
-        #[cfg(feature = "tls")]
-        started.certificate.get_or_init(|| {
-            let _runtime = self.runtime.as_ref().map(Handle::enter);
-            let end = base.registry.shutdown().child_token();
-            base.registry
-                .tasks()
-                .spawn_until(&end, super::own_certificate::obtain(Arc::clone(base)));
-            end.drop_guard()
-        });
-        Some(Arc::clone(&base.identity))
-    }
-
-    fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {
-        self.client
-            .started
-            .watched
-            .call_stats(balancer, &self.client.base)
-    }
-}
-
-impl Owner for Client {
-    fn session_presence(&self) -> Option<HeldPresence> {
-        self.base
-            .config
-            .session_presence
-            .then(|| self.hold_presence())?
-    }
+/// The thread that sends heartbeats, with its own connections. It is not the thread of the watches,
+/// so that decoding a large catalog delays no heartbeat.
+pub(super) struct HeartbeatThread {
+    pub(super) tasks: Tasks,
+    pub(super) api: Arc<Api>,
 }
 
 impl Client {
@@ -180,93 +90,6 @@ impl Client {
         &self.base.retry_budget
     }
 
-    /// Registers an instance and keeps the registration correct until the guard is drained or
-    /// dropped.
-    ///
-    /// # Errors
-    /// [`Error::Status`] when the registry refuses it (4xx), [`Error::NotRegistered`] when it was
-    /// not confirmed within [`Service::patience`]. The registration is cancelled then.
-    pub async fn register(&self, service: Service) -> Result<Registered, Error> {
-        self.base.registry.ensure_open()?;
-        let config = &self.base.config;
-        self.base
-            .traffic
-            .caller
-            .get_or_init(|| service.name().to_owned());
-        let heartbeats = self
-            .started
-            .heartbeats
-            .get_or_init(|| self.start_heartbeats())
-            .as_ref();
-        let started = Arc::downgrade(&self.started);
-        let key = (Listing::Plain, service.name().to_ascii_lowercase());
-        let context = RegistrationContext {
-            api: heartbeats.map_or(self.api(), |(_, api)| api).clone(),
-            backoff: config.backoff,
-            audit_every: config.audit_every,
-            tasks: self.base.registry.tasks().on_current_runtime(),
-            shutdown: self.base.registry.shutdown(),
-            thread: heartbeats.map(|(thread, _)| thread),
-            presence: service
-                .ttl
-                .and_then(|_| self.hold_presence())
-                .map(|held| held.id),
-            find_watch: Box::new(move || {
-                let handle = started.upgrade()?.watched.find(&key)?;
-                Some(handle.shared.clone())
-            }),
-            node: config.node.as_ref().map(|(name, _)| name.clone()),
-            silence_max: config.wait + config.wait / 16 + config.request_timeout,
-        };
-        crate::registration::register(context, service).await
-    }
-
-    /// Returns a share of the presence, which the first share opens; none if the registry is not
-    /// reached by a network.
-    fn hold_presence(&self) -> Option<HeldPresence> {
-        if !self.base.config.dialer.is_network() {
-            return None;
-        }
-        let heartbeats = self
-            .started
-            .heartbeats
-            .get_or_init(|| self.start_heartbeats())
-            .as_ref();
-        let api = heartbeats.map_or(self.api(), |(_, api)| api).clone();
-        let (id, task) = self.started.presence.share(api.clone());
-        let tasks = heartbeats
-            .map_or(self.base.registry.tasks(), |(thread, _)| thread)
-            .clone();
-        if let Some(task) = task {
-            tasks.spawn(task);
-        }
-        Some(HeldPresence { id, api, tasks })
-    }
-
-    /// Starts the heartbeat thread; none if heartbeats are sent from the application's runtime. It
-    /// is not the thread of the watches, so that decoding a large catalog delays no heartbeat.
-    fn start_heartbeats(&self) -> Option<(Tasks, Arc<Api>)> {
-        let config = &self.base.config;
-        if !config.beat_thread.unwrap_or(config.dialer.is_network()) {
-            return None;
-        }
-        let mut settings = self.base.transport.clone();
-        settings.connect_timeout = settings.connect_timeout.min(HEARTBEAT_CONNECT_MAX);
-        let transport = Transport::new(settings)
-            .ok()?
-            .with_tokens(config.token_file.clone(), self.base.login.clone());
-        match self.base.registry.tasks().on_new_thread("callboard-beat") {
-            Ok(thread) => Some((thread, Arc::new(Api::new(transport, &api_settings(config))))),
-            Err(error) => {
-                warn!(
-                    error = %error,
-                    "could not start the heartbeat thread; heartbeats use the application's runtime"
-                );
-                None
-            }
-        }
-    }
-
     /// Watches a service. All watches and balancers of one service share one task.
     ///
     /// # Errors
@@ -277,24 +100,17 @@ impl Client {
 
     pub(super) fn watch_in(&self, service: &str, listing: Listing) -> Result<Watch, Error> {
         let (key, handle) = self.watch_handle(service, listing)?;
-        if self.started.watched.keep_recent(&key, &handle) {
-            let started = Arc::downgrade(&self.started);
-            let expire = async move {
-                loop {
-                    tokio::time::sleep(RECENT).await;
-                    if started
-                        .upgrade()
-                        .is_none_or(|started| started.watched.expire(&key))
-                    {
-                        return;
-                    }
-                }
-            };
+
+        // The watch outlives its last handle for a while, so that its statistics are not lost.
+        let needs_expiry = self.started.watched.keep_recent(&key, &handle);
+        if needs_expiry {
+            let expiry = expire_when_unused(Arc::downgrade(&self.started), key);
             self.base
                 .registry
                 .tasks()
-                .spawn_until(&handle.ended, expire);
+                .spawn_until(&handle.ended, expiry);
         }
+
         Ok(Watch::new(handle))
     }
 
@@ -322,9 +138,12 @@ impl Client {
         settings.check()?;
         let selector = Selector::parse(service)?;
         let (key, handle) = self.watch_handle(&selector.service, listing)?;
+
+        // The subset of this client depends on its place among the clients of the service.
         if settings.subset.is_some() {
             join_group(&self.base, &key.1, &handle);
         }
+
         let balancer = handle.balancer(selector.narrow(settings));
         self.started.watched.keep(key, handle);
         Ok(self.adopt(balancer))
@@ -361,41 +180,8 @@ impl Client {
         } else {
             Listing::Plain
         };
-        Ok(HttpService::with(
-            self.balancer_in(service, settings.into(), listing)?,
-            http,
-            budget,
-        ))
-    }
-
-    /// Makes calls over a balancer follow this client's rules and count in its metrics.
-    pub(crate) fn adopt(&self, balancer: Balancer) -> Balancer {
-        self.own_calls(balancer, true)
-    }
-
-    /// Returns a balancer as [`Self::balancer`], whose calls stay in plaintext when an instance
-    /// declares mutual TLS.
-    ///
-    /// # Errors
-    /// As [`Self::watch`].
-    pub fn plaintext_balancer(
-        &self,
-        service: &str,
-        settings: impl Into<BalancerSettings>,
-    ) -> Result<Balancer, Error> {
-        Ok(self.own_calls(self.balancer(service, settings)?, false))
-    }
-
-    fn own_calls(&self, balancer: Balancer, follows_mesh: bool) -> Balancer {
-        let client = self.clone();
-        let runtime = Handle::try_current().ok();
-        let source: Box<dyn CallSource> = Box::new(Calls {
-            client,
-            runtime,
-            follows_mesh,
-            _original: balancer.clone(),
-        });
-        balancer.keeping(Arc::new(source))
+        let balancer = self.balancer_in(service, settings.into(), listing)?;
+        Ok(HttpService::with(balancer, http, budget))
     }
 
     /// Follows what services declare in `service-defaults`, for as long as the client lives.
@@ -406,36 +192,39 @@ impl Client {
     }
 
     /// Returns the watch of the registry's rules, whose task starts with the first HTTP client.
-    fn rules(&self) -> &Arc<RulesWatch> {
-        let (rules, _) = self.started.rules.get_or_init(|| {
-            // Weak, because the task must not keep the client alive.
-            let base = Arc::clone(&self.base);
-            let started = Arc::downgrade(&self.started);
-            let watch = move |service: &str, listing| {
-                let started = started.upgrade().ok_or(Error::Closed)?;
-                Client {
-                    base: Arc::clone(&base),
-                    started,
-                    services: Arc::default(),
-                }
-                .watch_in(service, listing)
-            };
-            let datacenter = self.base.config.datacenter.clone().unwrap_or_default();
-            let patience = self.base.config.discover_timeout;
-            let rules = RulesWatch::new(
-                self.base.registry.clone(),
-                Arc::new(watch),
-                datacenter,
-                patience,
-            );
-            let end = self.base.registry.shutdown().child_token();
-            self.base
-                .registry
-                .tasks()
-                .spawn(Arc::clone(&rules).run(self.base.config.cache_dir.clone(), end.clone()));
-            (rules, end.drop_guard())
-        });
+    pub(super) fn rules(&self) -> &Arc<RulesWatch> {
+        let (rules, _) = self.started.rules.get_or_init(|| self.start_rules());
         rules
+    }
+
+    /// Starts the watch of the rules. Returns it with the guard that ends its task.
+    fn start_rules(&self) -> (Arc<RulesWatch>, DropGuard) {
+        let registry = &self.base.registry;
+        let config = &self.base.config;
+
+        // Rules lead calls to other services, which are watched through this client. The reference
+        // is weak, because the task must not keep the client alive.
+        let base = Arc::clone(&self.base);
+        let started = Arc::downgrade(&self.started);
+        let watch_service = Arc::new(move |service: &str, listing| {
+            let client = Client {
+                started: started.upgrade().ok_or(Error::Closed)?,
+                base: Arc::clone(&base),
+                services: Arc::default(),
+            };
+            client.watch_in(service, listing)
+        });
+        let rules = RulesWatch::new(
+            registry.clone(),
+            watch_service,
+            config.datacenter.clone().unwrap_or_default(),
+            config.discover_timeout,
+        );
+
+        let end = registry.shutdown().child_token();
+        let task = Arc::clone(&rules).run(config.cache_dir.clone(), end.clone());
+        registry.tasks().spawn(task);
+        (rules, end.drop_guard())
     }
 
     /// Returns the counters of all calls.
@@ -482,23 +271,26 @@ impl Client {
 
     /// Stops updating the balancers of a service. Its watches continue while there are handles.
     pub fn forget(&self, service: &str) {
-        let key_of = |name: &str| {
-            Selector::parse(name).map(|selector| selector.service.to_ascii_lowercase())
+        // An invalid name has no balancers.
+        let Some(forgotten) = watched_name(service) else {
+            return;
         };
-        // A name that is refused has no balancers.
-        let Ok(key) = key_of(service) else { return };
+
         for listing in [Listing::Plain, Listing::Mesh] {
-            self.started.watched.forget(&(listing, key.clone()));
+            self.started.watched.forget(&(listing, forgotten.clone()));
         }
         self.started
-            .followed
+            .service_rules
             .lock()
-            .retain(|((_, service), _), _| *service != key);
+            .retain(|((_, service), _), _| *service != forgotten);
+
+        // Several names, such as those with a tag, may stand for this service.
         self.services
             .lock()
-            .retain(|name, _| key_of(name).is_ok_and(|other| other != key));
+            .retain(|name, _| watched_name(name).is_some_and(|other| other != forgotten));
     }
 
+    /// Returns the key and the handle of a watch. The first watch starts the traffic summaries.
     fn watch_handle(
         &self,
         service: &str,
@@ -512,19 +304,12 @@ impl Client {
         Ok(handle)
     }
 
+    /// Starts the task that sends traffic summaries. Returns the guard that ends it.
     fn start_summaries(&self) -> DropGuard {
         // Weak, because the task must not keep the client alive.
         let started = Arc::downgrade(&self.started);
-        let snapshots = move || {
-            let handles = started
-                .upgrade()
-                .map(|started| started.watched.all())
-                .unwrap_or_default();
-            handles
-                .iter()
-                .map(|handle| handle.shared.newest())
-                .collect()
-        };
+        let snapshots = move || newest_snapshots(&started);
+
         let end = self.base.registry.shutdown().child_token();
         let task = Arc::clone(&self.base.traffic).run(Arc::clone(self.api()), snapshots);
         self.base.registry.tasks().spawn_until(&end, task);
@@ -559,13 +344,48 @@ impl Client {
         registry.shutdown().cancel();
         self.services.lock().clear();
         self.started.watched.forget_all();
+
+        // The tasks need the token to deregister their instances, so the logout comes after them.
         registry.tasks().wait().await;
         registry.api().transport.log_out().await;
+
         registry.api().transport.close();
-        if let Some(Some((_, api))) = self.started.heartbeats.get() {
-            api.transport.close();
+        if let Some(Some(thread)) = self.started.heartbeats.get() {
+            thread.api.transport.close();
         }
     }
+}
+
+/// Returns the lower-case name of the watch that a name stands for; none if the name is invalid.
+fn watched_name(name: &str) -> Option<String> {
+    let selector = Selector::parse(name).ok()?;
+    Some(selector.service.to_ascii_lowercase())
+}
+
+/// Ends the watch of a service once nothing else uses it. Looks every [`RECENT`].
+async fn expire_when_unused(started: Weak<Started>, key: Key) {
+    loop {
+        tokio::time::sleep(RECENT).await;
+
+        let Some(started) = started.upgrade() else {
+            return;
+        };
+        if started.watched.expire(&key) {
+            return;
+        }
+    }
+}
+
+/// Returns the newest snapshot of every watch; none once the client is dropped.
+fn newest_snapshots(started: &Weak<Started>) -> Vec<Arc<Snapshot>> {
+    let handles = match started.upgrade() {
+        Some(started) => started.watched.all(),
+        None => Vec::new(),
+    };
+    handles
+        .iter()
+        .map(|handle| handle.shared.newest())
+        .collect()
 }
 
 impl std::fmt::Debug for Client {

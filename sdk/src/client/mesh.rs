@@ -26,7 +26,8 @@ impl Client {
     /// println!("{}", users.get("/users/7").send().await?.text().await?);
     ///
     /// // The other side, for instance of `users`:
-    /// let (mesh, listener) = (client.mesh("users").await?, tokio::net::TcpListener::bind("0.0.0.0:0").await?);
+    /// let mesh = client.mesh("users").await?;
+    /// let listener = tokio::net::TcpListener::bind("0.0.0.0:0").await?;
     /// let stream = mesh.accept(listener.accept().await?.0).await?;
     /// println!("called by {}", stream.caller());
     /// # Ok(())

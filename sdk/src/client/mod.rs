@@ -6,6 +6,7 @@
 
 mod agent;
 mod base;
+mod call_source;
 mod catalog;
 mod event;
 mod handle;
@@ -16,6 +17,7 @@ mod mesh;
 #[cfg(feature = "tls")]
 mod own_certificate;
 mod rate_limit;
+mod register;
 mod requests;
 mod service;
 mod session;

@@ -14,15 +14,19 @@ use crate::net::Dialer;
 /// The least time between two attempts.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Runs until there is a certificate.
+/// Tries to obtain the certificate whenever it is needed, until there is one.
 pub(super) async fn obtain(base: Arc<Base>) {
     let identity = &base.identity;
+    // Calls wait for the first attempt. The guard releases them however this task ends.
     let _tried = identity.tried.drop_guard_ref();
+
     loop {
         identity.needed.notified().await;
+        // A certificate needs a name, which the client may get from a later registration.
         let Some(caller) = identity.name.get() else {
             continue;
         };
+
         // A handle without the client, which the certificate must not keep alive.
         let mesh = Mesh::start(
             base.registry.clone(),
@@ -30,6 +34,8 @@ pub(super) async fn obtain(base: Arc<Base>) {
             |name| base.store(name),
             base.config.request_timeout,
         );
+
+        // The service named here does not matter: the pool sets that of each endpoint.
         match mesh.await.and_then(|mesh| mesh.calls_to(caller)) {
             Ok(tls) => {
                 info!(
@@ -47,6 +53,8 @@ pub(super) async fn obtain(base: Arc<Base>) {
                 );
             }
         }
+
+        // Calls go on in plaintext, and wait for no later attempt.
         identity.tried.cancel();
         tokio::time::sleep(RETRY).await;
     }

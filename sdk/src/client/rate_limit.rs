@@ -15,6 +15,7 @@ impl Client {
     pub fn rate_limiter(&self, service: &Service) -> Result<RateLimiter, Error> {
         let config = &self.base.config;
         let name = service.name();
+
         // A scope of its own keeps the file apart from that of the service's instances.
         let scope = format!(
             "{}/rate-limits",
@@ -24,9 +25,11 @@ impl Client {
             .cache_dir
             .as_deref()
             .map(|directory| Store::new(directory, &scope, name));
-        let limiter = RateLimiter::start(&self.registry(), name, store, self.clone())?;
-        Ok(service
-            .checked_urls()
-            .fold(limiter, |limiter, url| limiter.health_path(url.path())))
+
+        let mut limiter = RateLimiter::start(&self.registry(), name, store, self.clone())?;
+        for url in service.checked_urls() {
+            limiter = limiter.health_path(url.path());
+        }
+        Ok(limiter)
     }
 }

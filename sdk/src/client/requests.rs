@@ -66,15 +66,10 @@ impl Client {
         body: Bytes,
         timeout: Duration,
     ) -> Result<ApiResponse, Error> {
+        let token = super::base::secret("token", token)?;
         self.api()
             .transport
-            .send_as(
-                &super::base::secret("token", token)?,
-                &method,
-                target,
-                &body,
-                timeout,
-            )
+            .send_as(&token, &method, target, &body, timeout)
             .await
     }
 

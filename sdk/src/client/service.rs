@@ -17,9 +17,10 @@ impl Client {
     pub fn service(&self, name: &str) -> Result<ServiceClient, Error> {
         let key = name.to_ascii_lowercase();
         let mut services = self.services.lock();
-        if let Some(known) = services.get(&key) {
-            return Ok(known.clone());
+        if let Some(service) = services.get(&key) {
+            return Ok(service.clone());
         }
+
         // The stored value keeps its client alive, so that client must not refer to the map.
         let mut detached = self.clone();
         detached.services = Arc::default();
@@ -50,20 +51,18 @@ impl Client {
         if balancer.policy.may_hash() {
             return Ok(http.into());
         }
+
+        // The policy ignores hash keys. The first call with a key builds a second HTTP client,
+        // which shares the retry budget.
         balancer.policy = Policy::DX_HASH;
         let client = self.clone();
         let name = name.to_owned();
-        let hashed = move || {
-            client.http_with(
-                &name,
-                balancer.clone(),
-                settings.clone(),
-                Arc::clone(&budget),
-            )
-        };
-        Ok(ServiceClient(Arc::new(Target::new(
-            http,
-            Some(Box::new(hashed)),
-        ))))
+        let make_hashed = Box::new(move || {
+            let budget = Arc::clone(&budget);
+            client.http_with(&name, balancer.clone(), settings.clone(), budget)
+        });
+
+        let target = Target::new(http, Some(make_hashed));
+        Ok(ServiceClient(Arc::new(target)))
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use crate::call::CallTotals;
-use crate::catalog::Snapshot;
+use crate::catalog::{Member, Snapshot};
 use crate::endpoint::{EjectionState, EndpointKey};
 use crate::error::Error;
 use crate::registry::{Api, Idempotency, decode, encode};
@@ -50,11 +50,22 @@ struct Source {
 /// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that
 /// has left counts as ejected until it is dropped.
 #[derive(Default)]
-struct Seen {
+struct WatchCounters {
     /// The service state that the endpoint keys belong to. Keys restart when the service is
     /// watched again.
     state: Weak<EjectionState>,
-    endpoints: HashMap<EndpointKey, [u64; 6]>,
+    endpoints: HashMap<EndpointKey, EndpointCounters>,
+}
+
+/// The counters of one endpoint at the last summary.
+#[derive(Clone, Copy, Default)]
+struct EndpointCounters {
+    calls: u64,
+    errors: u64,
+    unanswered: u64,
+    refused: u64,
+    bad: u64,
+    response_times_cursor: u64,
 }
 
 impl Traffic {
@@ -77,188 +88,169 @@ impl Traffic {
         });
     }
 
-    /// Sends summaries until it is dropped.
+    /// Sends summaries until it is dropped. `snapshots` returns the snapshot of every watch.
     pub(super) async fn run(
         self: Arc<Self>,
         api: Arc<Api>,
         snapshots: impl Fn() -> Vec<Arc<Snapshot>>,
     ) {
         let process = format!("{:016x}", fastrand::u64(..));
-        let mut seen = HashMap::new();
-        let mut since = Instant::now();
-        let mut pause = INTERVAL_MS;
+        let mut counters = HashMap::new();
+        let mut period_start = Instant::now();
+        let mut pause_ms = INTERVAL_MS;
         let mut was_idle = true;
-        let bad_calls = || {
-            snapshots()
-                .iter()
-                .map(|snapshot| snapshot.ejections().bad_calls())
-                .sum::<u64>()
-        };
-        let mut reported = 0;
-        let mut was_calm = true;
+        let mut reported_bad_calls = 0;
+        let mut had_bad_calls = false;
+
         loop {
-            let due = Instant::now()
-                + Duration::from_millis((pause - fastrand::u32(..pause / 10)).into());
             // The first bad call is reported early, so that other callers are warned, unless the
-            // leader asks for less.
-            while Instant::now() < due
-                && !(was_calm && pause == INTERVAL_MS && bad_calls() > reported)
-            {
-                tokio::time::sleep_until(due.min(Instant::now() + LOOK_EVERY)).await;
-            }
-            was_calm = increase(&mut reported, bad_calls()) == 0;
-            let mut summary = self.summarize(&snapshots(), &mut seen);
+            // leader has asked for fewer summaries.
+            let may_send_early = !had_bad_calls && pause_ms == INTERVAL_MS;
+            let is_urgent = || may_send_early && bad_calls(&snapshots()) > reported_bad_calls;
+            pause(pause_ms, is_urgent).await;
+            had_bad_calls = increase(&mut reported_bad_calls, bad_calls(&snapshots())) > 0;
+
+            let mut summary = self.summarize(&snapshots(), &mut counters);
             summary.process.clone_from(&process);
-            summary.period_ms = u32::try_from(since.elapsed().as_millis())
+            summary.period_ms = u32::try_from(period_start.elapsed().as_millis())
                 .unwrap_or(u32::MAX)
                 .max(1);
-            since = Instant::now();
-            // One empty summary says that the calls have ended.
+            period_start = Instant::now();
+
+            // One empty summary says that the calls have ended. Further ones are not sent.
             let is_idle = summary.services.is_empty();
-            if std::mem::replace(&mut was_idle, is_idle) && is_idle
-                || !api.transport.is_callboard(api.request_timeout).await
-            {
+            let is_still_idle = was_idle && is_idle;
+            was_idle = is_idle;
+            if is_still_idle {
                 continue;
             }
-            match send(&api, &summary).await {
-                Ok(receipt) => pause = receipt.next_ms.clamp(INTERVAL_MS, PAUSE_MAX_MS),
-                Err(error) => {
-                    let refusals = [StatusCode::NOT_FOUND, StatusCode::FORBIDDEN];
-                    if matches!(&error, Error::Status { status, .. } if refusals.contains(status)) {
-                        pause = PAUSE_MAX_MS;
-                    }
-                    debug!(error = %error, pause_ms = pause, "traffic summary not delivered");
-                }
+
+            // Consul has no route for summaries.
+            if api.transport.is_callboard(api.request_timeout).await {
+                pause_ms = deliver(&api, &summary, pause_ms).await;
             }
         }
     }
 
+    /// Returns the calls since the last summary, within the size limits of a summary. `counters`
+    /// holds the values of the last summary by watch, and is advanced.
     fn summarize(
         &self,
         snapshots: &[Arc<Snapshot>],
-        seen: &mut HashMap<usize, Seen>,
+        counters: &mut HashMap<usize, WatchCounters>,
     ) -> TrafficSummary {
         let mut summary = TrafficSummary::default();
         summary.caller = self.caller.get().map_or(UNNAMED, String::as_str).to_owned();
-        let mut before = std::mem::take(seen);
+
+        // The counters of watches that have ended stay behind in `previous`, and are dropped.
+        let mut previous = std::mem::take(counters);
         let mut services: BTreeMap<String, ServiceCalls> = BTreeMap::new();
-        // A service has two watches if it is called through the mesh.
         for snapshot in snapshots {
-            let watch = Arc::as_ptr(snapshot.ejections()).addr();
+            // A service has two watches if it is called through the mesh. The address of the
+            // ejection state tells them apart.
+            let watch_id = Arc::as_ptr(snapshot.ejections()).addr();
             let calls = services
                 .entry(snapshot.service().to_ascii_lowercase())
                 .or_default();
-            seen.entry(watch)
-                .or_insert(before.remove(&watch).unwrap_or_default())
+            counters
+                .entry(watch_id)
+                .or_insert(previous.remove(&watch_id).unwrap_or_default())
                 .advance(snapshot, calls);
         }
+
+        // Durations, and calls that found no endpoint, are not counted at any endpoint.
         for mut calls in services.into_values() {
-            self.sources
-                .lock()
-                .iter_mut()
-                .for_each(|source| source.advance(&mut calls));
+            for source in self.sources.lock().iter_mut() {
+                source.advance(&mut calls);
+            }
             if calls.calls > 0 || calls.errors + calls.unanswered > 0 {
                 summary.services.push(calls);
             }
         }
+
+        limit_size(&mut summary);
         summary
-            .services
-            .sort_unstable_by_key(|calls| Reverse(calls.calls));
-        summary.omitted = summary.services.len().saturating_sub(SERVICES_MAX) as u32;
-        summary.services.truncate(SERVICES_MAX);
-        let each = ENDPOINTS_MAX / summary.services.len().max(1);
-        summary
-            .services
-            .iter_mut()
-            .for_each(|calls| calls.endpoints.truncate(each));
-        summary
+    }
+}
+
+/// Keeps the most called services, and gives each an equal share of the rows for endpoints.
+fn limit_size(summary: &mut TrafficSummary) {
+    let services = &mut summary.services;
+    services.sort_unstable_by_key(|calls| Reverse(calls.calls));
+    summary.omitted = services.len().saturating_sub(SERVICES_MAX) as u32;
+    services.truncate(SERVICES_MAX);
+
+    let endpoints_per_service = ENDPOINTS_MAX / services.len().max(1);
+    for calls in services {
+        calls.endpoints.truncate(endpoints_per_service);
     }
 }
 
 impl Source {
     /// Adds what was counted since the last summary, if the calls are those of its service.
     fn advance(&mut self, calls: &mut ServiceCalls) {
-        if self.service.eq_ignore_ascii_case(&calls.service)
-            && let Some(totals) = self.totals.upgrade()
-        {
-            let failed = increase(&mut self.without_endpoint, totals.without_endpoint());
-            calls.calls += failed;
-            calls.errors += failed;
-            for (bucket, now) in totals.durations().into_iter().enumerate() {
-                calls.durations[bucket] += increase(&mut self.durations[bucket], now);
-            }
+        if !self.service.eq_ignore_ascii_case(&calls.service) {
+            return;
+        }
+        let Some(totals) = self.totals.upgrade() else {
+            return;
+        };
+
+        let failed = increase(&mut self.without_endpoint, totals.without_endpoint());
+        calls.calls += failed;
+        calls.errors += failed;
+
+        for (bucket, total) in totals.durations().into_iter().enumerate() {
+            calls.durations[bucket] += increase(&mut self.durations[bucket], total);
         }
     }
 }
 
-impl Seen {
-    /// Adds the calls since the last summary, with ejected endpoints first, then the failing and
-    /// the most called.
+impl WatchCounters {
+    /// Adds the calls since the last summary to `service`: their totals, and a row for each
+    /// endpoint with something to report.
     fn advance(&mut self, snapshot: &Snapshot, service: &mut ServiceCalls) {
-        let mut before = std::mem::take(&mut self.endpoints);
-        if !std::mem::replace(&mut self.state, Arc::downgrade(snapshot.ejections()))
-            .ptr_eq(&self.state)
-        {
-            before.clear();
+        // Keys restart when a service is watched again, so the old ones mean other endpoints.
+        let mut previous = std::mem::take(&mut self.endpoints);
+        let state = Arc::downgrade(snapshot.ejections());
+        if !state.ptr_eq(&self.state) {
+            previous.clear();
         }
-        let mut listed = Vec::new();
+        self.state = state;
+
         service.service = snapshot.service().to_string();
-        snapshot
-            .ejections()
-            .failures
-            .drain_into(&mut service.failures);
+        let failures = &snapshot.ejections().failures;
+        failures.drain_into(&mut service.failures);
+
+        let mut rows = Vec::new();
         for member in snapshot.members() {
             let stats = member.stats();
             let mut row = EndpointCalls::default();
             row.ejected = stats.ejection_cause();
+
+            // An endpoint that was never called needs no counters.
             if stats.calls() > 0 {
-                let [
-                    mut calls,
-                    mut errors,
-                    mut unanswered,
-                    mut refused,
-                    mut bad,
-                    mut timed,
-                ] = before.get(&stats.key()).copied().unwrap_or_default();
-                let totals = stats.refused_and_bad();
-                // A refusal is a failure of the service, and no call to the instance.
-                let refusals = increase(&mut refused, totals.0);
-                service.calls += refusals;
-                service.errors += refusals;
-                row.calls = increase(&mut calls, stats.calls()).saturating_sub(refusals);
-                row.errors = increase(&mut errors, stats.errors());
-                row.unanswered = increase(&mut unanswered, stats.unanswered());
-                row.bad = Some(increase(&mut bad, totals.1))
-                    .filter(|bad| *bad != row.errors + row.unanswered);
-                row.latency_us = stats
-                    .response_times()
-                    .mean()
-                    .filter(|_| row.calls > row.errors + row.unanswered);
-                row.typical_us = stats.response_times().typical_since(&mut timed);
-                self.endpoints.insert(
-                    stats.key(),
-                    [calls, errors, unanswered, refused, bad, timed],
-                );
+                let mut counters = previous.get(&stats.key()).copied().unwrap_or_default();
+                counters.advance(member, &mut row, service);
+                self.endpoints.insert(stats.key(), counters);
             }
-            service.calls += row.calls;
-            service.errors += row.errors;
-            service.unanswered += row.unanswered;
-            if row.calls > 0
-                || row.errors + row.unanswered > 0
-                || row.bad.is_some()
-                || row.ejected.is_some()
-            {
-                listed.push((row, member.endpoint()));
+
+            let has_calls = row.calls > 0 || row.errors + row.unanswered > 0 || row.bad.is_some();
+            if has_calls || row.ejected.is_some() {
+                rows.push((row, member.endpoint()));
             }
         }
-        listed.sort_unstable_by_key(|(row, _)| {
+
+        // The list is cut at its end, so ejected endpoints come first, then the failing and the
+        // most called ones.
+        rows.sort_unstable_by_key(|(row, _)| {
             (
                 row.ejected.is_none(),
                 Reverse(row.errors + row.unanswered),
                 Reverse(row.calls),
             )
         });
-        for (mut row, endpoint) in listed.into_iter().take(ENDPOINTS_MAX) {
+        for (mut row, endpoint) in rows.into_iter().take(ENDPOINTS_MAX) {
             row.id = endpoint.id().to_owned();
             row.node = endpoint.node().to_owned();
             service.endpoints.push(row);
@@ -266,6 +258,73 @@ impl Seen {
     }
 }
 
+impl EndpointCounters {
+    /// Writes the calls to an endpoint since the last summary into `row`, and adds them to the
+    /// totals of `service`.
+    fn advance(&mut self, member: &Member, row: &mut EndpointCalls, service: &mut ServiceCalls) {
+        let stats = member.stats();
+        let (total_refused, total_bad) = stats.refused_and_bad();
+
+        // A refusal is a failure of the service, and no call to the instance.
+        let refusals = increase(&mut self.refused, total_refused);
+        row.calls = increase(&mut self.calls, stats.calls()).saturating_sub(refusals);
+        row.errors = increase(&mut self.errors, stats.errors());
+        row.unanswered = increase(&mut self.unanswered, stats.unanswered());
+        service.calls += row.calls + refusals;
+        service.errors += row.errors + refusals;
+        service.unanswered += row.unanswered;
+
+        // In a summary, a missing number of bad calls means that of the failed ones.
+        let failed = row.errors + row.unanswered;
+        let bad = increase(&mut self.bad, total_bad);
+        if bad != failed {
+            row.bad = Some(bad);
+        }
+
+        // The average is reported only for a period in which a call succeeded.
+        let response_times = stats.response_times();
+        if row.calls > failed {
+            row.latency_us = response_times.mean();
+        }
+        row.typical_us = response_times.typical_since(&mut self.response_times_cursor);
+    }
+}
+
+/// Waits until the next summary is due: after `pause_ms` less up to a tenth of jitter, or as soon
+/// as `is_urgent` says so.
+async fn pause(pause_ms: u32, is_urgent: impl Fn() -> bool) {
+    let jitter_ms = fastrand::u32(..pause_ms / 10);
+    let due = Instant::now() + Duration::from_millis((pause_ms - jitter_ms).into());
+
+    while Instant::now() < due && !is_urgent() {
+        tokio::time::sleep_until(due.min(Instant::now() + LOOK_EVERY)).await;
+    }
+}
+
+/// Sends a summary. Returns the pause before the next one, which stays `pause_ms` after a failure
+/// that may pass.
+async fn deliver(api: &Api, summary: &TrafficSummary, pause_ms: u32) -> u32 {
+    let error = match send(api, summary).await {
+        Ok(receipt) => return receipt.next_ms.clamp(INTERVAL_MS, PAUSE_MAX_MS),
+        Err(error) => error,
+    };
+
+    let pause_ms = match error.status() {
+        Some(StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) => PAUSE_MAX_MS,
+        _ => pause_ms,
+    };
+    debug!(error = %error, pause_ms, "traffic summary not delivered");
+    pause_ms
+}
+
+fn bad_calls(snapshots: &[Arc<Snapshot>]) -> u64 {
+    snapshots
+        .iter()
+        .map(|snapshot| snapshot.ejections().bad_calls())
+        .sum()
+}
+
+/// Returns by how much a counter has grown, and remembers its new value.
 fn increase(before: &mut u64, now: u64) -> u64 {
     now.saturating_sub(std::mem::replace(before, now))
 }
@@ -291,10 +350,9 @@ mod tests {
         let rows =
             (1..=endpoints).map(|port| Endpoint::new(&format!("e{port}"), "127.0.0.1", port));
         let snapshot = Snapshot::empty(service).next(rows, 1);
-        snapshot
-            .members()
-            .iter()
-            .for_each(|member| member.stats().load().begin());
+        for member in snapshot.members() {
+            member.stats().load().begin();
+        }
         Arc::new(snapshot)
     }
 

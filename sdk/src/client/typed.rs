@@ -18,6 +18,8 @@ use crate::watch::{
 
 /// How often [`Client::kv_update`] tries when other clients write at the same time.
 const UPDATES_MAX: usize = 64;
+/// After this many conflicts, the pause between two attempts stops growing.
+const BACKOFF_STEPS_MAX: usize = 5;
 
 /// A value with the index that a compare-and-swap needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +39,19 @@ fn encoded<T: Serialize>(key: &str, value: &T) -> Result<Vec<u8>, Error> {
         key: key.to_owned(),
         source: error.into(),
     })
+}
+
+/// Returns the index of a config entry, and the entry as a value of the application.
+fn decode_entry<T: DeserializeOwned>(
+    key: &str,
+    entry: serde_json::Value,
+) -> (Index, Result<T, Error>) {
+    let index = Index(entry["ModifyIndex"].as_u64().unwrap_or_default());
+    let value = serde_json::from_value(entry).map_err(|error| Error::Decode {
+        key: key.to_owned(),
+        source: error.into(),
+    });
+    (index, value)
 }
 
 impl Client {
@@ -80,15 +95,11 @@ impl Client {
         value: &T,
         expected: Index,
     ) -> Result<bool, Error> {
-        self.kv_put(
-            key,
-            encoded(key, value)?,
-            &KvPut {
-                cas: Some(expected),
-                ..KvPut::default()
-            },
-        )
-        .await
+        let how = KvPut {
+            cas: Some(expected),
+            ..KvPut::default()
+        };
+        self.kv_put(key, encoded(key, value)?, &how).await
     }
 
     /// Updates a key as JSON without losing the changes of other clients: reads it, calls `change`,
@@ -108,15 +119,20 @@ impl Client {
         for tries in 0..UPDATES_MAX {
             let (old, index) = match self.kv_get_as::<T>(key).await? {
                 Some(old) => (Some(old.value), old.index),
+                // With index zero, the write succeeds only if the key still does not exist.
                 None => (None, Index::ZERO),
             };
+
             let new = change(old);
             if self.kv_cas_as(key, &new, index).await? {
                 return Ok(new);
             }
-            let pause = self.registry().backoff(tries.min(5) as u32);
+
+            // Another client wrote in between. The jitter of the pause keeps the two apart.
+            let pause = self.registry().backoff(tries.min(BACKOFF_STEPS_MAX) as u32);
             tokio::time::sleep(pause).await;
         }
+
         Err(Error::Bound {
             what: "attempts to update a key that other clients update",
             max: UPDATES_MAX,
@@ -150,12 +166,13 @@ impl Client {
     {
         let decode: Decoder<T> = Box::new(decode);
         let query = QueryLoop::row(&self.registry(), kv_path(key), self.query());
+
         WatchedValue::start(
             &self.registry(),
             query,
             Value::unknown(),
-            move |known: &Arc<Value<T>>, update| {
-                Value::next(known, update, |row: KvShown| {
+            move |previous: &Arc<Value<T>>, update| {
+                Value::next(previous, update, |row: KvShown| {
                     (row.modify_index, decoded(&row, &decode))
                 })
             },
@@ -187,16 +204,14 @@ impl Client {
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
         let decode: Decoder<T> = Box::new(decode);
-        let query = QueryLoop::json(
-            &self.registry(),
-            format!("{}?recurse", kv_path(prefix)),
-            self.query(),
-        );
+        let path = format!("{}?recurse", kv_path(prefix));
+        let query = QueryLoop::json(&self.registry(), path, self.query());
+
         WatchedValue::start(
             &self.registry(),
             query,
             Values::unknown(),
-            move |known, update| Values::next(known, update, &decode),
+            move |previous, update| Values::next(previous, update, &decode),
         )
     }
 
@@ -211,22 +226,13 @@ impl Client {
     {
         let query = QueryLoop::config_entry(&self.registry(), kind, name);
         let key = format!("{kind}/{name}");
+
         WatchedValue::start(
             &self.registry(),
             query,
             Value::unknown(),
-            move |known: &Arc<Value<T>>, update| {
-                Value::next(known, update, |entry: serde_json::Value| {
-                    let index = Index(entry["ModifyIndex"].as_u64().unwrap_or_default());
-                    let value = serde_json::from_value(entry);
-                    (
-                        index,
-                        value.map_err(|error| Error::Decode {
-                            key: key.clone(),
-                            source: error.into(),
-                        }),
-                    )
-                })
+            move |previous: &Arc<Value<T>>, update| {
+                Value::next(previous, update, |entry| decode_entry(&key, entry))
             },
         )
     }

@@ -50,10 +50,7 @@ impl WatchedServices {
         service: &str,
         listing: Listing,
     ) -> Result<(Key, Arc<WatchHandle>), Error> {
-        let service = ServiceName::parse(service).map_err(|source| Error::Name {
-            doing: "watching",
-            source,
-        })?;
+        let service = parse_name(service)?;
         let mut services = self.0.lock();
         // Checked under the lock, which a shutdown takes after it has closed the registry.
         base.registry.ensure_open()?;
@@ -86,7 +83,8 @@ impl WatchedServices {
             .collect()
     }
 
-    /// Keeps a service watched for a while. Returns whether [`Self::expire`] has to end that.
+    /// Keeps a service watched for a while. Returns true if it was not kept so already; the caller
+    /// then has to call [`Self::expire`] later.
     pub(super) fn keep_recent(&self, key: &Key, handle: &Arc<WatchHandle>) -> bool {
         self.0
             .lock()
@@ -136,6 +134,7 @@ impl WatchedServices {
         if calls.len() >= base.config.watches_max && !calls.contains_key(&key) {
             calls.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
+
         Arc::clone(calls.entry(key).or_insert_with_key(|(service, _)| {
             let stats = Arc::new(CallStats::new(base.config.time_calls));
             base.traffic.add(service, Arc::downgrade(&stats) as _);
@@ -158,6 +157,8 @@ impl WatchedServices {
 }
 
 impl Services {
+    /// Returns the key of a service and its handle. Starts the watch if there is none, and any
+    /// watch that it is derived from.
     fn handle(
         &mut self,
         base: &Base,
@@ -168,73 +169,93 @@ impl Services {
         if let Some(handle) = self.live.get(&key).and_then(Weak::upgrade) {
             return Ok((key, handle));
         }
-        let handle = Arc::new(match (ports::split(&key.1), listing) {
-            ((whole, Some(port)), _) => {
-                let whole = ServiceName::parse(whole).map_err(|source| Error::Name {
-                    doing: "watching",
-                    source,
-                })?;
-                let (_, whole) = self.handle(base, &whole, listing)?;
+
+        let (without_port, port) = ports::split(&key.1);
+        let handle = Arc::new(match (port, listing) {
+            // A named port needs no query of its own: it follows the watch of the whole service.
+            (Some(port), _) => {
+                let (_, whole) = self.handle(base, &parse_name(without_port)?, listing)?;
                 self.make_room(base.config.watches_max)?;
-                let handle = empty_handle(base, service);
-                let tasks = base.registry.tasks();
-                let follow = named_port::follow(
-                    Arc::clone(&handle.shared),
-                    whole,
-                    port.to_owned(),
-                    tasks.clone(),
-                );
-                tasks.spawn_until(&handle.ended, follow);
-                handle
+                watch_port(base, service, whole, port)
             }
-            (_, Listing::Plain) => {
+            (None, Listing::Plain) => {
                 self.make_room(base.config.watches_max)?;
                 watch_instances(base, service, &key.1)
             }
-            (_, Listing::Mesh) => {
-                watch_mesh(base, service, self.handle(base, service, Listing::Plain)?.1)
+            // Only the watch of the instances counts towards the limit.
+            (None, Listing::Mesh) => {
+                let (_, instances) = self.handle(base, service, Listing::Plain)?;
+                watch_mesh(base, service, instances)
             }
         });
-        base.registry.tasks().spawn_until(
-            &handle.ended,
-            crate::watch::tick(Arc::clone(&handle.shared)),
-        );
+
+        let tick = crate::watch::tick(Arc::clone(&handle.shared));
+        base.registry.tasks().spawn_until(&handle.ended, tick);
         self.live.insert(key.clone(), Arc::downgrade(&handle));
         Ok((key, handle))
     }
 
-    /// A service counts once, because a watch of the mesh includes that of the instances.
+    /// Makes room for one more watch, or fails if `max` services are in use.
     fn make_room(&mut self, max: usize) -> Result<(), Error> {
-        let is_full = |live: &BTreeMap<Key, _>| {
-            live.keys().filter(|key| key.0 == Listing::Plain).count() >= max
-        };
-        if is_full(&self.live) {
+        // Watches that are kept only because they were used lately give way to a new one.
+        if self.service_count() >= max {
             self.recent.clear();
         }
         self.live.retain(|_, handle| handle.strong_count() > 0);
-        if is_full(&self.live) {
-            Err(Error::Bound {
+
+        if self.service_count() >= max {
+            return Err(Error::Bound {
                 what: "services watched at once",
                 max,
-            })
-        } else {
-            Ok(())
+            });
         }
+        Ok(())
     }
+
+    /// A service counts once, because a watch of the mesh includes that of the instances.
+    fn service_count(&self) -> usize {
+        self.live
+            .keys()
+            .filter(|(listing, _)| *listing == Listing::Plain)
+            .count()
+    }
+}
+
+fn parse_name(service: &str) -> Result<ServiceName, Error> {
+    ServiceName::parse(service).map_err(|source| Error::Name {
+        doing: "watching",
+        source,
+    })
+}
+
+/// Starts the task that derives the endpoints at a named port from the watch of the whole service.
+/// It ends with the handle.
+fn watch_port(
+    base: &Base,
+    service: &ServiceName,
+    whole: Arc<WatchHandle>,
+    port: &str,
+) -> WatchHandle {
+    let handle = empty_handle(base, service);
+    let tasks = base.registry.tasks();
+    let state = Arc::clone(&handle.shared);
+    let task = named_port::follow(state, whole, port.to_owned(), tasks.clone());
+    tasks.spawn_until(&handle.ended, task);
+    handle
 }
 
 /// Starts the task that watches the instances of a service. It ends with the handle.
 fn watch_instances(base: &Base, service: &ServiceName, key: &str) -> WatchHandle {
     let handle = empty_handle(base, service);
     let store = base.store(key);
-    let listed = base.config.statics.get(key).cloned().unwrap_or_default();
-    let fallback = FallbackSource::new(service.clone(), store.clone(), listed);
+
+    let static_endpoints = base.config.statics.get(key).cloned().unwrap_or_default();
+    let fallback = FallbackSource::new(service.clone(), store.clone(), static_endpoints);
     #[cfg(feature = "dns")]
     let fallback = fallback.with_dns(base.dns.clone());
-    base.registry.tasks().spawn_until(
-        &handle.ended,
-        service_loop(base, service, &handle, store).run(fallback),
-    );
+
+    let task = service_loop(base, service, &handle, store).run(fallback);
+    base.registry.tasks().spawn_until(&handle.ended, task);
     handle
 }
 
@@ -242,32 +263,29 @@ fn watch_instances(base: &Base, service: &ServiceName, key: &str) -> WatchHandle
 fn watch_mesh(base: &Base, service: &ServiceName, instances: Arc<WatchHandle>) -> WatchHandle {
     let connect = empty_handle(base, service);
     let joined = empty_handle(base, service);
-    let store = base.store(&format!("mesh/endpoints/{service}"));
     let tasks = base.registry.tasks();
+
+    // One task follows the endpoints that declare mutual TLS (`/v1/health/connect`).
+    let store = base.store(&format!("mesh/endpoints/{service}"));
     let fallback =
         FallbackSource::new(service.clone(), store.clone(), Vec::new()).accepting_empty();
-    tasks.spawn_until(
-        &connect.ended,
-        service_loop(base, service, &connect, store)
-            .connect()
-            .run(fallback),
-    );
-    tasks.spawn_until(
-        &joined.ended,
-        mesh_endpoints::join(
-            Arc::clone(&joined.shared),
-            instances,
-            connect,
-            tasks.clone(),
-        ),
-    );
+    let connect_loop = service_loop(base, service, &connect, store).connect();
+    tasks.spawn_until(&connect.ended, connect_loop.run(fallback));
+
+    // The other adds the instances that may accept it without declaring so. It holds both watches.
+    let state = Arc::clone(&joined.shared);
+    let join = mesh_endpoints::join(state, instances, connect, tasks.clone());
+    tasks.spawn_until(&joined.ended, join);
+
     joined
 }
 
+/// Builds the handle of a service without endpoints, which a task then has to fill. Its token is
+/// cancelled when the handle is dropped or the client is shut down.
 fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
-    let Base {
-        registry, config, ..
-    } = base;
+    let registry = &base.registry;
+    let config = &base.config;
+
     let snapshot = Snapshot::empty_with(
         service.as_str(),
         config.ejection.clone(),
@@ -276,6 +294,7 @@ fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
     let shared = Arc::new(
         ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout),
     );
+
     let end = registry.shutdown().child_token();
     let probing = Probing {
         tasks: registry.tasks().clone(),
@@ -289,21 +308,24 @@ fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
     }
 }
 
+/// Builds the loop that keeps a handle current with the registry.
 fn service_loop(
     base: &Base,
     service: &ServiceName,
     handle: &WatchHandle,
     store: Option<Store>,
 ) -> ServiceLoop {
-    let Base {
-        registry, config, ..
-    } = base;
+    let registry = &base.registry;
+    let config = &base.config;
+
+    // After a mass removal, this dialer checks whether the missing endpoints are really gone.
     let endpoint_dialer = match (&config.mass_removal_dialer, &config.dialer) {
         (Some(dialer), _) => Some(dialer.clone()),
         (None, Dialer::Memory(_)) => None,
         // Endpoints are dialed without TLS, regardless of what the registry's servers use.
         (None, _) => Some(Dialer::Tcp),
     };
+
     let shared = Arc::clone(&handle.shared);
     let mesh_seen = Arc::clone(&base.identity.needed);
     ServiceLoop::new(
@@ -322,6 +344,7 @@ pub(super) fn join_group(base: &Base, key: &str, handle: &WatchHandle) {
     if !handle.shared.join_group() {
         return;
     }
+
     let group = ClientGroup {
         // A handle without the client, which the task must not keep alive.
         registry: base.registry.clone(),

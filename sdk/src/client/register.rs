@@ -1,0 +1,131 @@
+//! Registers instances, and starts what registrations and sessions share: the heartbeat thread and
+//! the presence.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tracing::warn;
+
+use super::base::api_settings;
+use super::handle::{Client, HeartbeatThread};
+use crate::error::Error;
+use crate::registration::{Registered, RegistrationContext, Service};
+use crate::registry::{Api, HeldPresence, Owner, Transport};
+use crate::watch::Listing;
+
+/// Timeout for opening a heartbeat connection. Short, so that the next attempt follows soon where
+/// packets are dropped.
+const HEARTBEAT_CONNECT_MAX: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Registers an instance and keeps the registration correct until the guard is drained or
+    /// dropped.
+    ///
+    /// # Errors
+    /// [`Error::Status`] when the registry refuses it (4xx), [`Error::NotRegistered`] when it was
+    /// not confirmed within [`Service::patience`]. The registration is cancelled then.
+    pub async fn register(&self, service: Service) -> Result<Registered, Error> {
+        let registry = &self.base.registry;
+        let config = &self.base.config;
+        registry.ensure_open()?;
+
+        // A client without a configured name calls as the first service that it registers.
+        let caller = &self.base.traffic.caller;
+        caller.get_or_init(|| service.name().to_owned());
+
+        // The ID of a presence travels with heartbeats, which only a service with a TTL sends.
+        let heartbeats = self.heartbeat_thread();
+        let presence = match service.ttl {
+            Some(_) => self.hold_presence().map(|held| held.id),
+            None => None,
+        };
+
+        // Weak, because the registration must not keep the client's watches alive.
+        let started = Arc::downgrade(&self.started);
+        let key = (Listing::Plain, service.name().to_ascii_lowercase());
+
+        let context = RegistrationContext {
+            api: Arc::clone(heartbeats.map_or(self.api(), |thread| &thread.api)),
+            backoff: config.backoff,
+            audit_every: config.audit_every,
+            tasks: registry.tasks().on_current_runtime(),
+            shutdown: registry.shutdown(),
+            thread: heartbeats.map(|thread| &thread.tasks),
+            presence,
+            find_watch: Box::new(move || {
+                let handle = started.upgrade()?.watched.find(&key)?;
+                Some(handle.shared.clone())
+            }),
+            node: config.node.as_ref().map(|(name, _)| name.clone()),
+            // A healthy watch is confirmed at least once per blocking query.
+            silence_max: self.api().blocking_timeout(config.wait),
+        };
+        crate::registration::register(context, service).await
+    }
+
+    /// Returns a share of the presence, which the first share opens; none if the registry is not
+    /// reached by a network.
+    fn hold_presence(&self) -> Option<HeldPresence> {
+        if !self.base.config.dialer.is_network() {
+            return None;
+        }
+
+        // The presence uses the runtime and the connections of the heartbeats.
+        let (api, tasks) = match self.heartbeat_thread() {
+            Some(thread) => (Arc::clone(&thread.api), thread.tasks.clone()),
+            None => (Arc::clone(self.api()), self.base.registry.tasks().clone()),
+        };
+
+        let (id, task) = self.started.presence.share(Arc::clone(&api));
+        if let Some(task) = task {
+            tasks.spawn(task);
+        }
+        Some(HeldPresence { id, api, tasks })
+    }
+
+    /// Returns the heartbeat thread, which the first call starts; none if heartbeats are sent from
+    /// the application's runtime.
+    fn heartbeat_thread(&self) -> Option<&HeartbeatThread> {
+        self.started
+            .heartbeats
+            .get_or_init(|| self.start_heartbeat_thread())
+            .as_ref()
+    }
+
+    fn start_heartbeat_thread(&self) -> Option<HeartbeatThread> {
+        let config = &self.base.config;
+        if !config.beat_thread.unwrap_or(config.dialer.is_network()) {
+            return None;
+        }
+
+        // The client's own transport was built from the same settings, so this does not fail.
+        let mut settings = self.base.transport.clone();
+        settings.connect_timeout = settings.connect_timeout.min(HEARTBEAT_CONNECT_MAX);
+        let transport = Transport::new(settings)
+            .ok()?
+            .with_tokens(config.token_file.clone(), self.base.login.clone());
+
+        match self.base.registry.tasks().on_new_thread("callboard-beat") {
+            Ok(tasks) => Some(HeartbeatThread {
+                tasks,
+                api: Arc::new(Api::new(transport, &api_settings(config))),
+            }),
+            Err(error) => {
+                warn!(
+                    error = %error,
+                    "could not start the heartbeat thread; heartbeats use the application's runtime"
+                );
+                None
+            }
+        }
+    }
+}
+
+impl Owner for Client {
+    fn session_presence(&self) -> Option<HeldPresence> {
+        if !self.base.config.session_presence {
+            return None;
+        }
+        self.hold_presence()
+    }
+}
