@@ -44,7 +44,7 @@ pub struct Directory {
     source: Source,
     settings: BalancerSettings,
     // Settings of single services, by lower-case name.
-    own: HashMap<String, BalancerSettings>,
+    by_service: HashMap<String, BalancerSettings>,
 }
 
 #[derive(Debug, Clone)]
@@ -72,7 +72,7 @@ impl Directory {
         Self {
             source,
             settings: BalancerSettings::default(),
-            own: HashMap::new(),
+            by_service: HashMap::new(),
         }
     }
 
@@ -84,7 +84,7 @@ impl Directory {
 
     /// Sets the policy or complete settings of one service.
     pub fn settings_of(mut self, service: &str, settings: impl Into<BalancerSettings>) -> Self {
-        self.own
+        self.by_service
             .insert(service.to_ascii_lowercase(), settings.into());
         self
     }
@@ -96,21 +96,32 @@ impl Directory {
         if callboard_proto::ports::split(host).1.is_some() {
             return Some(host);
         }
-        let label =
-            Some(host.strip_suffix(SUFFIX).unwrap_or(host)).filter(|label| is_single_label(label));
-        label.or_else(|| (!host.contains(':') && parse_host(host, DOMAIN).is_ok()).then_some(host))
+
+        let label = host.strip_suffix(SUFFIX).unwrap_or(host);
+        if is_single_label(label) {
+            return Some(label);
+        }
+
+        // A name with a tag or a datacenter, or that of a prepared query, stays whole.
+        let is_catalog_name = !host.contains(':') && parse_host(host, DOMAIN).is_ok();
+        is_catalog_name.then_some(host)
     }
 
     /// Refuses hash policies for an adapter that opens shared connections, which have no key.
     pub(crate) fn refuse_hashing(&self, adapter: &str) -> Result<(), Error> {
-        let Some(hashing) = self.own.values().chain([&self.settings]).find(|settings| {
-            settings.policy.may_hash() && !matches!(settings.policy, Policy::Custom { .. })
-        }) else {
+        let hash_policy = self
+            .by_service
+            .values()
+            .chain([&self.settings])
+            .map(|settings| &settings.policy)
+            .find(|policy| policy.may_hash() && !matches!(policy, Policy::Custom { .. }));
+        let Some(policy) = hash_policy else {
             return Ok(());
         };
+
         let reason = format!(
             "{adapter} does not support hashing ({}): it sees no requests",
-            hashing.policy.name()
+            policy.name()
         );
         Err(Error::Config {
             setting: "policy",
@@ -124,11 +135,15 @@ impl Directory {
     /// As [`Client::watch`].
     pub fn balancer(&self, service: &str) -> Result<Balancer, Error> {
         let selector = Selector::parse(service)?;
-        let own = [service, &selector.service]
+
+        // Settings for the exact name, such as one with a tag, come before those of its service.
+        let settings = [service, &selector.service]
             .into_iter()
-            .find_map(|name| self.own.get(&name.to_ascii_lowercase()));
+            .find_map(|name| self.by_service.get(&name.to_ascii_lowercase()))
+            .unwrap_or(&self.settings);
+        let settings = selector.narrow(settings.clone());
+
         let service = &*selector.service;
-        let settings = selector.narrow(own.unwrap_or(&self.settings).clone());
         match &self.source {
             Source::Client(client) => client.balancer(service, settings),
             Source::Fixed(catalog) => Ok(catalog

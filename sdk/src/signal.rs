@@ -2,6 +2,8 @@
 //!
 //! What happens then is the caller's decision: see [`crate::Registered::run_until_drained`].
 
+#[cfg(unix)]
+use tokio::signal::unix::{Signal, SignalKind};
 use tracing::{error, info};
 
 /// Completes when the process is asked to stop. The signal handlers are installed when this
@@ -25,17 +27,19 @@ use tracing::{error, info};
 /// ```
 pub fn shutdown() -> impl Future<Output = ()> + Send + 'static {
     #[cfg(unix)]
-    let mut terminate = signal(tokio::signal::unix::SignalKind::terminate(), "SIGTERM");
-    #[cfg(unix)]
-    let mut interrupt = signal(tokio::signal::unix::SignalKind::interrupt(), "SIGINT");
-    #[cfg(unix)]
-    return async move {
-        let name = tokio::select! {
-            () = wait(&mut terminate) => "SIGTERM",
-            () = wait(&mut interrupt) => "SIGINT",
-        };
-        info!(signal = name, "received shutdown signal");
-    };
+    {
+        let mut terminate = install_handler(SignalKind::terminate(), "SIGTERM");
+        let mut interrupt = install_handler(SignalKind::interrupt(), "SIGINT");
+
+        async move {
+            let name = tokio::select! {
+                () = wait(&mut terminate) => "SIGTERM",
+                () = wait(&mut interrupt) => "SIGINT",
+            };
+            info!(signal = name, "received shutdown signal");
+        }
+    }
+
     #[cfg(not(unix))]
     async move {
         if let Err(error) = tokio::signal::ctrl_c().await {
@@ -47,10 +51,7 @@ pub fn shutdown() -> impl Future<Output = ()> + Send + 'static {
 }
 
 #[cfg(unix)]
-fn signal(
-    kind: tokio::signal::unix::SignalKind,
-    name: &'static str,
-) -> Option<tokio::signal::unix::Signal> {
+fn install_handler(kind: SignalKind, name: &'static str) -> Option<Signal> {
     match tokio::signal::unix::signal(kind) {
         Ok(signal) => Some(signal),
         Err(error) => {
@@ -60,8 +61,9 @@ fn signal(
     }
 }
 
+/// Waits for a signal; forever if its handler could not be installed.
 #[cfg(unix)]
-async fn wait(signal: &mut Option<tokio::signal::unix::Signal>) {
+async fn wait(signal: &mut Option<Signal>) {
     match signal {
         Some(signal) => drop(signal.recv().await),
         None => std::future::pending().await,

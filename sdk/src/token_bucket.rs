@@ -51,12 +51,14 @@ impl TokenBucket {
     pub(crate) fn take(&mut self, now: Instant) -> Instant {
         self.refill(now);
         self.used += 1.0;
-        now + Duration::from_secs_f64((self.used - self.burst).max(0.0) / self.per_second)
+        let missing_tokens = (self.used - self.burst).max(0.0);
+        now + Duration::from_secs_f64(missing_tokens / self.per_second)
     }
 
     fn refill(&mut self, now: Instant) {
         let then = self.refilled.unwrap_or(now);
-        self.used = (self.used - now.duration_since(then).as_secs_f64() * self.per_second).max(0.0);
+        let new_tokens = now.duration_since(then).as_secs_f64() * self.per_second;
+        self.used = (self.used - new_tokens).max(0.0);
         self.refilled = Some(now.max(then));
     }
 }

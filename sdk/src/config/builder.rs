@@ -84,42 +84,54 @@ impl std::fmt::Debug for ClientBuilder {
 impl Default for ClientBuilder {
     fn default() -> Self {
         Self {
+            // How the servers are reached.
             servers: Vec::new(),
+            dialer: Dialer::Tcp,
+            tls: TlsOptions::default(),
+            #[cfg(feature = "dns")]
+            name_server: None,
+            connect_timeout: Duration::from_secs(2),
+            request_timeout: Duration::from_secs(10),
+            backoff: Backoff::default(),
+
+            // Who the client is.
             token: None,
             token_file: None,
             login: None,
             authorization: None,
             datacenter: None,
             node: None,
-            cache_dir: None,
-            stale_reads: true,
-            session_presence: true,
-            follow_rules: true,
-            report_traffic: None,
+            zone: None,
             caller: None,
-            time_calls: false,
-            connect_timeout: Duration::from_secs(2),
-            request_timeout: Duration::from_secs(10),
+
+            // Watches, and their fallbacks while no server responds.
+            stale_reads: true,
             wait: Duration::from_secs(60),
-            backoff: Backoff::default(),
-            audit_every: Duration::from_secs(30),
+            multiplex_waits: true,
             watches_max: 1024,
+            mass_removal: MassRemovalSettings::default(),
+            mass_removal_dialer: None,
+            cache_dir: None,
+            #[cfg(feature = "dns")]
+            dns: None,
+            statics: BTreeMap::new(),
+
+            // Calls.
+            follow_rules: true,
             discover_timeout: Duration::from_secs(2),
             ejection: Ejection::default(),
             clock: Clock::process(),
-            zone: None,
-            dialer: Dialer::Tcp,
-            tls: TlsOptions::default(),
-            multiplex_waits: true,
+            time_calls: false,
+
+            // Registrations and sessions.
+            audit_every: Duration::from_secs(30),
+            session_presence: true,
+
+            // Unset means on, except with the in-memory dialer.
+            report_traffic: None,
             beat_thread: None,
             watch_thread: None,
-            statics: BTreeMap::new(),
-            #[cfg(feature = "dns")]
-            dns: None,
-            #[cfg(feature = "dns")]
-            name_server: None,
-            mass_removal: MassRemovalSettings::default(),
-            mass_removal_dialer: None,
+
             environment: None,
         }
     }
@@ -380,91 +392,97 @@ impl ClientBuilder {
     #[cfg(feature = "tls")]
     #[doc(hidden)]
     pub async fn presented_certificates(&self, server: &Address) -> std::io::Result<Vec<Vec<u8>>> {
-        let tls = TlsOptions {
+        let unverified = TlsOptions {
             verify: false,
             ..self.tls.clone()
-        }
-        .load()
-        .map_err(std::io::Error::other)?;
+        };
+        let tls = unverified.load().map_err(std::io::Error::other)?;
+
         let stream = tokio::net::TcpStream::connect(server.authority()).await?;
         tls.presented(stream, server.authority()).await
     }
 
     /// Returns how connections to the servers are opened.
-    #[cfg(feature = "tls")]
     pub(crate) fn dialer_to(&self, servers: &[Address]) -> Result<Dialer, Error> {
-        match servers.iter().any(Address::is_https) && matches!(self.dialer, Dialer::Tcp) {
-            true => Ok(Dialer::Tls(self.tls.load()?)),
-            false => Ok(self.dialer.clone()),
+        let needs_tls = servers.iter().any(Address::is_https) && matches!(self.dialer, Dialer::Tcp);
+        if !needs_tls {
+            return Ok(self.dialer.clone());
         }
-    }
 
-    /// Returns how connections to the servers are opened.
-    #[cfg(not(feature = "tls"))]
-    pub(crate) fn dialer_to(&self, servers: &[Address]) -> Result<Dialer, Error> {
-        match servers.iter().any(Address::is_https) && matches!(self.dialer, Dialer::Tcp) {
-            true => match self.tls.load()? {},
-            false => Ok(self.dialer.clone()),
-        }
+        #[cfg(feature = "tls")]
+        return Ok(Dialer::Tls(self.tls.load()?));
+        // Without the feature, loading always fails.
+        #[cfg(not(feature = "tls"))]
+        match self.tls.load()? {}
     }
 
     /// Validates the settings and returns the addresses of the servers.
     pub(crate) fn check(&self) -> Result<Vec<Address>, Error> {
-        let config = |setting, reason: &str| {
-            Err(Error::Config {
-                setting,
-                reason: reason.to_owned(),
-            })
-        };
+        // The methods of the builder cannot fail, so they have left their error here.
         if let Some(reason) = &self.environment {
-            return config("environment", reason);
+            return Err(invalid("environment", reason));
         }
+
         if let Some((name, _)) = &self.node {
-            NodeName::parse(name).map_err(|error| Error::Config {
-                setting: "node",
-                reason: error.to_string(),
-            })?;
+            NodeName::parse(name).map_err(|error| invalid("node", error))?;
         }
         if let Some(name) = &self.caller {
-            ServiceName::parse(name).map_err(|error| Error::Config {
-                setting: "caller",
-                reason: error.to_string(),
-            })?;
+            ServiceName::parse(name).map_err(|error| invalid("caller", error))?;
         }
-        let zero = [
+
+        self.check_durations()?;
+        if !(0.0..=1.0).contains(&self.mass_removal.share) {
+            return Err(invalid("mass_removal.share", "must be between 0 and 1"));
+        }
+        self.ejection
+            .check()
+            .map_err(|(setting, reason)| Error::Config { setting, reason })?;
+
+        self.server_addresses()
+    }
+
+    fn check_durations(&self) -> Result<(), Error> {
+        for (setting, duration) in [
             ("connect_timeout", self.connect_timeout),
             ("request_timeout", self.request_timeout),
             ("wait", self.wait),
             ("audit_every", self.audit_every),
             ("backoff.base", self.backoff.base),
-        ];
-        if let Some((setting, _)) = zero.into_iter().find(|(_, time)| time.is_zero()) {
-            return config(setting, "must be more than 0");
-        }
-        if self.wait > callboard_proto::index::WAIT_MAX {
-            return config("wait", "must be at most 10m, the servers' maximum");
-        }
-        if !(0.0..=1.0).contains(&self.mass_removal.share) {
-            return config("mass_removal.share", "must be between 0 and 1");
-        }
-        self.ejection
-            .check()
-            .map_err(|(setting, reason)| Error::Config { setting, reason })?;
-        match self.servers.is_empty() {
-            true => Ok(vec![Address::parse(SERVER_DEFAULT)?]),
-            false => {
-                let servers: Vec<Address> = self
-                    .servers
-                    .iter()
-                    .map(|text| Address::parse(text))
-                    .collect::<Result<_, _>>()?;
-                if servers.iter().any(Address::is_https) && !servers.iter().all(Address::is_https) {
-                    // Otherwise the token could be sent unencrypted to one of the servers.
-                    return config("servers", "either all or none must be https://");
-                }
-                Ok(servers)
+        ] {
+            if duration.is_zero() {
+                return Err(invalid(setting, "must be more than 0"));
             }
         }
+
+        if self.wait > callboard_proto::index::WAIT_MAX {
+            return Err(invalid("wait", "must be at most 10m, the servers' maximum"));
+        }
+        Ok(())
+    }
+
+    fn server_addresses(&self) -> Result<Vec<Address>, Error> {
+        if self.servers.is_empty() {
+            return Ok(vec![Address::parse(SERVER_DEFAULT)?]);
+        }
+
+        let servers: Vec<Address> = self
+            .servers
+            .iter()
+            .map(|text| Address::parse(text))
+            .collect::<Result<_, _>>()?;
+
+        // With a mix, the token could be sent unencrypted to one of the servers.
+        if servers.iter().any(Address::is_https) && !servers.iter().all(Address::is_https) {
+            return Err(invalid("servers", "either all or none must be https://"));
+        }
+        Ok(servers)
+    }
+}
+
+fn invalid(setting: &'static str, reason: impl ToString) -> Error {
+    Error::Config {
+        setting,
+        reason: reason.to_string(),
     }
 }
 

@@ -18,6 +18,21 @@ use crate::net::TokenFile;
 /// Reads one variable.
 type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
 
+/// The prefixes of the variables, in the order of their precedence.
+const PREFIXES: [&str; 2] = ["CALLBOARD", "CONSUL"];
+
+/// Why the environment cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum EnvironmentError {
+    #[error("…_{name} is {text:?}; accepted: true, false")]
+    NotBoolean { name: &'static str, text: String },
+    #[error("CALLBOARD_SIDECAR_NODE needs CALLBOARD_SIDECAR_NODE_ADDRESS")]
+    NodeWithoutAddress,
+    /// With the message of [`TokenFile::open`].
+    #[error("{0}")]
+    TokenFile(String),
+}
+
 impl ClientBuilder {
     /// Reads the settings from the environment. `CALLBOARD_…` takes precedence over `CONSUL_…`:
     ///
@@ -47,101 +62,88 @@ impl ClientBuilder {
         self.or_variables(&variable)
     }
 
+    /// As [`Self::from_env`], with a function that reads the variables.
     fn from_variables(read: Read<'_>) -> Self {
         let mut builder = Self::default().or_variables(read);
-        let own =
-            |name: &str| read(&format!("CALLBOARD_SIDECAR_{name}")).filter(|text| !text.is_empty());
-        builder.datacenter = own("DATACENTER");
-        builder.cache_dir = own("CACHE_DIR").map(PathBuf::from);
-        if let Some(method) = own("AUTH_METHOD") {
-            builder = builder.login(
-                method,
-                own("BEARER_TOKEN_FILE")
-                    .as_deref()
-                    .unwrap_or(SERVICE_ACCOUNT_TOKEN),
-            );
+
+        let sidecar = |name| prefixed(read, "CALLBOARD_SIDECAR", name);
+        builder.datacenter = sidecar("DATACENTER");
+        builder.cache_dir = sidecar("CACHE_DIR").map(PathBuf::from);
+        if let Some(method) = sidecar("AUTH_METHOD") {
+            let file = sidecar("BEARER_TOKEN_FILE");
+            builder = builder.login(method, file.as_deref().unwrap_or(SERVICE_ACCOUNT_TOKEN));
         }
-        match (own("NODE"), own("NODE_ADDRESS").or_else(|| own("ADDRESS"))) {
-            (Some(node), Some(address)) => builder.node(node, address),
-            (Some(_), None) => builder
-                .refuse("CALLBOARD_SIDECAR_NODE needs CALLBOARD_SIDECAR_NODE_ADDRESS".to_owned()),
-            (None, _) => builder,
+
+        let Some(node) = sidecar("NODE") else {
+            return builder;
+        };
+        // Without an address of its own, the node has that of the instance.
+        match sidecar("NODE_ADDRESS").or_else(|| sidecar("ADDRESS")) {
+            Some(address) => builder.node(node, address),
+            None => builder.refuse(&EnvironmentError::NodeWithoutAddress),
         }
     }
 
+    /// As [`Self::or_env`], with a function that reads the variables.
     fn or_variables(mut self, read: Read<'_>) -> Self {
-        let either = |name: &str| {
-            let filled =
-                |prefix: &str| read(&format!("{prefix}_{name}")).filter(|text| !text.is_empty());
-            filled("CALLBOARD").or_else(|| filled("CONSUL"))
-        };
-        let flag = |name: &str| match either(name) {
-            None => Ok(None),
-            Some(text) => match parse_bool(&text) {
-                Some(flag) => Ok(Some(flag)),
-                None => Err(format!("…_{name} is {text:?}; accepted: true, false")),
-            },
-        };
-        let (encrypted, verify) = match (flag("HTTP_SSL"), flag("HTTP_SSL_VERIFY")) {
-            (Ok(encrypted), Ok(verify)) => (encrypted == Some(true), verify != Some(false)),
-            (Err(reason), _) | (_, Err(reason)) => return self.refuse(reason),
-        };
-        match flag("REPORT_TRAFFIC") {
-            Ok(on) => self.report_traffic = self.report_traffic.or(on),
-            Err(reason) => return self.refuse(reason),
+        match self.fill_in(read) {
+            Ok(()) => self,
+            Err(error) => self.refuse(&error),
         }
-        self.caller = self.caller.take().or_else(|| either("CALLER"));
+    }
+
+    /// Takes from the variables each setting that the program has not set.
+    fn fill_in(&mut self, read: Read<'_>) -> Result<(), EnvironmentError> {
+        let requires_tls = flag(read, "HTTP_SSL")?.unwrap_or(false);
+        let verifies = flag(read, "HTTP_SSL_VERIFY")?.unwrap_or(true);
+        let reports_traffic = flag(read, "REPORT_TRAFFIC")?;
+
+        self.report_traffic = self.report_traffic.or(reports_traffic);
+        fill(&mut self.caller, read, "CALLER");
+
         if self.servers.is_empty()
-            && let Some(servers) = either("HTTP_ADDR")
+            && let Some(list) = setting(read, "HTTP_ADDR")
         {
-            self = self.servers(
-                servers
-                    .split(',')
-                    .map(str::trim)
-                    .filter(|text| !text.is_empty()),
-            );
-        }
-        if encrypted {
-            if self.servers.is_empty() {
-                self = self.server(SERVER_DEFAULT);
-            }
+            let servers = list.split(',').map(str::trim);
             self.servers
-                .iter_mut()
-                .for_each(|server| *server = encrypt(server));
+                .extend(servers.filter(|text| !text.is_empty()).map(String::from));
         }
-        let path =
-            |set: Option<PathBuf>, name: &str| set.or_else(|| either(name).map(PathBuf::from));
-        let tls = &mut self.tls;
-        tls.ca_file = path(tls.ca_file.take(), "CACERT");
-        tls.ca_path = path(tls.ca_path.take(), "CAPATH");
-        tls.client_cert = path(tls.client_cert.take(), "CLIENT_CERT");
-        tls.client_key = path(tls.client_key.take(), "CLIENT_KEY");
-        tls.server_name = tls.server_name.take().or_else(|| either("TLS_SERVER_NAME"));
-        tls.verify &= verify;
+        if requires_tls {
+            self.require_tls();
+        }
+
+        fill(&mut self.tls.ca_file, read, "CACERT");
+        fill(&mut self.tls.ca_path, read, "CAPATH");
+        fill(&mut self.tls.client_cert, read, "CLIENT_CERT");
+        fill(&mut self.tls.client_key, read, "CLIENT_KEY");
+        fill(&mut self.tls.server_name, read, "TLS_SERVER_NAME");
+        // The variable can switch verification off, but not on again.
+        self.tls.verify &= verifies;
+
         if self.authorization.is_none() {
-            self.authorization = either("HTTP_AUTH").map(|auth| basic(&auth));
+            self.authorization = setting(read, "HTTP_AUTH").map(|auth| basic_credentials(&auth));
         }
-        for name in ["NAMESPACE", "PARTITION"] {
-            if let Some(value) = either(name).filter(|value| value != "default") {
-                warn!(
-                    name,
-                    value,
-                    "environment variable ignored: there is only the default namespace and \
-                     partition"
-                );
+        warn_about_ignored_variables(read);
+
+        if self.token.is_none() {
+            let (token, file) = token(read)?;
+            self.token = token;
+            // A file that the program has set stays, although it has no token yet.
+            if self.token_file.is_none() {
+                self.token_file = file.map(Arc::new);
             }
         }
-        if self.token.is_some() {
-            return self;
+        Ok(())
+    }
+
+    /// Makes every server an `https://` one, including the default server.
+    fn require_tls(&mut self) {
+        if self.servers.is_empty() {
+            self.servers.push(SERVER_DEFAULT.to_owned());
         }
-        match token(read) {
-            Ok((token, file)) => {
-                (self.token, self.token_file) =
-                    (token, self.token_file.take().or(file.map(Arc::new)))
-            }
-            Err(reason) => return self.refuse(reason),
+        for server in &mut self.servers {
+            *server = with_https(server);
         }
-        self
     }
 
     /// Reads the ACL token of each request from a file. When the file is replaced, the next request
@@ -154,13 +156,13 @@ impl ClientBuilder {
                 self.login = None;
                 self
             }
-            Err(reason) => self.refuse(reason),
+            Err(message) => self.refuse(&EnvironmentError::TokenFile(message)),
         }
     }
 
-    /// Notes why the settings cannot be used, which [`Self::build`] reports.
-    fn refuse(mut self, reason: String) -> Self {
-        self.environment.get_or_insert(reason);
+    /// Notes why the settings cannot be used. [`Self::build`] reports the first such error.
+    fn refuse(mut self, error: &EnvironmentError) -> Self {
+        self.environment.get_or_insert_with(|| error.to_string());
         self
     }
 }
@@ -170,11 +172,55 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
+/// Reads the variable `PREFIX_NAME`. An empty one counts as unset.
+fn prefixed(read: Read<'_>, prefix: &str, name: &str) -> Option<String> {
+    read(&format!("{prefix}_{name}")).filter(|text| !text.is_empty())
+}
+
+/// Reads `CALLBOARD_NAME`, or else `CONSUL_NAME`.
+fn setting(read: Read<'_>, name: &str) -> Option<String> {
+    PREFIXES
+        .into_iter()
+        .find_map(|prefix| prefixed(read, prefix, name))
+}
+
+/// Reads a [`setting`] that is true or false.
+fn flag(read: Read<'_>, name: &'static str) -> Result<Option<bool>, EnvironmentError> {
+    let Some(text) = setting(read, name) else {
+        return Ok(None);
+    };
+    match parse_bool(&text) {
+        Some(value) => Ok(Some(value)),
+        None => Err(EnvironmentError::NotBoolean { name, text }),
+    }
+}
+
+/// Reads a [`setting`] into a field, unless the field is set.
+fn fill<T: From<String>>(field: &mut Option<T>, read: Read<'_>, name: &str) {
+    if field.is_none() {
+        *field = setting(read, name).map(T::from);
+    }
+}
+
+fn warn_about_ignored_variables(read: Read<'_>) {
+    for name in ["NAMESPACE", "PARTITION"] {
+        if let Some(value) = setting(read, name)
+            && value != "default"
+        {
+            warn!(
+                name,
+                value,
+                "environment variable ignored: there is only the default namespace and partition"
+            );
+        }
+    }
+}
+
 /// Returns the name of the variable from which [`ClientBuilder::or_env`] takes a setting:
 /// `HTTP_ADDR` may be set by `CALLBOARD_HTTP_ADDR` or `CONSUL_HTTP_ADDR`.
 #[must_use]
 pub fn variable_in_use(setting: &str) -> Option<String> {
-    let names = ["CALLBOARD", "CONSUL"].map(|prefix| format!("{prefix}_{setting}"));
+    let names = PREFIXES.map(|prefix| format!("{prefix}_{setting}"));
     names
         .into_iter()
         .find(|name| variable(name).is_some_and(|text| !text.is_empty()))
@@ -193,36 +239,37 @@ pub fn token_from_env() -> Result<Option<String>, Error> {
 /// # Errors
 /// As [`token_from_env`].
 pub fn token_source_from_env() -> Result<(Option<String>, Option<TokenFile>), Error> {
-    token(&variable).map_err(|reason| Error::Config {
+    token(&variable).map_err(|error| Error::Config {
         setting: "environment",
-        reason,
+        reason: error.to_string(),
     })
 }
 
-/// A token file takes precedence over a token with the same prefix, and Callboard's variables over
-/// Consul's.
-fn token(read: Read<'_>) -> Result<(Option<String>, Option<TokenFile>), String> {
+/// Returns the token and the file to follow. A token file takes precedence over a token with the
+/// same prefix, and Callboard's variables over Consul's.
+fn token(read: Read<'_>) -> Result<(Option<String>, Option<TokenFile>), EnvironmentError> {
+    // An empty file is followed too, because a token may be written to it later.
     let mut empty_file = None;
-    for prefix in ["CALLBOARD", "CONSUL"] {
-        let filled = |name: &str| read(&format!("{prefix}_{name}")).filter(|text| !text.is_empty());
-        let file = filled("HTTP_TOKEN_FILE")
+
+    for prefix in PREFIXES {
+        let file = prefixed(read, prefix, "HTTP_TOKEN_FILE")
             .map(|path| TokenFile::open(Path::new(&path)))
-            .transpose()?;
-        if let Some(token) = file
-            .as_ref()
-            .and_then(TokenFile::token)
-            .or_else(|| filled("HTTP_TOKEN"))
-        {
+            .transpose()
+            .map_err(EnvironmentError::TokenFile)?;
+
+        let in_file = file.as_ref().and_then(TokenFile::token);
+        if let Some(token) = in_file.or_else(|| prefixed(read, prefix, "HTTP_TOKEN")) {
             return Ok((Some(token), file.or(empty_file)));
         }
         empty_file = empty_file.or(file);
     }
+
     Ok((None, empty_file))
 }
 
 /// Returns the address with `https://`. A token must not travel in clear text when TLS was
 /// requested.
-fn encrypt(server: &str) -> String {
+fn with_https(server: &str) -> String {
     match server.split_once("://") {
         None => format!("https://{server}"),
         Some(("http", rest)) => format!("https://{rest}"),
@@ -230,7 +277,8 @@ fn encrypt(server: &str) -> String {
     }
 }
 
-fn basic(auth: &str) -> String {
+/// Returns the `Authorization` header for `USER:PASSWORD`, or for `USER` with an empty password.
+fn basic_credentials(auth: &str) -> String {
     let auth = if auth.contains(':') {
         auth.to_owned()
     } else {

@@ -144,9 +144,9 @@ impl CallError {
     #[must_use]
     pub fn is_unsent(&self) -> bool {
         // A deadline that expires between two attempts interrupts no request that was sent.
-        let ended =
+        let may_be_unsent =
             self.reason.is_unsent() || matches!(self.reason, Reason::Request | Reason::Deadline);
-        ended
+        may_be_unsent
             && self
                 .attempts
                 .iter()
@@ -155,6 +155,8 @@ impl CallError {
 }
 
 impl fmt::Display for CallError {
+    /// Writes one line: the reason, the state of the catalog, every attempt, and what was left of
+    /// the deadline and the retry budget.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.reason {
             Reason::NoEndpoint => "no endpoint available",
@@ -166,19 +168,24 @@ impl fmt::Display for CallError {
             Reason::Overloaded => "overloaded",
             Reason::Status => "refused by the server",
         };
+
         write!(
             f,
             "calling {}: {what}; {} endpoints known, {} healthy, {} ejected (policy {}, ",
             self.service, self.known, self.healthy, self.aside, self.policy
         )?;
-        match (self.index, self.known) {
-            (0, 0) => f.write_str("no snapshot)")?,
-            _ => write!(
+        // Before the registry's first response the index is 0, but a fallback may list endpoints.
+        if self.index == 0 && self.known == 0 {
+            f.write_str("no snapshot)")?;
+        } else {
+            write!(
                 f,
                 "snapshot at index {}, confirmed {:.1?} ago)",
                 self.index, self.age
-            )?,
+            )?;
         }
+
+        // The causes are part of the text, because `source` could return only one of them.
         for (position, attempt) in self.attempts.iter().enumerate() {
             write!(
                 f,
@@ -194,6 +201,7 @@ impl fmt::Display for CallError {
         if let Some(cause) = &self.cause {
             write!(f, "; {}", chain(&**cause))?;
         }
+
         match self.deadline_left {
             Some(Duration::ZERO) => f.write_str("; no time left")?,
             Some(left) => write!(f, "; {left:.1?} left")?,

@@ -45,7 +45,10 @@ pub enum Error {
         after: Duration,
     },
     /// The server responded with an error. After a 4xx nothing was changed.
-    #[error("{doing}: {server} responded with {status}{}{text}", if text.is_empty() { "" } else { ": " })]
+    #[error(
+        "{doing}: {server} responded with {status}{}{text}",
+        if text.is_empty() { "" } else { ": " }
+    )]
     Status {
         /// The operation that was attempted.
         doing: String,
@@ -112,8 +115,9 @@ pub enum Error {
     /// The registry no longer lists most of a service's endpoints, but some of them still accept
     /// connections. The previous snapshot is kept for now.
     #[error(
-        "watching {service}: the registry no longer lists {missing} endpoints{} (now {listed}), but {answered} of {dialled} \
-         dialed still accept connections; keeping the previous snapshot",
+        "watching {service}: the registry no longer lists {missing} endpoints{} (now {listed}), \
+         but {answered} of {dialled} dialed still accept connections; keeping the previous \
+         snapshot",
         if listed < missing { "" } else { " as healthy at their addresses" }
     )]
     Doubted {
@@ -182,6 +186,7 @@ impl Error {
         match self {
             Error::Unreachable { .. }
             | Error::Timeout { .. }
+            | Error::Answer { .. }
             | Error::NotRegistered { .. }
             | Error::Doubted { .. }
             | Error::NotReady { .. }
@@ -190,7 +195,6 @@ impl Error {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
             }
             Error::Call(call) => call.is_retryable(),
-            Error::Answer { .. } => true,
             Error::Config { .. }
             | Error::Bound { .. }
             | Error::Closed
@@ -212,21 +216,26 @@ impl Error {
             | Error::NotReady { .. }
             | Error::NotLocked { .. } => true,
             Error::Call(call) => matches!(call.reason, Reason::Timeout | Reason::Deadline),
-            _ => std::iter::successors(self.source(), |&cause| cause.source()).any(|cause| {
-                cause
-                    .downcast_ref::<io::Error>()
-                    .is_some_and(|io| io.kind() == io::ErrorKind::TimedOut)
-            }),
+            _ => self.has_timed_out_io_cause(),
         }
+    }
+
+    fn has_timed_out_io_cause(&self) -> bool {
+        std::iter::successors(self.source(), |&cause| cause.source())
+            .filter_map(|cause| cause.downcast_ref::<io::Error>())
+            .any(|error| error.kind() == io::ErrorKind::TimedOut)
     }
 
     /// Returns whether the registry refused the request with a 4xx, or a setting cannot be used,
     /// which waiting does not cure.
     pub(crate) fn is_refusal(&self) -> bool {
-        matches!(self, Error::Config { .. })
-            || self.status().is_some_and(|status| {
-                status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS
-            })
+        match self {
+            Error::Config { .. } => true,
+            Error::Status { status, .. } => {
+                status.is_client_error() && *status != StatusCode::TOO_MANY_REQUESTS
+            }
+            _ => false,
+        }
     }
 
     /// Returns the status of the response, if a server responded with an error.

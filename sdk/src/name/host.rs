@@ -12,7 +12,8 @@ pub const QUERY_SUFFIX: &str = ".query.consul";
 pub enum HostError {
     /// The request names no host.
     #[error(
-        "the request names no host; send a Host header or an absolute URI such as http://NAME.service.{domain}/"
+        "the request names no host; send a Host header or an absolute URI such as \
+         http://NAME.service.{domain}/"
     )]
     Missing {
         /// The catalog's domain.
@@ -55,6 +56,24 @@ pub struct Host {
 
 /// The longest accepted host: the longest name in DNS.
 const HOST_MAX: usize = 253;
+/// The maximum number of characters of a host that an error shows.
+const SHOWN_MAX: usize = 100;
+
+impl HostError {
+    fn foreign(host: &str, domain: &str) -> Self {
+        Self::Foreign {
+            host: host.chars().take(SHOWN_MAX).collect(),
+            domain: domain.to_owned(),
+        }
+    }
+
+    fn malformed(host: &str, domain: &str) -> Self {
+        Self::Malformed {
+            host: host.chars().take(SHOWN_MAX).collect(),
+            domain: domain.to_owned(),
+        }
+    }
+}
 
 /// Parses an authority of the form
 /// `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case. A single label
@@ -71,49 +90,56 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
             domain: domain.to_owned(),
         });
     }
-    let shown = || host.chars().take(100).collect::<String>();
-    let foreign = || HostError::Foreign {
-        host: shown(),
-        domain: domain.to_owned(),
-    };
-    let malformed = || HostError::Malformed {
-        host: shown(),
-        domain: domain.to_owned(),
-    };
     if host.len() > HOST_MAX {
-        return Err(foreign());
+        return Err(HostError::foreign(host, domain));
     }
+
+    // As in DNS, neither the case nor a final dot matters.
     let lower = host.to_ascii_lowercase();
     let lower = lower.strip_suffix('.').unwrap_or(&lower);
     if is_single_label(lower) {
+        let service = ServiceName::parse(lower)
+            .map_err(|_invalid_name| HostError::malformed(host, domain))?;
         return Ok(Host {
-            service: ServiceName::parse(lower).map_err(|_| malformed())?,
+            service,
             tag: None,
             datacenter: None,
         });
     }
-    let inside = lower
+
+    // The domain has to begin at a label: `a.notconsul` is not in `consul`.
+    let subdomain = lower
         .strip_suffix(domain)
         .and_then(|rest| rest.strip_suffix('.'))
-        .ok_or_else(foreign)?;
+        .ok_or_else(|| HostError::foreign(host, domain))?;
+    parse_subdomain(subdomain).ok_or_else(|| HostError::malformed(host, domain))
+}
 
-    let mut labels: Vec<&str> = inside.split('.').collect();
+/// Parses the part of a host in front of the domain; none if it names neither a service nor a
+/// prepared query.
+fn parse_subdomain(subdomain: &str) -> Option<Host> {
+    let mut labels: Vec<&str> = subdomain.split('.').collect();
     if labels.iter().any(|label| label.is_empty()) {
-        return Err(malformed());
+        return None;
     }
-    let place = labels
+
+    // `PORT_NAME.port` is taken out first, so that the rest has the same forms with and without it.
+    let before_port = labels
         .windows(3)
         .position(|labels| matches!(labels, ["service", _, "port"]));
-    let port = place.and_then(|place| labels.drain(place + 1..place + 3).next());
+    let port = match before_port {
+        Some(position) => labels.drain(position + 1..position + 3).next(),
+        None => None,
+    };
+
     let (front, datacenter) = match labels.as_slice() {
         [front @ .., "service"] => (front, None),
         [front @ .., "service", datacenter] => (front, Some((*datacenter).to_owned())),
-        [query @ .., "query"] => return query_host(query, None).ok_or_else(malformed),
-        [query @ .., "query", datacenter] => {
-            return query_host(query, Some(datacenter)).ok_or_else(malformed);
-        }
-        _ => return Err(malformed()),
+        [query @ .., "query"] => return query_host(query, None),
+        [query @ .., "query", datacenter] => return query_host(query, Some(datacenter)),
+        _ => return None,
     };
+
     let (name, tag) = match front {
         [name] => (*name, None),
         // The form of RFC 2782: `_name._tag`, where `_tcp` stands for any tag.
@@ -121,13 +147,13 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
             (&name[1..], Some(&tag[1..]).filter(|tag| *tag != "tcp"))
         }
         [tag, name] => (*name, Some(*tag)),
-        _ => return Err(malformed()),
+        _ => return None,
     };
+
+    // A named port is watched like a service of its own, so it becomes part of the name.
     let at_port = port.map(|port| crate::watch::at_port(name, port));
-    let service =
-        ServiceName::parse(at_port.as_deref().unwrap_or(name)).map_err(|_| malformed())?;
-    Ok(Host {
-        service,
+    Some(Host {
+        service: ServiceName::parse(at_port.as_deref().unwrap_or(name)).ok()?,
         tag: tag.map(str::to_owned),
         datacenter,
     })
@@ -136,14 +162,19 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
 /// Returns the meaning of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have
 /// several labels.
 fn query_host(query: &[&str], datacenter: Option<&str>) -> Option<Host> {
+    if query.is_empty() {
+        return None;
+    }
+
     let service = ServiceName::parse(&(query.join(".") + QUERY_SUFFIX)).ok()?;
-    (!query.is_empty()).then(|| Host {
+    Some(Host {
         service,
         tag: None,
         datacenter: datacenter.map(str::to_owned),
     })
 }
 
+/// Returns whether a host is one label other than `localhost`, which names a service.
 pub(crate) fn is_single_label(host: &str) -> bool {
     !host.is_empty() && !host.contains(['.', ':', '[']) && !host.eq_ignore_ascii_case("localhost")
 }

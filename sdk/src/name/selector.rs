@@ -25,34 +25,44 @@ impl Selector {
     pub fn parse(name: &str) -> Result<Self, Error> {
         // In a result of `at_port`, dots belong to the name of the service.
         let may_be_host = name.contains('.') && ports::split(name).1.is_none();
-        let Some(Ok(Host {
-            service,
-            tag,
-            datacenter,
-        })) = may_be_host.then(|| parse_host(name, DOMAIN))
-        else {
+        if may_be_host && let Ok(host) = parse_host(name, DOMAIN) {
+            return Self::of_host(host, name);
+        }
+
+        Ok(Self {
+            service: name.to_owned(),
+            tag: None,
+        })
+    }
+
+    /// Builds the selector of a host, which was parsed from `name`.
+    fn of_host(host: Host, name: &str) -> Result<Self, Error> {
+        let Some(datacenter) = &host.datacenter else {
             return Ok(Self {
-                service: name.to_owned(),
-                tag: None,
+                service: host.service.to_string(),
+                tag: host.tag,
             });
         };
-        let service = match (datacenter, ports::split(service.as_str())) {
-            (None, _) => service.to_string(),
-            (Some(_), (query, _)) if query.ends_with(QUERY_SUFFIX) => {
-                let reason = format!(
-                    "{name:?}: a prepared query runs in the client's datacenter; use {query:?}"
-                );
-                return Err(Error::Config {
-                    setting: "service",
-                    reason,
-                });
-            }
-            (Some(datacenter), (service, None)) => spill::in_datacenter(service, &datacenter),
-            (Some(datacenter), (service, Some(port))) => {
-                ports::at_port(&spill::in_datacenter(service, &datacenter), port)
-            }
-        };
-        Ok(Self { service, tag })
+
+        let (service, port) = ports::split(host.service.as_str());
+        if service.ends_with(QUERY_SUFFIX) {
+            return Err(Error::Config {
+                setting: "service",
+                reason: format!(
+                    "{name:?}: a prepared query runs in the client's datacenter; use {service:?}"
+                ),
+            });
+        }
+
+        // In the name of a watch the port comes last, after the datacenter.
+        let mut service = spill::in_datacenter(service, datacenter);
+        if let Some(port) = port {
+            service = ports::at_port(&service, port);
+        }
+        Ok(Self {
+            service,
+            tag: host.tag,
+        })
     }
 
     /// Adds the tag to the filter of a balancer.

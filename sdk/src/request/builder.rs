@@ -45,14 +45,16 @@ pub struct RequestBuilder {
 
 impl RequestBuilder {
     pub(super) fn new(target: Arc<Target>, method: Method, path: &str) -> Self {
-        Self {
+        let builder = Self {
             target,
             request: Ok(Request::default()),
             timeout: None,
             hash: None,
-        }
-        .change("path", |request| {
-            (*request.method_mut(), *request.uri_mut()) = (method, parse_path(path)?);
+        };
+
+        builder.change("path", |request| {
+            *request.uri_mut() = parse_path(path)?;
+            *request.method_mut() = method;
             Ok(())
         })
     }
@@ -61,14 +63,13 @@ impl RequestBuilder {
     pub fn query<T: Serialize + ?Sized>(self, query: &T) -> Self {
         self.change("query", |request| {
             let added = serde_html_form::to_string(query)?;
-            if !added.is_empty() {
-                let separator = if request.uri().query().is_some() {
-                    '&'
-                } else {
-                    '?'
-                };
-                *request.uri_mut() = parse_path(&format!("{}{separator}{added}", request.uri()))?;
+            if added.is_empty() {
+                return Ok(());
             }
+
+            let uri = request.uri();
+            let separator = if uri.query().is_some() { '&' } else { '?' };
+            *request.uri_mut() = parse_path(&format!("{uri}{separator}{added}"))?;
             Ok(())
         })
     }
@@ -159,14 +160,18 @@ impl RequestBuilder {
     /// response arrived.
     pub async fn send(self) -> Result<Response, Error> {
         let mut request = self.request?;
-        let mut http = &self.target.http;
         if let Some(timeout) = self.timeout {
             request.extensions_mut().insert(Deadline::after(timeout));
         }
+
+        // The default policy ignores hash keys, so a call with a key may need another client.
+        let mut http = &self.target.http;
         if let Some(hash) = self.hash {
             request.extensions_mut().insert(hash);
             http = self.target.hashed()?;
         }
+
+        // The response names the request in its errors.
         let method = request.method().clone();
         let uri = request.uri().clone();
         Ok(Response {
@@ -185,6 +190,7 @@ impl RequestBuilder {
         })
     }
 
+    /// Sets a body that was just encoded, and `Content-Type` unless it is set.
     fn encoded(
         self,
         content_type: &'static str,
@@ -200,6 +206,8 @@ impl RequestBuilder {
         })
     }
 
+    /// Applies a change, unless an earlier one has failed. A failure is kept for [`Self::send`],
+    /// with the name of the invalid `part`.
     fn change(
         mut self,
         part: &'static str,

@@ -65,11 +65,9 @@ impl Response {
         if status < StatusCode::BAD_REQUEST {
             return Ok(self);
         }
-        let server = format!(
-            "{} at {}",
-            self.endpoint().id(),
-            self.endpoint().authority()
-        );
+
+        let endpoint = self.endpoint();
+        let server = format!("{} at {}", endpoint.id(), endpoint.authority());
         Err(Error::Status {
             doing: self.doing(),
             server,
@@ -130,11 +128,13 @@ impl Response {
     /// Returns the parts of the body as a stream, with the errors of [`Self::bytes`].
     pub fn bytes_stream(self) -> impl Stream<Item = Result<Bytes, Error>> + Send + Unpin {
         let doing = self.doing();
-        let broken = move |error: hyper::Error| Error::Answer {
-            doing: doing.clone(),
-            source: error.into(),
-        };
-        self.inner.into_body().map_err(broken).into_data_stream()
+        self.inner
+            .into_body()
+            .map_err(move |error: hyper::Error| Error::Answer {
+                doing: doing.clone(),
+                source: error.into(),
+            })
+            .into_data_stream()
     }
 
     /// Names the request without its query, which may contain secrets.

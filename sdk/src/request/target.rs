@@ -30,11 +30,16 @@ impl Target {
 
     /// Returns the client for calls with a hash key.
     pub(super) fn hashed(&self) -> Result<&HttpService<Body>, Error> {
-        match (self.hashed.get(), &self.make_hashed) {
-            (Some(hashed), _) => Ok(hashed),
-            (None, Some(make)) => make().map(|made| self.hashed.get_or_init(|| made)),
-            (None, None) => Ok(&self.http),
+        if let Some(hashed) = self.hashed.get() {
+            return Ok(hashed);
         }
+        let Some(make_hashed) = &self.make_hashed else {
+            return Ok(&self.http);
+        };
+
+        // Concurrent first calls may each build a client. All of them use the one that is stored.
+        let hashed = make_hashed()?;
+        Ok(self.hashed.get_or_init(|| hashed))
     }
 }
 

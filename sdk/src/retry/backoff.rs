@@ -28,9 +28,8 @@ impl Backoff {
     #[must_use]
     pub fn delay(&self, failures: u32, random: u32) -> Duration {
         let full = callboard_proto::backoff::doubling(self.base, self.max, failures);
-        full - full
-            .mul_f64(0.5 * f64::from(random) / f64::from(u32::MAX))
-            .min(full)
+        let jitter = full.mul_f64(0.5 * f64::from(random) / f64::from(u32::MAX));
+        full - jitter.min(full)
     }
 }
 

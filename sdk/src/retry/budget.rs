@@ -13,6 +13,7 @@ const RETRY: i64 = 1000;
 const SAVED_MAX: i64 = 500 * RETRY;
 /// Maximum balance earned over time: the retries of ten seconds.
 const RESERVE_SECONDS: u64 = 10;
+const MICROS_PER_SECOND: u64 = 1_000_000;
 
 /// Grants or refuses retries. Clients may share one.
 #[derive(Debug)]
@@ -65,19 +66,23 @@ impl RetryBudget {
         saved.is_ok() || self.withdraw_reserve(now)
     }
 
+    /// Withdraws a retry from the balance that is earned over time. That balance is the time
+    /// between `spent_until` and now, and each retry costs a fixed part of it.
     fn withdraw_reserve(&self, now: Instant) -> bool {
-        let Some(cost) = 1_000_000u64.checked_div(self.per_second) else {
+        let Some(cost_us) = MICROS_PER_SECOND.checked_div(self.per_second) else {
             return false;
         };
-        let now = u64::try_from(now.saturating_duration_since(self.started).as_micros())
-            .unwrap_or(u64::MAX);
-        let floor = now.saturating_sub(RESERVE_SECONDS * 1_000_000);
-        let charge = |spent: u64| {
-            let until = spent.max(floor) + cost;
-            (until <= now).then_some(until)
-        };
+
+        let elapsed = now.saturating_duration_since(self.started);
+        let now_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+        // Older time has expired, so that a long calm period allows no larger burst.
+        let oldest_us = now_us.saturating_sub(RESERVE_SECONDS * MICROS_PER_SECOND);
+
         self.spent_until
-            .fetch_update(Relaxed, Relaxed, charge)
+            .fetch_update(Relaxed, Relaxed, |spent_until_us| {
+                let until_us = spent_until_us.max(oldest_us) + cost_us;
+                (until_us <= now_us).then_some(until_us)
+            })
             .is_ok()
     }
 }

@@ -113,9 +113,16 @@ impl RetryPolicy {
         if self.on_statuses.contains(&status) {
             return true;
         }
-        !self.on_grpc.is_empty()
-            && number(headers.get("grpc-status"))
-                .is_some_and(|status| self.on_grpc.iter().any(|on| status == u64::from(*on)))
+        if self.on_grpc.is_empty() {
+            return false;
+        }
+
+        let Some(grpc_status) = number(headers.get("grpc-status")) else {
+            return false;
+        };
+        self.on_grpc
+            .iter()
+            .any(|retried| u64::from(*retried) == grpc_status)
     }
 }
 
@@ -157,6 +164,8 @@ impl Advice {
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Self {
         let mut advice = Self::default();
+
+        // A pushback concerns every endpoint, `Retry-After` only the one that responded.
         if let Some(value) = headers.get(PUSHBACK) {
             match number(Some(value)) {
                 Some(ms) => advice.everybody_after = Duration::from_millis(ms),
@@ -166,6 +175,7 @@ impl Advice {
         if let Some(seconds) = number(headers.get(RETRY_AFTER)) {
             advice.same_after = Duration::from_secs(seconds);
         }
+
         advice
     }
 }
