@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use callboard_proto::intention::ServiceId;
+use http::HeaderValue;
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -16,7 +17,7 @@ use super::stream::MeshStream;
 use crate::error::{Cause, Error, chain};
 
 /// How long a TLS handshake may take.
-pub(super) const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The ALPN names of HTTP.
 const HTTP: &[&str] = &["h2", "http/1.1"];
 
@@ -61,37 +62,40 @@ impl Mesh {
         self.handshake(stream, HTTP).await
     }
 
+    /// Performs the TLS handshake and identifies the caller. Does not authorize the caller.
     async fn handshake(&self, stream: TcpStream, protocols: &[&str]) -> Result<MeshStream, Error> {
         let address = stream
             .peer_addr()
             .map_err(|error| self.refused(chain(&error)))?;
-        let handshake = tokio::time::timeout(
-            HANDSHAKE_MAX,
-            self.shared.settings.accept(stream, protocols),
-        )
-        .await;
-        let stream = handshake
-            .map_err(|_| self.refused(format!("no TLS handshake within {HANDSHAKE_MAX:?}")))?
-            .map_err(|error| self.refused(chain(&error)))?;
+
+        let handshake = self.shared.settings.accept(stream, protocols);
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => return Err(self.refused(chain(&error))),
+            Err(_elapsed) => {
+                return Err(self.refused(format!("no TLS handshake within {HANDSHAKE_TIMEOUT:?}")));
+            }
+        };
+
         let peer = self
-            .peer(&stream, address)
+            .identify_peer(&stream, address)
             .map_err(|error| self.refused(chain(&*error)))?;
+
+        // The token works in both directions: a denial makes the stream fail, and dropping the
+        // stream ends the task that watches the caller's intentions.
         let closed = CancellationToken::new();
-        Ok(MeshStream::new(
-            stream,
-            Caller::new(peer, self.clone(), closed.clone()),
-            closed,
-        ))
+        let caller = Caller::new(peer, self.clone(), closed.clone());
+        Ok(MeshStream::new(stream, caller, closed))
     }
 
-    fn peer(
+    /// Reads the caller's identity from its certificate, which the handshake has verified.
+    fn identify_peer(
         &self,
         stream: &TlsStream<TcpStream>,
         address: std::net::SocketAddr,
     ) -> Result<Peer, Cause> {
-        let certificate = stream
-            .get_ref()
-            .1
+        let (_, session) = stream.get_ref();
+        let certificate = session
             .peer_certificates()
             .and_then(<[_]>::first)
             .ok_or("no certificate")?;
@@ -99,29 +103,16 @@ impl Mesh {
         let service = ServiceId::parse(&spiffe_id)
             .ok_or_else(|| format!("{spiffe_id:?} is no service"))?
             .service;
-        let own = self
-            .certificates()
-            .into_iter()
-            .next()
-            .ok_or("no own certificate")?
-            .name;
-        // The format is Envoy's.
-        let mut header = format!("By={};Hash=", field(&own));
-        let sha256 = TLS13_AES_128_GCM_SHA256
-            .tls13()
-            .ok_or("no SHA-256")?
-            .common
-            .hash_provider;
-        sha256
-            .hash(certificate)
-            .as_ref()
-            .iter()
-            .try_for_each(|byte| write!(header, "{byte:02x}"))?;
-        write!(header, ";URI={}", field(&spiffe_id))?;
+
+        // The header is the same for all requests of the connection, so it is built once.
+        let certificates = self.certificates();
+        let server_certificate = certificates.first().ok_or("no own certificate")?;
+        let header = client_cert_header(&server_certificate.name, certificate, &spiffe_id)?;
+
         Ok(Peer {
             service,
             spiffe_id,
-            header: header.try_into()?,
+            header,
             address,
         })
     }
@@ -134,8 +125,26 @@ impl Mesh {
     }
 }
 
+/// Builds the value of `X-Forwarded-Client-Cert` in Envoy's format.
+fn client_cert_header(
+    server_id: &str,
+    caller_certificate: &[u8],
+    caller_id: &str,
+) -> Result<HeaderValue, Cause> {
+    // The cipher suite serves only as a way to rustls's SHA-256.
+    let suite = TLS13_AES_128_GCM_SHA256.tls13().ok_or("no SHA-256")?;
+    let digest = suite.common.hash_provider.hash(caller_certificate);
+
+    let mut header = format!("By={};Hash=", escape_separators(server_id));
+    for byte in digest.as_ref() {
+        write!(header, "{byte:02x}")?;
+    }
+    write!(header, ";URI={}", escape_separators(caller_id))?;
+    Ok(header.try_into()?)
+}
+
 /// Escapes the separators of `X-Forwarded-Client-Cert` in a URI.
-fn field(uri: &str) -> String {
+fn escape_separators(uri: &str) -> String {
     uri.replace(',', "%2C")
         .replace(';', "%3B")
         .replace('=', "%3D")

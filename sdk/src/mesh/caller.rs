@@ -1,9 +1,9 @@
 //! The service at the other end of an accepted connection, and its admitted requests, which a later
 //! denial ends.
 //!
-//! One task for each connection judges the open requests again when the intentions change. Whoever
-//! serves a request ends it then. What is still open a second later, such as a WebSocket, ends with
-//! the whole connection.
+//! One task for each connection authorizes the open requests again when the intentions change. The
+//! server ends a denied request when its [`Admission`] completes. A request that is still open a
+//! second later, such as a WebSocket, ends with the whole connection.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -18,18 +18,18 @@ use tracing::warn;
 
 use super::identity::Mesh;
 use super::prepare::prepare;
-use super::verdict::Refusal;
+use super::rbac::Refusal;
 use crate::route::CallView;
 
 /// How long a denied request may stay open before its connection is closed.
-const END_MAX: Duration = Duration::from_secs(1);
+const DENIAL_GRACE: Duration = Duration::from_secs(1);
 
 /// The authenticated service at the other end of a connection. Servers of `axum::serve` and
 /// `tonic::serve` put it into the extensions of each request.
 #[derive(Debug, Clone)]
 pub struct Caller(Arc<Connection>);
 
-/// What the handshake has shown.
+/// The identity that the handshake has established.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) service: String,
@@ -45,14 +45,16 @@ struct Connection {
     mesh: Mesh,
     /// Cancelled when the stream is dropped, or to make it fail.
     closed: CancellationToken,
-    open: Mutex<Vec<Weak<Admitted>>>,
-    /// What lasts as long as the connection.
-    kept: Mutex<Vec<Arc<Admitted>>>,
-    reviewing: Once,
+    open_calls: Mutex<Vec<Weak<OpenCall>>>,
+    /// Owns the calls that last as long as the connection: upgrades, and the connection itself.
+    lasting_calls: Mutex<Vec<Arc<OpenCall>>>,
+    /// Starts the task that authorizes the open calls again.
+    start_reauthorizing: Once,
 }
 
+/// A request or a whole connection, with the data that is needed to authorize it again.
 #[derive(Debug, Default)]
-struct Admitted {
+struct OpenCall {
     /// None for a connection that is not read as HTTP.
     head: Option<(Method, Uri, HeaderMap)>,
     refusal: OnceLock<Refusal>,
@@ -67,21 +69,19 @@ struct Admitted {
 #[must_use = "a later denial ends the request only while this exists"]
 pub struct Admission {
     caller: Caller,
-    admitted: Arc<Admitted>,
+    call: Arc<OpenCall>,
     denied: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl Caller {
     pub(super) fn new(peer: Peer, mesh: Mesh, closed: CancellationToken) -> Self {
-        let open = Mutex::default();
-        let kept = Mutex::default();
         Self(Arc::new(Connection {
             peer,
             mesh,
             closed,
-            open,
-            kept,
-            reviewing: Once::new(),
+            open_calls: Mutex::default(),
+            lasting_calls: Mutex::default(),
+            start_reauthorizing: Once::new(),
         }))
     }
 
@@ -110,111 +110,115 @@ impl Caller {
     /// The reason why it is refused. Every request is refused while the intentions are unknown: see
     /// [`Mesh::intentions`].
     pub fn admit<B>(&self, request: &mut Request<B>) -> Result<Admission, Refusal> {
-        prepare(
-            request,
-            self.0.mesh.shared.settings.incoming_http(),
-            &self.0.peer.header,
-        )
-        .ok_or(Refusal::Malformed)?;
+        let settings = self.0.mesh.shared.settings.incoming_http();
+        prepare(request, settings, &self.0.peer.header).ok_or(Refusal::Malformed)?;
+
+        // The head is copied, because it is needed again when the intentions change.
         let head = (
             request.method().clone(),
             request.uri().clone(),
             request.headers().clone(),
         );
-        self.open(Admitted {
+        self.open(OpenCall {
             head: Some(head),
-            ..Admitted::default()
+            ..OpenCall::default()
         })
     }
 
     /// Decides about the connection as a whole.
     pub(super) fn admit_connection(&self) -> Result<(), Refusal> {
-        self.open(Admitted::default())
+        self.open(OpenCall::default())
             .map(Admission::keep_with_connection)
     }
 
-    fn open(&self, admitted: Admitted) -> Result<Admission, Refusal> {
-        let admitted = Arc::new(admitted);
-        // Listed before it is judged, so that no change falls between the two.
-        let mut open = self.0.open.lock();
-        if open.len() == open.capacity() {
-            open.retain(|earlier| earlier.strong_count() > 0);
-        }
-        open.push(Arc::downgrade(&admitted));
-        drop(open);
-        self.judge(&admitted)?;
-        self.0.reviewing.call_once(|| {
-            tokio::spawn(
-                self.0
-                    .closed
-                    .clone()
-                    .run_until_cancelled_owned(self.clone().review()),
-            );
+    /// Authorizes a call, and tracks it so that a later change of the intentions can deny it.
+    fn open(&self, call: OpenCall) -> Result<Admission, Refusal> {
+        let call = Arc::new(call);
+
+        // Tracked before it is authorized, so that no change falls between the two.
+        self.track(&call);
+        self.authorize(&call)?;
+
+        self.0.start_reauthorizing.call_once(|| {
+            let closed = self.0.closed.clone();
+            tokio::spawn(closed.run_until_cancelled_owned(self.clone().reauthorize_on_changes()));
         });
-        let denied = Box::pin(admitted.denied.clone().cancelled_owned());
+
+        let denied = Box::pin(call.denied.clone().cancelled_owned());
         Ok(Admission {
             caller: self.clone(),
-            admitted,
+            call,
             denied,
         })
     }
 
-    fn judge(&self, admitted: &Admitted) -> Result<(), Refusal> {
-        let call = admitted
-            .head
-            .as_ref()
-            .map(|(method, uri, headers)| CallView {
-                method,
-                uri,
-                headers,
-                source: None,
-            });
-        self.0
-            .mesh
-            .shared
-            .intentions
-            .judge(self.service(), call.as_ref())
+    fn track(&self, call: &Arc<OpenCall>) {
+        let mut open_calls = self.0.open_calls.lock();
+        // Ended calls are removed only when the list would have to grow, not at every request.
+        if open_calls.len() == open_calls.capacity() {
+            open_calls.retain(|earlier| earlier.strong_count() > 0);
+        }
+        open_calls.push(Arc::downgrade(call));
     }
 
-    fn still_open(&self) -> Vec<Arc<Admitted>> {
-        self.0
-            .open
-            .lock()
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect()
+    fn authorize(&self, call: &OpenCall) -> Result<(), Refusal> {
+        let request = call.head.as_ref().map(|(method, uri, headers)| CallView {
+            method,
+            uri,
+            headers,
+            source: None,
+        });
+        let intentions = &self.0.mesh.shared.intentions;
+        intentions.authorize(self.service(), request.as_ref())
     }
 
-    /// Ends the requests that are no longer allowed, after each change of the intentions.
-    async fn review(self) {
+    fn still_open(&self) -> Vec<Arc<OpenCall>> {
+        let open_calls = self.0.open_calls.lock();
+        open_calls.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Ends the calls that the intentions deny, after each change of the intentions.
+    async fn reauthorize_on_changes(self) {
         let mut intentions = self.0.mesh.shared.intentions.clone();
         loop {
-            let mut last = None;
-            for admitted in self.still_open() {
-                if let Err(refusal) = self.judge(&admitted) {
-                    last = Some(*admitted.refusal.get_or_init(|| refusal));
-                    admitted.denied.cancel();
-                }
-            }
-            if let Some(reason) = last {
+            if let Some(reason) = self.cancel_denied_calls() {
                 warn!(
                     caller = self.service(),
                     %reason,
                     "ending open calls that are no longer allowed"
                 );
-                tokio::time::sleep(END_MAX).await;
-                if self
+
+                // The server gets time to end only the denied requests, so that the other streams
+                // of the connection continue.
+                tokio::time::sleep(DENIAL_GRACE).await;
+                let has_denied_call = self
                     .still_open()
                     .iter()
-                    .any(|admitted| admitted.denied.is_cancelled())
-                {
-                    return self.0.closed.cancel();
+                    .any(|call| call.denied.is_cancelled());
+                if has_denied_call {
+                    self.0.closed.cancel();
+                    return;
                 }
             }
+
             if !intentions.changed().await {
                 return;
             }
         }
+    }
+
+    /// Completes the [`Admission`] of each open call that the intentions deny. Returns the reason
+    /// for the last of these calls; none if all calls are allowed.
+    fn cancel_denied_calls(&self) -> Option<Refusal> {
+        let mut last_refusal = None;
+        for call in self.still_open() {
+            if let Err(refusal) = self.authorize(&call) {
+                // Stored first, because the admission reads the reason when it wakes.
+                last_refusal = Some(*call.refusal.get_or_init(|| refusal));
+                call.denied.cancel();
+            }
+        }
+        last_refusal
     }
 }
 
@@ -222,7 +226,7 @@ impl Admission {
     /// Extends the request to the end of its connection, which a denial then closes. For upgrades,
     /// such as to a WebSocket.
     pub fn keep_with_connection(self) {
-        self.caller.0.kept.lock().push(self.admitted);
+        self.caller.0.lasting_calls.lock().push(self.call);
     }
 }
 
@@ -230,12 +234,8 @@ impl Future for Admission {
     type Output = Refusal;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Refusal> {
-        self.denied.as_mut().poll(cx).map(|()| {
-            self.admitted
-                .refusal
-                .get()
-                .copied()
-                .unwrap_or(Refusal::Default)
-        })
+        std::task::ready!(self.denied.as_mut().poll(cx));
+        let refusal = self.call.refusal.get().copied();
+        Poll::Ready(refusal.unwrap_or(Refusal::Default))
     }
 }

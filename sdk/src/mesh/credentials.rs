@@ -31,7 +31,7 @@ pub struct Certificate {
 #[derive(Default)]
 pub(super) struct Credentials {
     certificate: ArcSwapOption<CertifiedKey>,
-    shown: ArcSwapOption<Certificate>,
+    summary: ArcSwapOption<Certificate>,
     trust: ArcSwapOption<Trust>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Credentials {
 pub(super) struct Trust {
     pub(super) roots: RootCertStore,
     pub(super) domain: String,
-    shown: Vec<Certificate>,
+    summaries: Vec<Certificate>,
 }
 
 impl Credentials {
@@ -50,20 +50,20 @@ impl Credentials {
     pub(super) fn renew(&self, leaf: &LeafShown) -> Result<(), Cause> {
         let chain = CertificateDer::pem_slice_iter(leaf.cert_pem.as_bytes())
             .collect::<Result<Vec<_>, _>>()?;
-        let key = any_supported_type(&PrivateKeyDer::from_pem_slice(
-            leaf.private_key_pem.as_bytes(),
-        )?)?;
-        let certificate = CertifiedKey::new(chain, key);
+        let key = PrivateKeyDer::from_pem_slice(leaf.private_key_pem.as_bytes())?;
+        let certificate = CertifiedKey::new(chain, any_supported_type(&key)?);
         certificate.keys_match()?;
-        let own = certificate
+
+        // The issuer is only shown to operators, so an unreadable one is no error.
+        let issuer = certificate
             .cert
             .first()
-            .and_then(|own| webpki::EndEntityCert::try_from(own).ok());
-        self.shown.store(Some(Arc::new(Certificate {
+            .and_then(|der| webpki::EndEntityCert::try_from(der).ok())
+            .and_then(|parsed| common_name(parsed.issuer()));
+
+        self.summary.store(Some(Arc::new(Certificate {
             name: leaf.service_uri.to_string(),
-            issuer: own
-                .and_then(|own| common_name(own.issuer()))
-                .unwrap_or_default(),
+            issuer: issuer.unwrap_or_default(),
             valid_after: leaf.valid_after.to_string(),
             valid_before: leaf.valid_before.to_string(),
         })));
@@ -75,34 +75,39 @@ impl Credentials {
     ///
     /// # Errors
     /// When one of them cannot be used; the previous ones stay.
-    pub(super) fn trust(&self, shown: &CaRoots) -> Result<(), Cause> {
+    pub(super) fn trust(&self, ca: &CaRoots) -> Result<(), Cause> {
         let mut roots = RootCertStore::empty();
-        let mut all = Vec::with_capacity(shown.roots.len());
-        for root in &shown.roots {
+        let mut summaries = Vec::with_capacity(ca.roots.len());
+        for root in &ca.roots {
             for certificate in CertificateDer::pem_slice_iter(root.root_cert.as_bytes()) {
                 roots.add(certificate?)?;
             }
-            all.push(Certificate {
+            summaries.push(Certificate {
                 name: root.name.to_string(),
                 issuer: root.name.to_string(),
                 valid_after: root.not_before.to_string(),
                 valid_before: root.not_after.to_string(),
             });
         }
+
         self.trust.store(Some(Arc::new(Trust {
             roots,
-            domain: shown.trust_domain.to_string(),
-            shown: all,
+            domain: ca.trust_domain.to_string(),
+            summaries,
         })));
         Ok(())
     }
 
     /// Returns the certificate of the service, followed by the trusted roots.
-    pub(super) fn shown(&self) -> Vec<Certificate> {
-        let own = self.shown.load_full().map(|own| Certificate::clone(&own));
-        own.into_iter()
-            .chain(self.trusted().iter().flat_map(|trust| trust.shown.clone()))
-            .collect()
+    pub(super) fn summaries(&self) -> Vec<Certificate> {
+        let mut summaries = Vec::new();
+        if let Some(leaf) = self.summary.load_full() {
+            summaries.push(Certificate::clone(&leaf));
+        }
+        if let Some(trust) = self.trusted() {
+            summaries.extend_from_slice(&trust.summaries);
+        }
+        summaries
     }
 
     /// Returns the certificate of the service, followed by its intermediate certificates.
@@ -110,7 +115,7 @@ impl Credentials {
         self.certificate
             .load()
             .as_ref()
-            .map(|own| own.cert.clone())
+            .map(|certified| certified.cert.clone())
             .unwrap_or_default()
     }
 
@@ -119,14 +124,15 @@ impl Credentials {
     }
 }
 
-/// Returns the common name in a distinguished name (X.501), given as DER: its object identifier,
-/// then a short text.
+/// Returns the common name in a distinguished name (X.501) that is encoded as DER.
 fn common_name(name: &[u8]) -> Option<String> {
-    const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
-    let at = name
-        .windows(COMMON_NAME.len())
-        .position(|window| window == COMMON_NAME)?;
-    let (_kind, text) = name.get(at + COMMON_NAME.len()..)?.split_first()?;
+    const COMMON_NAME_OID: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
+    let start = name
+        .windows(COMMON_NAME_OID.len())
+        .position(|window| window == COMMON_NAME_OID)?;
+
+    // A short text follows the object identifier: a tag, one byte of length, and the characters.
+    let (_tag, text) = name.get(start + COMMON_NAME_OID.len()..)?.split_first()?;
     let (length, text) = text.split_first()?;
     text.get(..usize::from(*length))
         .map(|text| String::from_utf8_lossy(text).into_owned())

@@ -49,17 +49,18 @@ impl Mesh {
         registry: RegistryHandle,
         service: &str,
         store: impl Fn(&str) -> Option<Store>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
         let settings = Arc::default();
-        // Followed from the start, because the first caller may come while the registry is away.
-        let intentions = Intentions::follow(
-            &registry,
-            service,
-            store(&format!("mesh/intentions/{service}")),
-        )?;
-        let renewals = Renewals::start(&registry, service, &settings, store, patience).await?;
-        intentions.tried(patience).await;
+
+        // Watched from the start, because the first caller may come during a registry outage.
+        let intentions_file = store(&format!("mesh/intentions/{service}"));
+        let intentions = Intentions::follow(&registry, service, intentions_file)?;
+        let renewals = Renewals::start(&registry, service, &settings, store, timeout).await?;
+
+        // Missing intentions are no error here: a service that only makes calls needs none.
+        intentions.wait_for_first_attempt(timeout).await;
+
         Ok(Self {
             shared: Arc::new(Shared {
                 service: service.to_owned(),
@@ -86,14 +87,14 @@ impl Mesh {
         let mesh = self.clone();
         Ok(Tls::in_mesh(
             &Selector::parse(service)?.service,
-            move |service| mesh.shared.settings.calling(service),
+            move |service| mesh.shared.settings.client_config(service),
         ))
     }
 
     /// Returns the certificate of the service, followed by the trusted roots.
     #[must_use]
     pub fn certificates(&self) -> Vec<Certificate> {
-        self.shared.settings.credentials.shown()
+        self.shared.settings.credentials.summaries()
     }
 
     /// Waits until the intentions for the service are known, from the registry or the cache, and
@@ -108,10 +109,9 @@ impl Mesh {
             intentions,
             ..
         } = &*self.shared;
-        intentions
-            .known(service, registry.api().request_timeout)
-            .await
-            .map(|()| intentions.clone())
+        let timeout = registry.api().request_timeout;
+        intentions.wait_until_known(service, timeout).await?;
+        Ok(intentions.clone())
     }
 }
 

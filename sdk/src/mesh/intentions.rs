@@ -15,16 +15,16 @@ use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 use tracing::{info, warn};
 
+use super::rbac::{IntentionRow, RbacPolicy, Refusal};
 use super::renewal::{CACHE_AFTER, read_cache};
-use super::verdict::{Refusal, Row, Verdicts};
 use crate::error::{Error, chain};
 use crate::registry::{Api, ApiResponse, RegistryHandle};
 use crate::route::CallView;
 use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{BlockingQuery, QueryLoop, Update, from_json, query_settings};
 
-/// How often a registry is asked whose responses have no index, such as Consul 1.7.
-const POLL: Duration = Duration::from_secs(2);
+/// How often to poll a registry whose responses have no index, such as Consul 1.7.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A caller that no intention names.
 const UNNAMED_CALLER: &str = "callboard-unnamed-caller";
 
@@ -37,46 +37,53 @@ pub struct Intentions {
 
 #[derive(Default)]
 struct State {
-    verdicts: Option<Verdicts>,
+    policy: Option<RbacPolicy>,
     error: Option<Error>,
+}
+
+impl State {
+    /// Whether waiting has no purpose: the intentions are known, or `is_final` accepts the error.
+    fn is_settled(&self, is_final: fn(&Error) -> bool) -> bool {
+        self.policy.is_some() || self.error.as_ref().is_some_and(is_final)
+    }
 }
 
 /// What decisions depend on: the content of the cache file.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Listing {
-    rows: Vec<Row>,
+    rows: Vec<IntentionRow>,
     default: Action,
 }
 
 impl Intentions {
+    /// Starts the task that watches the intentions of a service. It ends with the last clone.
     pub(super) fn follow(
         registry: &RegistryHandle,
         service: &str,
         store: Option<Store>,
     ) -> Result<Self, Error> {
         let (permit, end) = registry.follow()?;
+
         let path = format!(
             "/v1/connect/intentions/match?by=destination&name={}",
             escape(service)
         );
-        let query = QueryLoop::new(
-            registry,
-            path,
-            BlockingQuery::new(query_settings(registry)),
-            read,
-        )
-        .polling(POLL);
+        let blocking = BlockingQuery::new(query_settings(registry));
+        let query = QueryLoop::new(registry, path, blocking, parse_response).polling(POLL_INTERVAL);
+
         let (sender, state) = watch::channel(State::default());
         let writer = store.clone().map(|store| store.start(registry.tasks()));
-        let follower = Follower {
+        let watcher = Watcher {
             api: Arc::clone(registry.api()),
             service: service.to_owned(),
             state: sender,
         };
         registry.tasks().spawn_until(&end, async move {
             let _permit = permit;
-            tokio::join!(follower.run(query, writer), follower.use_cache(store));
+            // In one task, so that the cache cannot replace a response.
+            tokio::join!(watcher.run(query, writer), watcher.use_cache(store));
         });
+
         Ok(Self {
             state,
             _task: Arc::new(end.drop_guard()),
@@ -84,17 +91,23 @@ impl Intentions {
     }
 
     /// Waits for the first response or failure, or for the cache.
-    pub(super) async fn tried(&self, patience: Duration) {
-        self.wait(patience, |_| true).await;
+    pub(super) async fn wait_for_first_attempt(&self, timeout: Duration) {
+        self.wait(timeout, |_| true).await;
     }
 
     /// Waits until the intentions are known.
-    pub(super) async fn known(&self, service: &str, patience: Duration) -> Result<(), Error> {
-        self.wait(patience, Error::is_refusal).await;
+    pub(super) async fn wait_until_known(
+        &self,
+        service: &str,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        self.wait(timeout, Error::is_refusal).await;
+
         let state = self.state.borrow();
-        if state.verdicts.is_some() {
+        if state.policy.is_some() {
             return Ok(());
         }
+
         let cause = state
             .error
             .as_ref()
@@ -105,11 +118,11 @@ impl Intentions {
         })
     }
 
-    async fn wait(&self, patience: Duration, is_final: fn(&Error) -> bool) {
-        let is_over =
-            |state: &State| state.verdicts.is_some() || state.error.as_ref().is_some_and(is_final);
+    async fn wait(&self, timeout: Duration, is_final: fn(&Error) -> bool) {
+        let mut state = self.state.clone();
+        let settled = state.wait_for(|state| state.is_settled(is_final));
         // After the timeout, the state says what is missing.
-        let _ = tokio::time::timeout(patience, self.state.clone().wait_for(is_over)).await;
+        let _ = tokio::time::timeout(timeout, settled).await;
     }
 
     /// Waits for a change. Returns false when the client was shut down.
@@ -125,24 +138,26 @@ impl Intentions {
     /// # Errors
     /// The reason why it is refused.
     pub fn check(&self, caller: &str, call: &CallView<'_>) -> Result<(), Refusal> {
-        self.judge(caller, Some(call))
+        self.authorize(caller, Some(call))
     }
 
-    pub(super) fn judge(&self, caller: &str, call: Option<&CallView<'_>>) -> Result<(), Refusal> {
-        self.state
-            .borrow()
-            .verdicts
-            .as_ref()
-            .map_or(Err(Refusal::Default), |verdicts| {
-                verdicts.check(caller, call)
-            })
+    pub(super) fn authorize(
+        &self,
+        caller: &str,
+        call: Option<&CallView<'_>>,
+    ) -> Result<(), Refusal> {
+        match &self.state.borrow().policy {
+            Some(policy) => policy.check(caller, call),
+            // Fail closed while the intentions are unknown.
+            None => Err(Refusal::Default),
+        }
     }
 }
 
 impl fmt::Debug for Intentions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Intentions")
-            .field(&self.state.borrow().verdicts)
+            .field(&self.state.borrow().policy)
             .finish()
     }
 }
@@ -150,17 +165,22 @@ impl fmt::Debug for Intentions {
 /// A listing whose default may be a guess.
 struct Response {
     listing: Listing,
+    /// Whether the registry stated its default for intentions. If not, the default of the listing
+    /// is that of access control.
     states_default: bool,
 }
 
-fn read(response: &ApiResponse) -> Result<Option<Response>, Error> {
-    let found: BTreeMap<String, Option<Vec<Row>>> = from_json(response)?;
-    let stated = response.header(DEFAULT_INTENTION_POLICY);
-    let default = action(stated.or_else(|| response.header(DEFAULT_ACL_POLICY)) == Some("allow"));
-    let rows = found.into_values().flatten().flatten().collect();
+fn parse_response(response: &ApiResponse) -> Result<Option<Response>, Error> {
+    let by_destination: BTreeMap<String, Option<Vec<IntentionRow>>> = from_json(response)?;
+    let rows = by_destination.into_values().flatten().flatten().collect();
+
+    let intention_policy = response.header(DEFAULT_INTENTION_POLICY);
+    let default_policy = intention_policy.or_else(|| response.header(DEFAULT_ACL_POLICY));
+    let default = action(default_policy == Some("allow"));
+
     Ok(Some(Response {
         listing: Listing { rows, default },
-        states_default: stated.is_some(),
+        states_default: intention_policy.is_some(),
     }))
 }
 
@@ -172,20 +192,19 @@ fn action(is_allowed: bool) -> Action {
     }
 }
 
-struct Follower {
+/// The task that keeps [`Intentions`] current.
+struct Watcher {
     api: Arc<Api>,
     service: String,
     state: watch::Sender<State>,
 }
 
-impl Follower {
+impl Watcher {
+    /// Publishes each change of the intentions, and writes it to the cache. Never returns.
     async fn run(&self, mut query: QueryLoop<Response>, writer: Option<Writer>) {
-        let mut last: Option<Listing> = None;
+        let mut published: Option<Listing> = None;
         loop {
-            let Response {
-                mut listing,
-                states_default,
-            } = match query.next().await {
+            let response = match query.next().await {
                 Update::Changed(Some(response)) => response,
                 Update::Changed(None) | Update::Unchanged => continue,
                 Update::Failed(error) => {
@@ -193,8 +212,12 @@ impl Follower {
                     continue;
                 }
             };
-            if !states_default && !listing.rows.iter().any(Row::covers_every_caller) {
-                match self.ask_default().await {
+            let mut listing = response.listing;
+
+            // An intention for the source `*` would decide the query in place of the default.
+            let has_wildcard = listing.rows.iter().any(IntentionRow::covers_every_caller);
+            if !response.states_default && !has_wildcard {
+                match self.query_default().await {
                     Ok(default) => listing.default = default,
                     Err(error) => {
                         self.fail(error);
@@ -203,20 +226,24 @@ impl Follower {
                     }
                 }
             }
-            if last.as_ref() != Some(&listing) {
-                if let Some(writer) = &writer {
-                    writer.write(LastGood::now(
-                        Index(0),
-                        serde_json::json!(listing).to_string().into(),
-                    ));
-                }
-                self.publish(last.insert(listing));
+
+            // Each publication makes every connection authorize its open calls again.
+            if published.as_ref() == Some(&listing) {
+                continue;
             }
+
+            if let Some(writer) = &writer {
+                let body = serde_json::json!(listing).to_string();
+                writer.write(LastGood::now(Index(0), body.into()));
+            }
+            self.publish(&listing);
+            published = Some(listing);
         }
     }
 
-    /// Consul and earlier releases do not state `default_intention_policy`, but decide by it.
-    async fn ask_default(&self) -> Result<Action, Error> {
+    /// Finds out the default by asking about a caller that no intention names. Consul and earlier
+    /// releases do not state `default_intention_policy`, but decide by it.
+    async fn query_default(&self) -> Result<Action, Error> {
         let path = format!(
             "/v1/connect/intentions/check?source={UNNAMED_CALLER}&destination={}",
             escape(&self.service)
@@ -225,19 +252,19 @@ impl Follower {
             consistency: Consistency::Stale,
             ..ReadOptions::default()
         };
+
         let response = self
             .api
             .read_raw(&path, &options)
             .await?
             .success("asking for the default of intentions")?;
-        Ok(action(
-            from_json::<serde_json::Value>(&response)?["Allowed"] == true,
-        ))
+        let body: serde_json::Value = from_json(&response)?;
+        Ok(action(body["Allowed"] == true))
     }
 
     fn publish(&self, listing: &Listing) {
         self.state.send_replace(State {
-            verdicts: Some(Verdicts::new(&listing.rows, listing.default)),
+            policy: Some(RbacPolicy::new(&listing.rows, listing.default)),
             error: None,
         });
     }
@@ -247,30 +274,28 @@ impl Follower {
             error = chain(&error),
             "could not read the intentions; keeping the previous ones"
         );
-        // Only those who wait for the first intentions are woken.
+        // Wakes only the tasks that wait for the first intentions.
         self.state.send_if_modified(|state| {
             state.error = Some(error);
-            state.verdicts.is_none()
+            state.policy.is_none()
         });
     }
 
     /// Applies the cache file if the registry fails or is late, but not if it refuses the token.
     async fn use_cache(&self, store: Option<Store>) {
         let Some(store) = store else { return };
-        let _ = tokio::time::timeout(
-            CACHE_AFTER,
-            self.state
-                .subscribe()
-                .wait_for(|state| state.error.is_some()),
-        )
-        .await;
+
+        // A failure and the timeout both mean that it is time to try the cache.
+        let mut state = self.state.subscribe();
+        let failed = state.wait_for(|state| state.error.is_some());
+        let _ = tokio::time::timeout(CACHE_AFTER, failed).await;
+
+        // Checked after the read, because the registry may respond in the meantime.
         let cached = read_cache(store).await;
-        let is_decided = |state: &State| {
-            state.verdicts.is_some() || state.error.as_ref().is_some_and(Error::is_refusal)
-        };
-        if is_decided(&self.state.borrow()) {
+        if self.state.borrow().is_settled(Error::is_refusal) {
             return;
         }
+
         match cached {
             Ok(listing) => {
                 info!("read the intentions from the cache");

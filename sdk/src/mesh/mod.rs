@@ -2,9 +2,9 @@
 //!
 //! A [`Mesh`] is the identity of a service: a certificate with its SPIFFE ID, which `credentials`
 //! keeps current without dropping a connection. Both sides present one, and `peer_verifier` checks
-//! the other side's: a caller verifies the name of the service that it calls, and a server decides
-//! about the caller by its intentions (see [`guide`]). Works with every proxy that has a
-//! certificate of the same CA.
+//! the other side's: a caller verifies the name of the service that it calls, and a server
+//! authorizes the caller by its intentions (`rbac`; see [`guide`]). Works with every proxy that has
+//! a certificate of the same CA.
 
 #[doc = include_str!("../../docs/intentions.md")]
 pub mod guide {}
@@ -17,10 +17,10 @@ mod intentions;
 mod peer_verifier;
 mod plaintext;
 mod prepare;
+mod rbac;
 mod renewal;
 mod settings;
 mod stream;
-mod verdict;
 
 pub use caller::{Admission, Caller};
 pub use credentials::Certificate;
@@ -28,5 +28,5 @@ pub use identity::Mesh;
 pub use intentions::Intentions;
 #[doc(hidden)]
 pub use plaintext::Plaintext;
+pub use rbac::Refusal;
 pub use stream::MeshStream;
-pub use verdict::Refusal;

@@ -33,6 +33,8 @@ pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 impl PeerVerifier {
+    /// Checks that a certificate is valid at `now`, comes from the mesh's CA, and names a service
+    /// of this mesh: the expected service, if there is one.
     pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
@@ -43,9 +45,11 @@ impl PeerVerifier {
             .credentials
             .trusted()
             .ok_or_else(|| Error::General("no trusted CA yet".into()))?;
+
+        // The check for servers also serves for callers, because the certificate of a service is
+        // valid for both sides.
         let algorithms = self.provider.signature_verification_algorithms.all;
         let parsed = ParsedCertificate::try_from(certificate)?;
-        // Certificates of services are valid for both sides.
         verify_server_cert_signed_by_trust_anchor(
             &parsed,
             &trust.roots,
@@ -53,6 +57,8 @@ impl PeerVerifier {
             now,
             algorithms,
         )?;
+
+        // The signature is not enough: the same CA also signs the certificates of client agents.
         let uri = spiffe_id(certificate).unwrap_or_default();
         let id =
             ServiceId::parse(&uri).filter(|id| id.trust_domain.eq_ignore_ascii_case(&trust.domain));
@@ -61,15 +67,16 @@ impl PeerVerifier {
                 "the peer's certificate names {uri:?}, which is no service of this mesh"
             )));
         };
-        match &self.expected {
-            Some(expected) if !id.service.eq_ignore_ascii_case(expected) => {
-                Err(Error::General(format!(
-                    "the peer's certificate is for service {}, not {expected}",
-                    id.service
-                )))
-            }
-            _ => Ok(()),
+
+        if let Some(expected) = &self.expected
+            && !id.service.eq_ignore_ascii_case(expected)
+        {
+            return Err(Error::General(format!(
+                "the peer's certificate is for service {}, not {expected}",
+                id.service
+            )));
         }
+        Ok(())
     }
 }
 

@@ -47,19 +47,21 @@ impl Plaintext {
     /// # Errors
     /// When the connection breaks.
     pub async fn accepts(&self, stream: &TcpStream, is_http: bool) -> io::Result<bool> {
-        if !self.declarations.is_permissive(&self.service) && (!is_http || self.exposed.is_empty())
-        {
+        let has_exposed_paths = is_http && !self.exposed.is_empty();
+        if !self.declarations.is_permissive(&self.service) && !has_exposed_paths {
             return Ok(false);
         }
-        let patience = if is_http {
-            super::accept::HANDSHAKE_MAX
+
+        let timeout = if is_http {
+            super::accept::HANDSHAKE_TIMEOUT
         } else {
             GREETING_AFTER
         };
         let mut first = [0];
-        match tokio::time::timeout(patience, stream.peek(&mut first)).await {
+        match tokio::time::timeout(timeout, stream.peek(&mut first)).await {
             Ok(peeked) => peeked.map(|_| first != [HANDSHAKE_RECORD]),
-            Err(_) => Ok(true),
+            // In TLS the caller speaks first, so a silent caller does not use it.
+            Err(_elapsed) => Ok(true),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Brings a request into the form in which it is judged and then served. Pure.
+//! Brings a request into the form in which it is authorized and then served. Pure.
 
 use std::borrow::Cow;
 
@@ -21,18 +21,19 @@ pub(super) fn prepare<B>(
     caller: &HeaderValue,
 ) -> Option<()> {
     normalize_target(request.uri_mut(), settings)?;
-    // The authority of the target is judged, so `Host` must not differ from it (RFC 9112 section
-    // 3.2.2).
-    if let Some(authority) = request
-        .uri()
-        .authority()
-        .filter(|_| request.headers().contains_key(HOST))
+
+    // Intentions look at the authority of the target, so `Host` must not differ from it (RFC 9112
+    // section 3.2.2).
+    if let Some(authority) = request.uri().authority()
+        && request.headers().contains_key(HOST)
     {
         let host = HeaderValue::from_str(authority.as_str()).ok()?;
         request.headers_mut().insert(HOST, host);
     }
+
     let headers = request.headers_mut();
-    remove_nominated(headers)?;
+    remove_hop_by_hop_headers(headers)?;
+
     let with_underscore: Vec<HeaderName> = headers
         .keys()
         .filter(|name| name.as_str().contains('_'))
@@ -45,6 +46,8 @@ pub(super) fn prepare<B>(
             Underscores::Drop => drop(headers.remove(name)),
         }
     }
+
+    // The application trusts this header, so a value from the caller must never reach it.
     remove_header(headers, &CLIENT_CERT);
     if !settings.hides_caller {
         headers.insert(CLIENT_CERT, caller.clone());
@@ -52,11 +55,14 @@ pub(super) fn prepare<B>(
     Some(())
 }
 
+/// Normalizes the path and keeps the query. Returns none if the path is not acceptable.
 fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {
     let mut path = Cow::Borrowed(uri.path());
     if path.contains("%00") {
         return None;
     }
+
+    // Slashes are decoded first, so that the dot segments which they hide are resolved below.
     for slash in ["%2F", "%2f", "%5C", "%5c"] {
         match settings.escaped_slashes {
             EscapedSlashes::Reject if path.contains(slash) => return None,
@@ -64,6 +70,7 @@ fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {
             EscapedSlashes::Reject | EscapedSlashes::Keep => {}
         }
     }
+
     let path = normal_path(&path, settings.merges_slashes);
     if path != uri.path() {
         let target = uri
@@ -77,34 +84,39 @@ fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {
 }
 
 /// Removes the headers that `Connection` names, and their names. A proxy would otherwise remove
-/// them after the verdict.
-fn remove_nominated(headers: &mut HeaderMap) -> Option<()> {
-    let lists = headers
+/// them after the authorization.
+fn remove_hop_by_hop_headers(headers: &mut HeaderMap) -> Option<()> {
+    let names: Vec<HeaderName> = headers
         .get_all(CONNECTION)
         .iter()
-        .flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
-    let names: Vec<HeaderName> = lists
+        .flat_map(|list| list.as_bytes().split(|byte| *byte == b','))
         .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
         .collect();
-    let stays = |name: &&HeaderName| {
-        [
-            UPGRADE,
-            TE,
-            HOST,
-            CONTENT_LENGTH,
-            TRANSFER_ENCODING,
-            AUTHORIZATION,
-        ]
-        .contains(name)
-            || matches!(name.as_str(), "close" | "keep-alive")
-    };
-    let (kept, removed): (Vec<_>, Vec<_>) = names.iter().partition(stays);
-    if !removed.is_empty() {
-        for name in removed {
-            headers.remove(name);
-        }
-        let kept: Vec<&str> = kept.into_iter().map(HeaderName::as_str).collect();
-        headers.insert(CONNECTION, HeaderValue::from_str(&kept.join(", ")).ok()?);
+
+    let (remaining, removed): (Vec<_>, Vec<_>) =
+        names.iter().partition(|name| stays_in_connection(name));
+    if removed.is_empty() {
+        return Some(());
     }
+
+    for name in removed {
+        headers.remove(name);
+    }
+    let remaining: Vec<&str> = remaining.into_iter().map(HeaderName::as_str).collect();
+    let connection = HeaderValue::from_str(&remaining.join(", ")).ok()?;
+    headers.insert(CONNECTION, connection);
     Some(())
+}
+
+/// Whether a name in `Connection` is a connection option, or a header that is never removed.
+fn stays_in_connection(name: &HeaderName) -> bool {
+    let protected = [
+        UPGRADE,
+        TE,
+        HOST,
+        CONTENT_LENGTH,
+        TRANSFER_ENCODING,
+        AUTHORIZATION,
+    ];
+    protected.contains(name) || matches!(name.as_str(), "close" | "keep-alive")
 }

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use super::settings::Settings;
 use crate::error::{Cause, Error, chain};
 use crate::registry::RegistryHandle;
-use crate::watch::last_good_file::{LastGood, Store};
+use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{BlockingQuery, QueryLoop, Update, query_settings};
 
 /// How long a silent registry is waited for before the cache is used.
@@ -32,6 +32,7 @@ pub(super) struct Renewals {
     _tasks: [DropGuard; 3],
 }
 
+/// A part of an identity, with its own query and cache file. Its number is its index in arrays.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
     Certificate,
@@ -54,17 +55,42 @@ impl Part {
 /// What is known of a part.
 #[derive(Default)]
 struct Progress {
+    /// Whether a response of the registry has been applied.
     is_current: bool,
     /// The result of applying the cache file, if there is one.
-    cached: Option<Result<(), String>>,
+    cached: Option<Result<(), Cause>>,
     error: Option<Error>,
+}
+
+impl Progress {
+    /// Whether the registry refused the last request, for instance because of the token.
+    fn is_refused(&self) -> bool {
+        self.error.as_ref().is_some_and(Error::is_refusal)
+    }
+
+    /// Builds the error of a start that lacks this part.
+    fn start_error(&self, part: Part, service: &str, cache_problem: Option<&str>) -> Error {
+        let mut cause = match &self.error {
+            Some(error) => chain(error),
+            None => "no response in time".to_owned(),
+        };
+        if let Some(problem) = cache_problem {
+            cause = format!("{cause}; the cache cannot be used: {problem}");
+        }
+
+        Error::Answer {
+            doing: format!("getting the {} of service {service}", part.name()),
+            source: cause.into(),
+        }
+    }
 }
 
 /// Applies a value; none if the registry has none.
 type Apply<T> = fn(&Settings, Option<&T>) -> Result<(), Cause>;
 
+/// The state that the tasks of the three parts share.
 #[derive(Clone)]
-struct Follower {
+struct Watcher {
     settings: Arc<Settings>,
     progress: watch::Sender<[Progress; 3]>,
     stores: [Option<Store>; 3],
@@ -78,146 +104,164 @@ impl Renewals {
         service: &str,
         settings: &Arc<Settings>,
         store: impl Fn(&str) -> Option<Store>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
         let stores = Part::ALL.map(|part| store(&format!("mesh/{}/{service}", part.name())));
-        let follower = Follower {
+        let watcher = Watcher {
             settings: Arc::clone(settings),
             progress: watch::Sender::default(),
             stores,
         };
+
         let query = || BlockingQuery::new(query_settings(registry));
-        let leaf = QueryLoop::json(
-            registry,
-            format!("/v1/agent/connect/ca/leaf/{}", escape(service)),
-            query(),
-        );
+        let leaf_path = format!("/v1/agent/connect/ca/leaf/{}", escape(service));
+        let leaf = QueryLoop::json(registry, leaf_path, query());
         let roots = QueryLoop::json(registry, "/v1/agent/connect/ca/roots".to_owned(), query());
         let entry = QueryLoop::config_entry(registry, "mesh", "mesh");
+
+        // Only the config entry is optional.
         let tasks = [
-            follower.spawn(registry, Part::Certificate, leaf, |to, leaf| {
-                to.credentials.renew(leaf.ok_or("not found")?)
+            watcher.spawn(registry, Part::Certificate, leaf, |settings, leaf| {
+                settings.credentials.renew(leaf.ok_or("not found")?)
             })?,
-            follower.spawn(registry, Part::Roots, roots, |to, roots| {
-                to.credentials.trust(roots.ok_or("not found")?)
+            watcher.spawn(registry, Part::Roots, roots, |settings, roots| {
+                settings.credentials.trust(roots.ok_or("not found")?)
             })?,
-            follower.spawn(registry, Part::Entry, entry, Settings::set_entry)?,
+            watcher.spawn(registry, Part::Entry, entry, Settings::set_entry)?,
         ];
-        let mut progress = follower.progress.subscribe();
-        let is_decided = |all: &[Progress; 3]| {
-            all.iter()
-                .any(|part| part.error.as_ref().is_some_and(Error::is_refusal))
-                || follower.check(all, service).is_ok()
-        };
+
+        // A refusal ends the wait at once, because the cache must not replace a refused part.
+        let mut progress = watcher.progress.subscribe();
+        let settled = progress.wait_for(|all| {
+            all.iter().any(Progress::is_refused) || watcher.check_usable(all, service).is_ok()
+        });
         // After the timeout, the state says what is missing.
-        let _ = tokio::time::timeout(patience, progress.wait_for(is_decided)).await;
-        follower.check(&progress.borrow(), service)?;
+        let _ = tokio::time::timeout(timeout, settled).await;
+
+        watcher.check_usable(&progress.borrow(), service)?;
         Ok(Self { _tasks: tasks })
     }
 }
 
-impl Follower {
-    /// Returns why the identity cannot be used yet.
-    fn check(&self, all: &[Progress; 3], service: &str) -> Result<(), Error> {
-        let failed = |part: Part, cache: Option<&str>| {
-            let error = all[part as usize].error.as_ref();
-            let cause =
-                error.map_or_else(|| "no response in time".to_owned(), |error| chain(error));
-            let cache = cache
-                .map(|reason| format!("; the cache cannot be used: {reason}"))
-                .unwrap_or_default();
-            let doing = format!("getting the {} of service {service}", part.name());
-            Error::Answer {
-                doing,
-                source: (cause + &cache).into(),
-            }
-        };
-        let outdated = || {
-            Part::ALL
-                .into_iter()
-                .zip(all)
-                .filter(|(_, progress)| !progress.is_current)
-        };
-        if let Some((part, _)) =
-            outdated().find(|(_, it)| it.error.as_ref().is_some_and(Error::is_refusal))
-        {
-            return Err(failed(part, None));
-        }
-        for (part, progress) in outdated() {
-            match &progress.cached {
-                Some(Ok(())) => {}
-                Some(Err(reason)) => return Err(failed(part, Some(reason))),
-                None => return Err(failed(part, None)),
-            }
-        }
-        let Some((part, _)) = outdated().next() else {
+impl Watcher {
+    /// Checks that each part has come from the registry or from a usable cache.
+    fn check_usable(&self, all: &[Progress; 3], service: &str) -> Result<(), Error> {
+        let outdated: Vec<(Part, &Progress)> = Part::ALL
+            .into_iter()
+            .zip(all)
+            .filter(|(_, progress)| !progress.is_current)
+            .collect();
+        let Some(&(first_part, first_outdated)) = outdated.first() else {
             return Ok(());
         };
+
+        // The cache bridges an outage. It does not overrule a registry that refuses the token.
+        for &(part, progress) in &outdated {
+            if progress.is_refused() {
+                return Err(progress.start_error(part, service, None));
+            }
+        }
+
+        for &(part, progress) in &outdated {
+            let cache_problem = match &progress.cached {
+                Some(Ok(())) => continue,
+                Some(Err(cause)) => Some(chain(&**cause)),
+                None => None,
+            };
+            return Err(progress.start_error(part, service, cache_problem.as_deref()));
+        }
+
+        // A cached certificate may have expired, or may not belong to the roots.
         let certificates = self.settings.credentials.chain();
-        let (own, intermediates) = certificates
-            .split_first()
-            .ok_or_else(|| failed(part, None))?;
-        let verified =
-            self.settings
-                .verifier(Some(service))
-                .verify(own, intermediates, UnixTime::now());
-        verified.map_err(|error| match error {
-            rustls::Error::InvalidCertificate(reason) => failed(part, Some(&reason.to_string())),
-            other => failed(part, Some(&other.to_string())),
-        })
+        let Some((leaf, intermediates)) = certificates.split_first() else {
+            return Err(first_outdated.start_error(first_part, service, None));
+        };
+        let verifier = self.settings.verifier(Some(service));
+        let cache_problem = match verifier.verify(leaf, intermediates, UnixTime::now()) {
+            Ok(()) => return Ok(()),
+            Err(rustls::Error::InvalidCertificate(reason)) => reason.to_string(),
+            Err(other) => other.to_string(),
+        };
+        Err(first_outdated.start_error(first_part, service, Some(&cache_problem)))
     }
 
+    /// Starts the task that keeps one part current. Dropping the guard ends the task.
     fn spawn<T: Serialize + DeserializeOwned + Send + Sync + 'static>(
         &self,
         registry: &RegistryHandle,
         part: Part,
-        mut query: QueryLoop<T>,
+        query: QueryLoop<T>,
         apply: Apply<T>,
     ) -> Result<DropGuard, Error> {
         let (permit, end) = registry.follow()?;
         let writer = self.stores[part as usize]
             .clone()
             .map(|store| store.start(registry.tasks()));
+
         let this = self.clone();
         registry.tasks().spawn_until(&end, async move {
             let _permit = permit;
-            let accept = |value: Option<T>| {
-                let unusable = |source| Error::Answer {
-                    doing: format!("reading the {}", part.name()),
-                    source,
-                };
-                apply(&this.settings, value.as_ref()).map_err(unusable)?;
-                if let Some(writer) = &writer {
-                    let body =
-                        serde_json::to_vec(&value).map_err(|error| unusable(error.into()))?;
-                    writer.write(LastGood::now(Index(0), body.into()));
-                }
-                Ok(())
-            };
-            let follow = async {
-                loop {
-                    match query.next().await {
-                        Update::Changed(value) => this.record(part, accept(value)),
-                        Update::Unchanged => this.progress.send_modify(|all| {
-                            let progress = &mut all[part as usize];
-                            progress.error.take_if(|_| progress.is_current);
-                        }),
-                        Update::Failed(error) if part == Part::Entry && is_unknown_kind(&error) => {
-                            // An older server of a cluster must not lift the restrictions that are
-                            // known.
-                            if this.settings.entry().is_null() {
-                                this.record(part, accept(None));
-                            }
-                            tokio::time::sleep(UNKNOWN_KIND_PAUSE).await;
-                        }
-                        Update::Failed(error) => this.record(part, Err(error)),
-                    }
-                }
-            };
             // In one task, so that the cache cannot replace a response.
-            tokio::join!(follow, this.use_cache(part, apply));
+            tokio::join!(
+                this.watch(part, query, apply, writer.as_ref()),
+                this.use_cache(part, apply)
+            );
         });
         Ok(end.drop_guard())
+    }
+
+    /// Applies each response of the registry for one part. Never returns.
+    async fn watch<T: Serialize + DeserializeOwned + Send + Sync + 'static>(
+        &self,
+        part: Part,
+        mut query: QueryLoop<T>,
+        apply: Apply<T>,
+        writer: Option<&Writer>,
+    ) {
+        loop {
+            match query.next().await {
+                Update::Changed(value) => {
+                    let result = self.apply_and_cache(part, value.as_ref(), apply, writer);
+                    self.record(part, result);
+                }
+                Update::Unchanged => self.progress.send_modify(|all| {
+                    // If no value could be applied yet, the error still says why.
+                    let progress = &mut all[part as usize];
+                    if progress.is_current {
+                        progress.error = None;
+                    }
+                }),
+                Update::Failed(error) if part == Part::Entry && is_unknown_kind(&error) => {
+                    // An older server of a cluster must not lift the restrictions that are known.
+                    if self.settings.entry().is_null() {
+                        self.record(part, self.apply_and_cache(part, None, apply, writer));
+                    }
+                    tokio::time::sleep(UNKNOWN_KIND_PAUSE).await;
+                }
+                Update::Failed(error) => self.record(part, Err(error)),
+            }
+        }
+    }
+
+    /// Applies a value of the registry. Only a value that could be applied is cached.
+    fn apply_and_cache<T: Serialize>(
+        &self,
+        part: Part,
+        value: Option<&T>,
+        apply: Apply<T>,
+        writer: Option<&Writer>,
+    ) -> Result<(), Error> {
+        let unusable = |source| Error::Answer {
+            doing: format!("reading the {}", part.name()),
+            source,
+        };
+        apply(&self.settings, value).map_err(unusable)?;
+
+        if let Some(writer) = writer {
+            let body = serde_json::to_vec(&value).map_err(|error| unusable(error.into()))?;
+            writer.write(LastGood::now(Index(0), body.into()));
+        }
+        Ok(())
     }
 
     fn record(&self, part: Part, result: Result<(), Error>) {
@@ -234,6 +278,7 @@ impl Follower {
                 error, "could not renew the mesh identity; retrying"
             );
         }
+
         self.progress.send_modify(|all| {
             all[part as usize].is_current |= result.is_ok();
             all[part as usize].error = result.err();
@@ -245,24 +290,25 @@ impl Follower {
         let Some(store) = self.stores[part as usize].clone() else {
             return;
         };
+
+        // A failure and the timeout both mean that it is time to try the cache.
         let mut progress = self.progress.subscribe();
-        let _ = tokio::time::timeout(
-            CACHE_AFTER,
-            progress.wait_for(|all| all[part as usize].error.is_some()),
-        )
-        .await;
+        let failed = progress.wait_for(|all| all[part as usize].error.is_some());
+        let _ = tokio::time::timeout(CACHE_AFTER, failed).await;
+
+        // Checked after the read, because the registry may respond in the meantime.
         let value = read_cache::<Option<T>>(store).await;
         if progress.borrow()[part as usize].is_current {
             return;
         }
-        let applied = value
-            .and_then(|value| apply(&self.settings, value.as_ref()))
-            .map_err(|error| chain(&*error));
+
+        let applied = value.and_then(|value| apply(&self.settings, value.as_ref()));
         match &applied {
             Ok(()) => info!(part = part.name(), "read the mesh identity from the cache"),
             Err(error) => warn!(
                 part = part.name(),
-                error, "no mesh identity in the cache; waiting for the registry"
+                error = chain(&**error),
+                "no mesh identity in the cache; waiting for the registry"
             ),
         }
         self.progress
@@ -274,16 +320,16 @@ impl Follower {
 pub(super) async fn read_cache<T: DeserializeOwned + Send + 'static>(
     store: Store,
 ) -> Result<T, Cause> {
-    let read = move || {
+    tokio::task::spawn_blocking(move || {
         let file = store
             .load_private()?
             .ok_or_else(|| format!("{} does not exist", store.path().display()))?;
         Ok(serde_json::from_slice(&file.body)?)
-    };
-    tokio::task::spawn_blocking(read).await?
+    })
+    .await?
 }
 
-/// Consul has the kind `mesh` since 1.10.
+/// Whether the registry does not know the kind `mesh`, which Consul has since 1.10.
 fn is_unknown_kind(error: &Error) -> bool {
     error.status() == Some(StatusCode::NOT_FOUND)
         || chain(error).contains("invalid config entry kind")

@@ -22,6 +22,10 @@ use super::credentials::Credentials;
 use super::peer_verifier::PeerVerifier;
 use crate::error::Cause;
 
+/// The `x` of TLS 1.x.
+const TLS12_MINOR: usize = 2;
+const TLS13_MINOR: usize = 3;
+
 /// Everything that the handshakes of an identity depend on.
 #[derive(Default)]
 pub(super) struct Settings {
@@ -58,7 +62,7 @@ impl Settings {
         stream: TcpStream,
         protocols: &[&str],
     ) -> io::Result<TlsStream<TcpStream>> {
-        let (provider, versions) = self.allowed("Incoming")?;
+        let (provider, versions) = self.suites_and_versions("Incoming")?;
         let builder =
             ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let mut config = builder
@@ -69,14 +73,17 @@ impl Settings {
             .iter()
             .map(|name| name.as_bytes().to_vec())
             .collect();
+
+        // A resumed session would skip the verification of the caller.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
+
         TlsAcceptor::from(Arc::new(config)).accept(stream).await
     }
 
     /// Returns the configuration for a connection to a service.
-    pub(super) fn calling(&self, service: &str) -> io::Result<ClientConfig> {
-        let (provider, versions) = self.allowed("Outgoing")?;
+    pub(super) fn client_config(&self, service: &str) -> io::Result<ClientConfig> {
+        let (provider, versions) = self.suites_and_versions("Outgoing")?;
         let builder =
             ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let mut config = builder
@@ -101,48 +108,49 @@ impl Settings {
 
     /// Returns the cipher suites and versions of a direction. A block that cannot be met allows no
     /// connection.
-    fn allowed(
+    fn suites_and_versions(
         &self,
         direction: &str,
     ) -> io::Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>)> {
         let entry = self.entry();
         let block = field(&entry["TLS"], direction);
-        let unmet = || {
-            io::Error::other(format!(
-                "TLS.{direction} of the mesh config entry is {block}; supported are TLSv1_3, and \
-                 TLSv1_2 with ECDHE and AES-GCM or ChaCha20"
-            ))
-        };
-        let min = minor_version(field(block, "TLSMinVersion"), 2).ok_or_else(unmet)?;
-        let max = minor_version(field(block, "TLSMaxVersion"), 3).ok_or_else(unmet)?;
-        let names = match field(block, "CipherSuites") {
+        let unmet = || unsupported_block(direction, block);
+
+        let min = minor_version(field(block, "TLSMinVersion"), TLS12_MINOR).ok_or_else(unmet)?;
+        let max = minor_version(field(block, "TLSMaxVersion"), TLS13_MINOR).ok_or_else(unmet)?;
+        let suite_names = match field(block, "CipherSuites") {
             Value::Null => &[][..],
             names => names.as_array().ok_or_else(unmet)?,
         };
+
         let mut provider = ring::default_provider();
-        // As in Envoy, the list does not restrict TLS 1.3.
-        provider.cipher_suites.retain(|suite| match suite.tls13() {
-            Some(_) => (min..=max).contains(&3),
-            None => {
-                let is_named = names
-                    .iter()
-                    .any(|name| name.as_str() == suite.suite().as_str());
-                (min..=max).contains(&2) && (names.is_empty() || is_named)
+        provider.cipher_suites.retain(|suite| {
+            // As in Envoy, the list does not restrict TLS 1.3.
+            if suite.tls13().is_some() {
+                return (min..=max).contains(&TLS13_MINOR);
             }
-        });
-        let mut versions = vec![&TLS13, &TLS12];
-        versions.retain(|version| {
-            provider
-                .cipher_suites
+            let is_named = suite_names
                 .iter()
-                .any(|suite| suite.version() == *version)
+                .any(|name| name.as_str() == suite.suite().as_str());
+            (min..=max).contains(&TLS12_MINOR) && (suite_names.is_empty() || is_named)
         });
+
+        // A version is offered only if one of its suites remains.
+        let mut versions = vec![&TLS13, &TLS12];
+        let suites = &provider.cipher_suites;
+        versions.retain(|version| suites.iter().any(|suite| suite.version() == *version));
         if versions.is_empty() {
-            Err(unmet())
-        } else {
-            Ok((Arc::new(provider), versions))
+            return Err(unmet());
         }
+        Ok((Arc::new(provider), versions))
     }
+}
+
+fn unsupported_block(direction: &str, block: &Value) -> io::Error {
+    io::Error::other(format!(
+        "TLS.{direction} of the mesh config entry is {block}; supported are TLSv1_3, and \
+         TLSv1_2 with ECDHE and AES-GCM or ChaCha20"
+    ))
 }
 
 /// Returns a field, or null. The registry stores the block as it was written, also in snake case.

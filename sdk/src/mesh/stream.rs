@@ -26,7 +26,7 @@ pub struct MeshStream {
 
 type Denied = Pin<Box<WaitForCancellationFutureOwned>>;
 
-fn unless(denied: &mut Denied, cx: &mut Context<'_>) -> io::Result<()> {
+fn fail_if_denied(denied: &mut Denied, cx: &mut Context<'_>) -> io::Result<()> {
     match denied.as_mut().poll(cx) {
         Poll::Pending => Ok(()),
         Poll::Ready(()) => Err(io::Error::new(
@@ -42,13 +42,11 @@ impl MeshStream {
         caller: Caller,
         closed: CancellationToken,
     ) -> Self {
-        let [read_denied, write_denied] =
-            [(); 2].map(|()| Box::pin(closed.clone().cancelled_owned()));
         Self {
             stream: Box::new(stream),
             caller,
-            read_denied,
-            write_denied,
+            read_denied: Box::pin(closed.clone().cancelled_owned()),
+            write_denied: Box::pin(closed.clone().cancelled_owned()),
             _closed: closed.drop_guard(),
         }
     }
@@ -79,7 +77,7 @@ impl AsyncRead for MeshStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        unless(&mut self.read_denied, cx)?;
+        fail_if_denied(&mut self.read_denied, cx)?;
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
@@ -90,17 +88,17 @@ impl AsyncWrite for MeshStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        unless(&mut self.write_denied, cx)?;
+        fail_if_denied(&mut self.write_denied, cx)?;
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        unless(&mut self.write_denied, cx)?;
+        fail_if_denied(&mut self.write_denied, cx)?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        unless(&mut self.write_denied, cx)?;
+        fail_if_denied(&mut self.write_denied, cx)?;
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -1,4 +1,5 @@
-//! Evaluates the conditions of [`callboard_proto::enforce`] for a caller and its request. Pure.
+//! Authorizes a caller and its request, like Envoy's RBAC filter, by evaluating the conditions of
+//! [`callboard_proto::enforce`]. Pure.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -53,7 +54,7 @@ impl std::error::Error for Refusal {}
 /// An intention in the registry's response, and in the cache.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Row {
+pub(super) struct IntentionRow {
     source_name: String,
     #[serde(rename = "SourceNS")]
     source_namespace: String,
@@ -66,7 +67,7 @@ pub(super) struct Row {
     jwt: Value,
 }
 
-impl Row {
+impl IntentionRow {
     /// Consul also lists intentions for services of the same name in other clusters and namespaces.
     fn is_local(&self) -> bool {
         let is_default = |name: &str| matches!(name, "" | "default" | ANY);
@@ -79,27 +80,31 @@ impl Row {
         self.is_local() && self.source_name == ANY
     }
 
-    fn source(&self) -> SourceIntention {
+    /// Converts the row into the form of a config entry, and warns if it requires a JWT.
+    fn to_source(&self) -> SourceIntention {
         let permissions = self.permissions.clone().unwrap_or_default();
-        if permissions
+
+        let needs_jwt = permissions
             .iter()
             .filter_map(|permission| permission.jwt.as_ref())
             .chain([&self.jwt])
-            .any(requires_jwt)
-        {
+            .any(requires_jwt);
+        if needs_jwt {
             warn!(
                 caller = self.source_name,
                 "an intention requires a JWT, which is not verified; denying what it covers"
             );
         }
-        let action = Some(if self.action == "allow" {
+
+        // An unknown action denies.
+        let action = if self.action == "allow" {
             Action::Allow
         } else {
             Action::Deny
-        });
+        };
         SourceIntention {
             name: self.source_name.clone(),
-            action,
+            action: Some(action),
             permissions,
             ..SourceIntention::default()
         }
@@ -108,42 +113,45 @@ impl Row {
 
 /// The decisions for the callers of one service.
 #[derive(Debug)]
-pub(super) struct Verdicts {
+pub(super) struct RbacPolicy {
+    /// In the order of precedence, so `*` is the last.
     callers: Vec<(String, Decision)>,
     default: Action,
     /// Every pattern in the conditions.
     patterns: HashMap<String, Regex>,
 }
 
-impl Verdicts {
-    pub(super) fn new(rows: &[Row], default: Action) -> Self {
+impl RbacPolicy {
+    /// Compiles the intentions of a service. `default` applies where none of them decides.
+    pub(super) fn new(rows: &[IntentionRow], default: Action) -> Self {
         let sources: Vec<_> = rows
             .iter()
             .filter(|row| row.is_local())
-            .map(|row| (row, row.source()))
+            .map(|row| (row, row.to_source()))
             .collect();
         let intentions = sources.iter().map(|(row, source)| Intention {
             destination: &row.destination_name,
             source,
         });
-        let with_token: Vec<_> = rows
+
+        // A JWT is required by a whole config entry, which has the name of its destination.
+        let jwt_destinations: Vec<_> = rows
             .iter()
             .filter(|row| requires_jwt(&row.jwt))
             .map(|row| &*row.destination_name)
             .collect();
-        let mut verdicts = Self {
+        let decisions = decisions(intentions, |intention| {
+            jwt_destinations.contains(&intention.destination)
+        });
+
+        let mut policy = Self {
             callers: Vec::new(),
             default,
             patterns: HashMap::new(),
         };
-        for (caller, mut decision) in decisions(intentions, |intention| {
-            with_token.contains(&intention.destination)
-        }) {
-            if let Decision::ByRequest(permissions) = &decision
-                && let Err(error) = permissions
-                    .iter()
-                    .try_for_each(|(_, condition)| verdicts.compile(condition))
-            {
+        for (caller, mut decision) in decisions {
+            // Fail closed: the permission that cannot be evaluated may be one that denies.
+            if let Err(error) = policy.compile_patterns(&decision) {
                 warn!(
                     caller,
                     %error,
@@ -151,60 +159,76 @@ impl Verdicts {
                 );
                 decision = Decision::Every(Action::Deny);
             }
-            verdicts.callers.push((caller.to_owned(), decision));
+            policy.callers.push((caller.to_owned(), decision));
         }
-        verdicts
+        policy
     }
 
+    fn compile_patterns(&mut self, decision: &Decision) -> Result<(), regex::Error> {
+        if let Decision::ByRequest(permissions) = decision {
+            for (_, condition) in permissions {
+                self.compile(condition)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the regular expressions of a condition to `self.patterns`.
     fn compile(&mut self, condition: &Condition) -> Result<(), regex::Error> {
         match condition {
-            Condition::All(some) | Condition::Any(some) => {
-                some.iter().try_for_each(|one| self.compile(one))?
+            Condition::All(conditions) | Condition::Any(conditions) => {
+                for inner in conditions {
+                    self.compile(inner)?;
+                }
             }
-            Condition::Not(one) => self.compile(one)?,
+            Condition::Not(inner) => self.compile(inner)?,
             Condition::Text {
                 comparison: Comparison::Regex,
                 text,
                 ..
             } if !self.patterns.contains_key(text) => {
-                self.patterns.insert(
-                    text.clone(),
-                    RegexBuilder::new(&format!("^(?:{text})$"))
-                        .unicode(false)
-                        .build()?,
-                );
+                // A pattern must match the whole value, and the value need not be UTF-8.
+                let anchored = format!("^(?:{text})$");
+                let pattern = RegexBuilder::new(&anchored).unicode(false).build()?;
+                self.patterns.insert(text.clone(), pattern);
             }
             Condition::Text { .. } | Condition::Present(_) => {}
         }
         Ok(())
     }
 
-    /// Decides about a request, or without one about a connection.
+    /// Authorizes a request, or a whole connection if `call` is none.
     pub(super) fn check(&self, caller: &str, call: Option<&CallView<'_>>) -> Result<(), Refusal> {
-        let covers = |pattern: &str| pattern == ANY || pattern.eq_ignore_ascii_case(caller);
-        let decided = match self.callers.iter().find(|(pattern, _)| covers(pattern)) {
-            None => None,
-            Some((_, Decision::Every(action))) => Some((*action, Refusal::Caller)),
-            Some((_, Decision::ByRequest(permissions))) => {
-                let call = call.ok_or(Refusal::NotHttp)?;
-                let path = normal_path(call.uri.path(), false);
-                let first = permissions
-                    .iter()
-                    .find(|(_, condition)| self.holds(condition, call, &path));
-                first.map(|(action, _)| (*action, Refusal::Request))
-            }
+        let intention = self
+            .callers
+            .iter()
+            .find(|(name, _)| name == ANY || name.eq_ignore_ascii_case(caller));
+        let permissions = match intention {
+            None => return enforce(self.default, Refusal::Default),
+            Some((_, Decision::Every(action))) => return enforce(*action, Refusal::Caller),
+            Some((_, Decision::ByRequest(permissions))) => permissions,
         };
-        match decided.unwrap_or((self.default, Refusal::Default)) {
-            (Action::Allow, _) => Ok(()),
-            (Action::Deny, refusal) => Err(refusal),
+
+        // `Intentions::check` may pass a request whose path is not normalized yet.
+        let call = call.ok_or(Refusal::NotHttp)?;
+        let path = normal_path(call.uri.path(), false);
+
+        // The first matching permission decides. Without one the default applies, and not an
+        // intention of lower precedence.
+        for (action, condition) in permissions {
+            if self.holds(condition, call, &path) {
+                return enforce(*action, Refusal::Request);
+            }
         }
+        enforce(self.default, Refusal::Default)
     }
 
+    /// Evaluates a condition for a request. `path` is the normalized path of the request.
     fn holds(&self, condition: &Condition, call: &CallView<'_>, path: &str) -> bool {
         match condition {
-            Condition::All(some) => some.iter().all(|one| self.holds(one, call, path)),
-            Condition::Any(some) => some.iter().any(|one| self.holds(one, call, path)),
-            Condition::Not(one) => !self.holds(one, call, path),
+            Condition::All(all) => all.iter().all(|inner| self.holds(inner, call, path)),
+            Condition::Any(any) => any.iter().any(|inner| self.holds(inner, call, path)),
+            Condition::Not(inner) => !self.holds(inner, call, path),
             Condition::Present(name) => header(call, name).is_some(),
             Condition::Text {
                 part,
@@ -216,25 +240,46 @@ impl Verdicts {
                     Part::Path => Some(path.as_bytes().into()),
                     Part::Header(name) => header(call, name),
                 };
-                let Some(value) = value else { return false };
-                let same = |part: &[u8]| {
-                    part == text.as_bytes()
-                        || (*ignore_case && part.eq_ignore_ascii_case(text.as_bytes()))
-                };
-                let mut parts = value.windows(text.len().max(1));
-                match comparison {
-                    Comparison::Exact => same(&value),
-                    Comparison::Prefix => parts.next().is_some_and(same),
-                    Comparison::Suffix => parts.next_back().is_some_and(same),
-                    Comparison::Contains => parts.any(same),
-                    Comparison::Regex => self.patterns[text].is_match(&value),
-                }
+                value.is_some_and(|value| self.compare(&value, comparison, text, *ignore_case))
             }
+        }
+    }
+
+    /// Returns whether a path or the value of a header matches the text of a condition.
+    fn compare(
+        &self,
+        value: &[u8],
+        comparison: &Comparison,
+        text: &str,
+        ignore_case: bool,
+    ) -> bool {
+        let equals_text = |bytes: &[u8]| {
+            bytes == text.as_bytes() || (ignore_case && bytes.eq_ignore_ascii_case(text.as_bytes()))
+        };
+
+        // `windows` panics for a length of zero.
+        let mut windows = value.windows(text.len().max(1));
+        match comparison {
+            Comparison::Exact => equals_text(value),
+            Comparison::Prefix => windows.next().is_some_and(equals_text),
+            Comparison::Suffix => windows.next_back().is_some_and(equals_text),
+            Comparison::Contains => windows.any(equals_text),
+            // `new` has compiled every pattern of the decisions that it kept.
+            Comparison::Regex => self.patterns[text].is_match(value),
         }
     }
 }
 
-/// Returns the values of a header as one list (RFC 9110 section 5.3).
+/// Returns `refusal` if the action denies.
+fn enforce(action: Action, refusal: Refusal) -> Result<(), Refusal> {
+    match action {
+        Action::Allow => Ok(()),
+        Action::Deny => Err(refusal),
+    }
+}
+
+/// Returns the values of a header as one list (RFC 9110 section 5.3). The pseudo-headers of HTTP/2
+/// name the parts of the request line.
 fn header<'a>(call: &CallView<'a>, name: &str) -> Option<Cow<'a, [u8]>> {
     let text = |text: &'a str| Cow::Borrowed(text.as_bytes());
     match name {
@@ -268,8 +313,8 @@ mod tests {
     use super::*;
 
     fn check(row: Value, default: Action) -> Result<(), Refusal> {
-        let verdicts = Verdicts::new(&[serde_json::from_value(row).unwrap()], default);
-        verdicts.check("a", Some(&CallView::of(&Request::new(()))))
+        let policy = RbacPolicy::new(&[serde_json::from_value(row).unwrap()], default);
+        policy.check("a", Some(&CallView::of(&Request::new(()))))
     }
 
     #[test]
