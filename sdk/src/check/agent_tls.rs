@@ -34,12 +34,17 @@ impl AgentTls {
     pub(super) async fn clients(&self) -> Arc<TlsClients> {
         let mut built = self.built.lock().await;
         let (roots, identity) = (self.source)();
-        if let Some((_, clients)) = built.as_ref().filter(|(from, _)| Arc::ptr_eq(from, &roots)) {
+        if let Some((built_from, clients)) = &*built
+            && Arc::ptr_eq(built_from, &roots)
+        {
             return clients.clone();
         }
+
         let mut clients = TlsClients::trusting(roots.iter().map(|root| root.to_vec()));
         clients.identity = Some(identity);
-        built.insert((roots, Arc::new(clients))).1.clone()
+        let clients = Arc::new(clients);
+        *built = Some((roots, clients.clone()));
+        clients
     }
 }
 

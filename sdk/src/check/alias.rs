@@ -23,6 +23,7 @@ pub fn follow<'a>(checks: impl IntoIterator<Item = Aliased<'a>>) -> (CheckStatus
             worst = Some(check);
         }
     }
+
     match worst {
         None => (CheckStatus::Passing, "No checks found.".into()),
         Some(check) if check.status == CheckStatus::Passing => {

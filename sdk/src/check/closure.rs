@@ -12,8 +12,8 @@ use std::task::Poll;
 
 use callboard_proto::CheckStatus;
 
-type Answer = (CheckStatus, String);
-type Run = dyn Fn() -> Pin<Box<dyn Future<Output = Answer> + Send>> + Send + Sync;
+type CheckOutput = (CheckStatus, String);
+type Run = dyn Fn() -> Pin<Box<dyn Future<Output = CheckOutput> + Send>> + Send + Sync;
 
 /// A health check written as an async function.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl Closure {
     }
 
     /// Runs the function once.
-    pub(crate) async fn run(&self) -> Answer {
+    pub(crate) async fn run(&self) -> CheckOutput {
         let panicked = || (CheckStatus::Critical, "the check panicked".to_owned());
         let Ok(mut run) = catch_unwind(AssertUnwindSafe(|| (self.0)())) else {
             return panicked();

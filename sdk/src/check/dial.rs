@@ -12,7 +12,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 
 use super::agent_tls::AgentTls;
-use super::fault::{Fault, words};
+use super::error::{ProbeError, describe_io};
 use super::tls::{Alpn, TlsClients};
 
 /// Maximum number of addresses tried for one name.
@@ -35,41 +35,53 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 /// Returns the addresses of `host:port` in the system's order. As in Go, a missing host stands for
 /// this machine.
-pub(crate) async fn resolve(address: &str, deadline: Instant) -> Result<Vec<SocketAddr>, Fault> {
+pub(crate) async fn resolve(
+    address: &str,
+    deadline: Instant,
+) -> Result<Vec<SocketAddr>, ProbeError> {
     let Some((host, port)) = address.rsplit_once(':') else {
-        return Err(Fault(format!(
+        return Err(ProbeError(format!(
             "{address} has no port; the target of a check is host:port"
         )));
     };
+
     let local = host.is_empty().then(|| format!("localhost:{port}"));
     let found = match timeout_at(deadline, lookup_host(local.as_deref().unwrap_or(address))).await {
         Ok(Ok(found)) => found.take(ADDRESSES_MAX).collect::<Vec<SocketAddr>>(),
-        Ok(Err(error)) => return Err(Fault(format!("resolving {address}: {}", words(&error)))),
-        Err(_) => return Err(Fault(format!("resolving {address}: timed out"))),
+        Ok(Err(error)) => {
+            return Err(ProbeError(format!(
+                "resolving {address}: {}",
+                describe_io(&error)
+            )));
+        }
+        Err(_elapsed) => return Err(ProbeError(format!("resolving {address}: timed out"))),
     };
+
     if found.is_empty() {
-        return Err(Fault(format!("resolving {address}: no address")));
+        return Err(ProbeError(format!("resolving {address}: no address")));
     }
     Ok(found)
 }
 
 /// Connects to the first reachable address of `host:port`. Each address gets its share of the
 /// remaining time, so that one that drops packets does not hide another that would respond.
-pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStream, Fault> {
+pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStream, ProbeError> {
     let addresses = resolve(address, deadline).await?;
-    let mut faults = Vec::new();
+
+    let mut failures = Vec::new();
     for (tried, &to) in addresses.iter().enumerate() {
         let now = Instant::now();
-        let waiting = u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
-        let until = now + deadline.saturating_duration_since(now) / waiting;
-        let why = match timeout_at(until, TcpStream::connect(to)).await {
+        let untried = u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
+        let attempt_deadline = now + deadline.saturating_duration_since(now) / untried;
+
+        let reason = match timeout_at(attempt_deadline, TcpStream::connect(to)).await {
             Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => words(&error),
-            Err(_) => "timed out".into(),
+            Ok(Err(error)) => describe_io(&error),
+            Err(_elapsed) => "timed out".into(),
         };
-        faults.push(format!("connecting to {to}: {why}"));
+        failures.push(format!("connecting to {to}: {reason}"));
     }
-    Err(Fault(faults.join("; ")))
+    Err(ProbeError(failures.join("; ")))
 }
 
 /// Connects, and adds TLS if it is configured.
@@ -79,39 +91,37 @@ pub(crate) async fn open(
     tls: Option<&Tls>,
     alpn: Alpn,
     deadline: Instant,
-) -> Result<Box<dyn Io>, Fault> {
+) -> Result<Box<dyn Io>, ProbeError> {
     #[cfg(unix)]
-    if let (Some(path), None) = (&network.socket, tls) {
-        let failed = |error| {
-            Fault(format!(
-                "connecting to unix:{}: {}",
-                path.display(),
-                words(&error)
-            ))
-        };
-        return Ok(Box::new(
-            tokio::net::UnixStream::connect(path)
-                .await
-                .map_err(failed)?,
-        ));
+    if let Some(path) = &network.socket
+        && tls.is_none()
+    {
+        let stream = tokio::net::UnixStream::connect(path)
+            .await
+            .map_err(|error| {
+                let path = path.display();
+                ProbeError(format!(
+                    "connecting to unix:{path}: {}",
+                    describe_io(&error)
+                ))
+            })?;
+        return Ok(Box::new(stream));
     }
+
     let stream = connect(address, deadline).await?;
-    // A probe is one small request; delaying it would increase the measured latency.
+    // A probe is one small request; delaying it would increase the measured latency. The probe
+    // also works if the option cannot be set.
     let _ = stream.set_nodelay(true);
-    match tls {
-        None => Ok(Box::new(stream)),
-        Some(tls) => {
-            let clients = match &network.agent_tls {
-                Some(agent) => agent.clients().await,
-                None => network.tls.clone(),
-            };
-            Ok(Box::new(
-                clients
-                    .handshake(stream, host_of(address), tls, alpn)
-                    .await?,
-            ))
-        }
-    }
+    let Some(tls) = tls else {
+        return Ok(Box::new(stream));
+    };
+
+    let clients = match &network.agent_tls {
+        Some(agent) => agent.clients().await,
+        None => network.tls.clone(),
+    };
+    let host = host_of(address);
+    Ok(Box::new(clients.handshake(stream, host, tls, alpn).await?))
 }
 
 /// Returns the host of `host:port`, an IPv6 address without brackets.
@@ -142,10 +152,10 @@ mod tests {
     #[test]
     fn errors_are_formatted_as_phrases() {
         assert_eq!(
-            words(&io::Error::from_raw_os_error(2)),
+            describe_io(&io::Error::from_raw_os_error(2)),
             "no such file or directory"
         );
-        assert_eq!(words(&io::Error::other("Odd")), "odd");
+        assert_eq!(describe_io(&io::Error::other("Odd")), "odd");
     }
 
     #[tokio::test]
@@ -158,14 +168,14 @@ mod tests {
             .await
             .unwrap();
         drop(listener);
-        let Err(Fault(text)) = connect(&format!("127.0.0.1:{port}"), deadline).await else {
+        let Err(ProbeError(text)) = connect(&format!("127.0.0.1:{port}"), deadline).await else {
             panic!("no process listens")
         };
         assert_eq!(
             text,
             format!("connecting to 127.0.0.1:{port}: connection refused")
         );
-        let Err(Fault(text)) = connect("no-port-here", deadline).await else {
+        let Err(ProbeError(text)) = connect("no-port-here", deadline).await else {
             panic!("there is no port")
         };
         assert!(text.starts_with("no-port-here has no port"), "{text}");

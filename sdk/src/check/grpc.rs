@@ -8,40 +8,58 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use callboard_proto::CheckStatus;
 use callboard_proto::definition::Tls;
+use h2::client::SendRequest;
 use http::{HeaderMap, Request, Uri};
 use tokio::time::Instant;
 
-use super::answer::{Answer, USER_AGENT};
 use super::dial::{Io, Network, open};
-use super::fault::{Fault, chain};
+use super::error::{ProbeError, chain};
 use super::http2::{drive, handshake};
+use super::response::{ProbeResponse, USER_AGENT};
 use super::tls::Alpn;
 
 /// A valid response has a few bytes; a longer one is not of this protocol.
-const ANSWER_MAX: usize = 4096;
+const RESPONSE_MAX: usize = 4096;
 
+/// A gRPC frame begins with a compression flag (1 byte) and the length of its message (4 bytes).
+const FRAME_HEADER_LEN: usize = 5;
+const UNCOMPRESSED: u8 = 0;
+
+// Protobuf's wire types: the lowest three bits of a field's key. The other bits are its number.
+const WIRE_VARINT: u64 = 0;
+const WIRE_FIXED64: u64 = 1;
+const WIRE_LENGTH_DELIMITED: u64 = 2;
+const WIRE_FIXED32: u64 = 5;
+/// The key of `HealthCheckRequest.service`: field 1, length-delimited.
+const SERVICE_KEY: u8 = 0x0A;
+/// The number of the field `HealthCheckResponse.status`.
+const STATUS_FIELD: u64 = 1;
+
+/// Asks a server for the health of `service`; an empty name stands for the whole server.
 pub(crate) async fn run(
     network: &Network,
     address: &str,
     service: &str,
     tls: Option<&Tls>,
     deadline: Instant,
-) -> Result<Answer, Fault> {
+) -> Result<ProbeResponse, ProbeError> {
     let target = target(address, service);
-    let named = |fault: Fault| Fault(format!("gRPC check {target}: {fault}"));
+    let with_target = |error: ProbeError| ProbeError(format!("gRPC check {target}: {error}"));
+
     let stream = open(network, address, tls, Alpn::H2, deadline)
         .await
-        .map_err(named)?;
+        .map_err(with_target)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let status = check_health(stream, scheme, address, service)
         .await
-        .map_err(named)?;
+        .map_err(with_target)?;
+
     Ok(match status {
-        Health::Serving => Answer::new(
+        Health::Serving => ProbeResponse::new(
             CheckStatus::Passing,
             format!("gRPC check {target}: success"),
         ),
-        other => Answer::new(
+        other => ProbeResponse::new(
             CheckStatus::Critical,
             format!("gRPC check {target}: status {}", other.name()),
         ),
@@ -57,66 +75,79 @@ pub(crate) fn target(address: &str, service: &str) -> String {
     }
 }
 
+/// Calls `Health/Check` on an open connection.
 async fn check_health(
     stream: Box<dyn Io>,
     scheme: &str,
     authority: &str,
     service: &str,
-) -> Result<Health, Fault> {
-    let broken = |error: h2::Error| Fault(chain(&error));
-    let (sender, connection) = handshake(stream).await.map_err(broken)?;
+) -> Result<Health, ProbeError> {
+    let (sender, connection) = handshake(stream).await.map_err(h2_failure)?;
+
     let uri = Uri::builder()
         .scheme(scheme)
         .authority(authority)
         .path_and_query("/grpc.health.v1.Health/Check");
-    let request = Request::post(uri.build().map_err(|error| Fault(error.to_string()))?)
+    let request = Request::post(uri.build().map_err(|error| ProbeError(error.to_string()))?)
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .header("user-agent", USER_AGENT)
         .body(())
-        .map_err(|error| Fault(error.to_string()))?;
-    let exchange = async {
-        let mut sender = sender.ready().await.map_err(broken)?;
-        let (response, mut body) = sender.send_request(request, false).map_err(broken)?;
-        body.send_data(encode(service), true).map_err(broken)?;
-        let response = response.await.map_err(broken)?;
-        if !response.status().is_success() {
-            return Err(Fault(format!("HTTP status {}", response.status())));
-        }
-        let (head, mut body) = response.into_parts();
-        let mut message = BytesMut::new();
-        while let Some(part) = body.data().await {
-            let part = part.map_err(broken)?;
-            if message.len() + part.len() > ANSWER_MAX {
-                return Err(Fault(format!(
-                    "the response is longer than {ANSWER_MAX} bytes"
-                )));
-            }
-            // h2 does not enlarge the window automatically, and the initial one exceeds the
-            // accepted size.
-            message.extend_from_slice(&part);
-        }
-        let trailers = body.trailers().await.map_err(broken)?;
-        // A response without a message has its status among the headers.
-        outcome(trailers.as_ref().unwrap_or(&head.headers))?;
-        decode(&message).ok_or_else(|| Fault::new("the response is not a HealthCheckResponse"))
-    };
-    drive(connection, exchange).await
+        .map_err(|error| ProbeError(error.to_string()))?;
+
+    drive(connection, exchange(sender, request, service)).await
 }
 
-/// Checks `grpc-status` and `grpc-message`.
-fn outcome(headers: &HeaderMap) -> Result<(), Fault> {
+/// Sends the request with its one message, and reads the response to its end.
+async fn exchange(
+    sender: SendRequest<Bytes>,
+    request: Request<()>,
+    service: &str,
+) -> Result<Health, ProbeError> {
+    let mut sender = sender.ready().await.map_err(h2_failure)?;
+    let (response, mut upload) = sender.send_request(request, false).map_err(h2_failure)?;
+    upload
+        .send_data(encode(service), true)
+        .map_err(h2_failure)?;
+
+    let response = response.await.map_err(h2_failure)?;
+    if !response.status().is_success() {
+        return Err(ProbeError(format!("HTTP status {}", response.status())));
+    }
+
+    // No flow-control capacity is released, because the initial window exceeds the accepted size.
+    let (head, mut body) = response.into_parts();
+    let mut message = BytesMut::new();
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.map_err(h2_failure)?;
+        if message.len() + chunk.len() > RESPONSE_MAX {
+            return Err(ProbeError(format!(
+                "the response is longer than {RESPONSE_MAX} bytes"
+            )));
+        }
+        message.extend_from_slice(&chunk);
+    }
+
+    // A response without a message has its status among the headers.
+    let trailers = body.trailers().await.map_err(h2_failure)?;
+    check_grpc_status(trailers.as_ref().unwrap_or(&head.headers))?;
+    decode(&message).ok_or_else(|| ProbeError::new("the response is not a HealthCheckResponse"))
+}
+
+fn h2_failure(error: h2::Error) -> ProbeError {
+    ProbeError(chain(&error))
+}
+
+/// Fails unless `grpc-status` is OK. The error includes `grpc-message`.
+fn check_grpc_status(headers: &HeaderMap) -> Result<(), ProbeError> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
         Some("0") => Ok(()),
-        None => Err(Fault::new("the response has no grpc-status")),
-        Some(code) => {
-            let message = text("grpc-message").unwrap_or_default();
-            Err(Fault(format!(
-                "grpc-status {code}{}{message}",
-                if message.is_empty() { "" } else { ": " }
-            )))
-        }
+        None => Err(ProbeError::new("the response has no grpc-status")),
+        Some(code) => match text("grpc-message").unwrap_or_default() {
+            "" => Err(ProbeError(format!("grpc-status {code}"))),
+            message => Err(ProbeError(format!("grpc-status {code}: {message}"))),
+        },
     }
 }
 
@@ -144,7 +175,8 @@ impl Health {
 fn encode(service: &str) -> Bytes {
     let mut message = BytesMut::new();
     if !service.is_empty() {
-        message.put_u8(0x0A);
+        message.put_u8(SERVICE_KEY);
+        // The length is a varint: seven bits a byte, and the high bit says that more follow.
         let mut length = service.len();
         while length >= 0x80 {
             message.put_u8((length & 0x7F) as u8 | 0x80);
@@ -153,8 +185,9 @@ fn encode(service: &str) -> Bytes {
         message.put_u8(length as u8);
         message.put_slice(service.as_bytes());
     }
-    let mut frame = BytesMut::with_capacity(message.len() + 5);
-    frame.put_u8(0);
+
+    let mut frame = BytesMut::with_capacity(FRAME_HEADER_LEN + message.len());
+    frame.put_u8(UNCOMPRESSED);
     // A service name is part of one line of a definition, far shorter than four gigabytes.
     frame.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
     frame.extend_from_slice(&message);
@@ -163,29 +196,34 @@ fn encode(service: &str) -> Bytes {
 
 /// Decodes a framed `HealthCheckResponse { status = 1 }`, ignoring unknown fields.
 fn decode(frame: &[u8]) -> Option<Health> {
-    let (head, mut message) = frame.split_at_checked(5)?;
-    let length = u32::from_be_bytes(head[1..].try_into().ok()?);
-    if head[0] != 0 || length as usize != message.len() {
+    let (header, mut message) = frame.split_at_checked(FRAME_HEADER_LEN)?;
+    let length = u32::from_be_bytes(header[1..].try_into().ok()?);
+    if header[0] != UNCOMPRESSED || length as usize != message.len() {
         return None;
     }
+
+    // Protobuf omits a field that has its default value, here UNKNOWN.
     let mut status = 0;
     while !message.is_empty() {
         let key = varint(&mut message)?;
-        let skip = match key & 7 {
-            0 => {
+        let field_number = key >> 3;
+        let wire_type = key & 0b111;
+        let bytes_to_skip = match wire_type {
+            WIRE_VARINT => {
                 let value = varint(&mut message)?;
-                if key >> 3 == 1 {
+                if field_number == STATUS_FIELD {
                     status = value;
                 }
                 0
             }
-            1 => 8,
-            2 => usize::try_from(varint(&mut message)?).ok()?,
-            5 => 4,
+            WIRE_FIXED64 => 8,
+            WIRE_LENGTH_DELIMITED => usize::try_from(varint(&mut message)?).ok()?,
+            WIRE_FIXED32 => 4,
             _ => return None,
         };
-        message = message.get(skip..)?;
+        message = message.get(bytes_to_skip..)?;
     }
+
     Some(match status {
         1 => Health::Serving,
         2 => Health::NotServing,
@@ -194,6 +232,7 @@ fn decode(frame: &[u8]) -> Option<Health> {
     })
 }
 
+/// Takes a protobuf varint from the front of `bytes`; none if it is incomplete or too long.
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {

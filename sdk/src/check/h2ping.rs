@@ -5,10 +5,10 @@ use callboard_proto::definition::Tls;
 use h2::Ping;
 use tokio::time::Instant;
 
-use super::answer::Answer;
 use super::dial::{Network, open};
-use super::fault::{Fault, chain};
+use super::error::{ProbeError, chain};
 use super::http2::{drive, handshake};
+use super::response::ProbeResponse;
 use super::tls::Alpn;
 
 pub(crate) async fn run(
@@ -16,10 +16,11 @@ pub(crate) async fn run(
     address: &str,
     tls: Option<&Tls>,
     deadline: Instant,
-) -> Result<Answer, Fault> {
+) -> Result<ProbeResponse, ProbeError> {
     let stream = open(network, address, tls, Alpn::H2, deadline)
         .await
-        .map_err(|fault| failed(&fault.0))?;
+        .map_err(|error| failed(&error.0))?;
+
     // Without the sender the connection would close before the ping is acknowledged.
     let (_sender, mut connection) = handshake(stream)
         .await
@@ -27,8 +28,9 @@ pub(crate) async fn run(
     let Some(mut pinger) = connection.ping_pong() else {
         return Err(failed("no ping on this connection"));
     };
+
     match drive(connection, pinger.ping(Ping::opaque())).await {
-        Ok(_) => Ok(Answer::new(
+        Ok(_) => Ok(ProbeResponse::new(
             CheckStatus::Passing,
             "HTTP2 ping was successful".into(),
         )),
@@ -37,6 +39,6 @@ pub(crate) async fn run(
 }
 
 /// Builds the output of a failed ping.
-pub(crate) fn failed(why: &str) -> Fault {
-    Fault(format!("HTTP2 ping failed: {why}"))
+pub(crate) fn failed(why: &str) -> ProbeError {
+    ProbeError(format!("HTTP2 ping failed: {why}"))
 }

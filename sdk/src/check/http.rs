@@ -19,12 +19,12 @@ use hyper::ext::ReasonPhrase;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout_at};
 
-use super::answer::{Answer, USER_AGENT};
-use super::dial::{Network, open};
-use super::fault::{Fault, chain};
+use super::dial::{Io, Network, open};
+use super::error::{ProbeError, chain};
 use super::http2::drive;
 use super::redirect;
 use super::redirect::REDIRECTS_MAX;
+use super::response::{ProbeResponse, USER_AGENT};
 use super::tls::Alpn;
 
 /// Maximum size of the response headers, in bytes.
@@ -32,28 +32,31 @@ const HEAD_MAX: usize = 1024 * 1024;
 /// Maximum number of response headers.
 const HEADERS_MAX: usize = 4096;
 
+/// Sends the request of a check, follows its redirects, and grades the last response.
 pub(crate) async fn run(
     network: &Network,
     probe: &HttpProbe,
     output_max: usize,
     deadline: Instant,
-) -> Result<Answer, Fault> {
-    let named = |fault: Fault| Fault(format!("HTTP {} {}: {fault}", probe.method, probe.url));
-    let mut hop = Hop::first(probe).map_err(named)?;
+) -> Result<ProbeResponse, ProbeError> {
+    let with_target =
+        |error: ProbeError| ProbeError(format!("HTTP {} {}: {error}", probe.method, probe.url));
+
+    let mut hop = Hop::first(probe).map_err(with_target)?;
     for _ in 0..=REDIRECTS_MAX {
-        match hop
-            .send(network, probe, output_max, deadline)
-            .await
-            .map_err(named)?
-        {
-            Next::Done { status, line, body } => {
+        let response = hop.send(network, probe, output_max, deadline).await;
+        match response.map_err(with_target)? {
+            HopResponse::Final { status, line, body } => {
                 let output = format!("HTTP {} {}: {line} Output: {body}", probe.method, probe.url);
-                return Ok(Answer::new(grade(status), output));
+                return Ok(ProbeResponse::new(grade(status), output));
             }
-            Next::Follow(next) => hop = *next,
+            HopResponse::Redirect { status, location } => {
+                hop = hop.follow(status, &location).map_err(with_target)?;
+            }
         }
     }
-    Err(named(Fault(format!(
+
+    Err(with_target(ProbeError(format!(
         "stopped after {REDIRECTS_MAX} redirects"
     ))))
 }
@@ -74,40 +77,52 @@ struct Hop {
     body: Bytes,
 }
 
-enum Next {
-    Done {
+enum HopResponse {
+    /// The response that decides the check, with its status line and the beginning of its body.
+    Final {
         status: StatusCode,
         line: String,
         body: String,
     },
-    Follow(Box<Hop>),
+    /// A redirect that the check follows.
+    Redirect {
+        status: StatusCode,
+        location: String,
+    },
 }
 
 impl Hop {
-    fn first(probe: &HttpProbe) -> Result<Hop, Fault> {
-        let uri =
-            redirect::parse(&probe.url).map_err(|error| Fault(format!("not a URL: {error}")))?;
+    /// Builds the request that the check defines.
+    fn first(probe: &HttpProbe) -> Result<Hop, ProbeError> {
+        let uri = redirect::parse(&probe.url)
+            .map_err(|error| ProbeError(format!("not a URL: {error}")))?;
         let method = Method::from_bytes(probe.method.as_bytes())
-            .map_err(|error| Fault(error.to_string()))?;
+            .map_err(|error| ProbeError(error.to_string()))?;
+
         let mut headers = HeaderMap::new();
         for (name, value) in &probe.header {
-            let pair =
-                (HeaderName::try_from(&**name).ok()).zip(HeaderValue::try_from(&**value).ok());
-            let (name, value) = pair.ok_or_else(|| Fault(format!("not a header: {name:?}")))?;
-            headers.append(name, value);
+            match (
+                HeaderName::try_from(&**name),
+                HeaderValue::try_from(&**value),
+            ) {
+                (Ok(name), Ok(value)) => headers.append(name, value),
+                _ => return Err(ProbeError(format!("not a header: {name:?}"))),
+            };
         }
-        let default = |headers: &mut HeaderMap, name, value| {
-            headers
-                .entry(name)
-                .or_insert(HeaderValue::from_static(value));
-        };
-        default(&mut headers, header::USER_AGENT, USER_AGENT);
-        default(&mut headers, ACCEPT, "text/plain, text/*, */*");
-        // Always requested, because the connection is not reused.
+
+        // The headers of the definition take precedence, except `Connection`: the connection is
+        // never reused.
+        headers
+            .entry(header::USER_AGENT)
+            .or_insert(HeaderValue::from_static(USER_AGENT));
+        headers
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("text/plain, text/*, */*"));
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
-        if let Some(login) = login(&uri) {
-            headers.entry(AUTHORIZATION).or_insert(login);
+        if let Some(credentials) = basic_auth(&uri) {
+            headers.entry(AUTHORIZATION).or_insert(credentials);
         }
+
         Ok(Hop {
             uri,
             method,
@@ -116,61 +131,54 @@ impl Hop {
         })
     }
 
+    /// Sends the request on a new connection, and reads at most `output_max` bytes of the response.
     async fn send(
-        self,
+        &self,
         network: &Network,
         probe: &HttpProbe,
         output_max: usize,
         deadline: Instant,
-    ) -> Result<Next, Fault> {
+    ) -> Result<HopResponse, ProbeError> {
         let host = self
             .uri
             .host()
-            .ok_or_else(|| Fault::new("the URL has no host"))?;
-        let (tls, port) = match self.uri.scheme_str() {
+            .ok_or_else(|| ProbeError::new("the URL has no host"))?;
+        let (tls, default_port) = match self.uri.scheme_str() {
             Some("http") => (None, 80),
             Some("https") => (Some(&probe.tls), 443),
-            _ => return Err(Fault::new("the URL is neither http nor https")),
+            _ => return Err(ProbeError::new("the URL is neither http nor https")),
         };
-        let address = format!("{host}:{}", self.uri.port_u16().unwrap_or(port));
+        let address = format!("{host}:{}", self.uri.port_u16().unwrap_or(default_port));
+
         let stream = open(network, &address, tls, Alpn::Http1, deadline).await?;
-        let (mut sender, connection) = http1::Builder::new()
-            .max_buf_size(HEAD_MAX)
-            .max_headers(HEADERS_MAX)
-            .allow_obsolete_multiline_headers_in_responses(true)
-            .allow_spaces_after_header_name_in_responses(true)
-            .ignore_invalid_headers_in_responses(true)
-            .handshake::<_, Full<Bytes>>(TokioIo::new(stream))
-            .await
-            .map_err(|error| Fault(chain(&error)))?;
+        let (mut sender, connection) = handshake(stream).await?;
         let request = self.request(host)?;
+
+        // The body is read in here too, because it arrives only while the connection is driven.
         let exchange = async {
             let response = sender
                 .send_request(request)
                 .await
-                .map_err(|error| Fault(chain(&error)))?;
+                .map_err(|error| ProbeError(chain(&error)))?;
+            let status = response.status();
+
             if probe.follow_redirects
-                && redirect::is_redirect(response.status())
+                && redirect::is_redirect(status)
                 && let Some(location) = response.headers().get(LOCATION)
             {
                 let location = String::from_utf8_lossy(location.as_bytes()).into_owned();
-                return Ok((response.status(), Err(location)));
+                return Ok(HopResponse::Redirect { status, location });
             }
+
             let line = status_line(&response);
-            Ok((
-                response.status(),
-                Ok((line, read(response.into_body(), output_max, deadline).await)),
-            ))
+            let body = read_body(response.into_body(), output_max, deadline).await;
+            Ok(HopResponse::Final { status, line, body })
         };
-        match drive(connection, exchange).await? {
-            (status, Ok((line, body))) => Ok(Next::Done { status, line, body }),
-            (status, Err(location)) => self
-                .follow(status, &location)
-                .map(|hop| Next::Follow(Box::new(hop))),
-        }
+        drive(connection, exchange).await
     }
 
-    fn request(&self, host: &str) -> Result<Request<Full<Bytes>>, Fault> {
+    /// Builds the HTTP/1.1 request: only the path is in the request line, and the host in a header.
+    fn request(&self, host: &str) -> Result<Request<Full<Bytes>>, ProbeError> {
         let path = self
             .uri
             .path_and_query()
@@ -178,30 +186,34 @@ impl Hop {
         let mut request = Request::new(Full::new(self.body.clone()));
         *request.uri_mut() = path
             .parse()
-            .map_err(|error| Fault(format!("not a path: {error}")))?;
+            .map_err(|error| ProbeError(format!("not a path: {error}")))?;
         request.method_mut().clone_from(&self.method);
         request.headers_mut().clone_from(&self.headers);
+
         if !self.headers.contains_key(HOST) {
             let host = self
                 .uri
                 .port()
                 .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-            let host = HeaderValue::try_from(host).map_err(|error| Fault(error.to_string()))?;
+            let host =
+                HeaderValue::try_from(host).map_err(|error| ProbeError(error.to_string()))?;
             request.headers_mut().insert(HOST, host);
         }
         Ok(request)
     }
 
-    fn follow(mut self, status: StatusCode, location: &str) -> Result<Hop, Fault> {
+    /// Returns the request that a redirect asks for.
+    fn follow(mut self, status: StatusCode, location: &str) -> Result<Hop, ProbeError> {
         let next = redirect::resolve(&self.uri, location)
-            .ok_or_else(|| Fault(format!("redirected to {location:?}, which is no URL")))?;
+            .ok_or_else(|| ProbeError(format!("redirected to {location:?}, which is no URL")))?;
+
         if let Some(method) = redirect::method_after(status, &self.method) {
             self.method = method;
             self.body = Bytes::new();
         }
-        // `Host` and credentials were meant for the first server.
+
+        // `Host` and credentials are meant for the first server only.
         if next.host() != self.uri.host() {
-            // `Host` named the first server, and secrets were meant for it.
             self.headers.remove(HOST);
             let secrets: Vec<HeaderName> = self
                 .headers
@@ -209,27 +221,44 @@ impl Hop {
                 .filter(|name| redirect::is_secret(name.as_str()))
                 .cloned()
                 .collect();
-            secrets
-                .iter()
-                .for_each(|name| drop(self.headers.remove(name)));
+            for name in secrets {
+                self.headers.remove(name);
+            }
         }
+
         self.uri = next;
         Ok(self)
     }
 }
 
+type Connection = http1::Connection<TokioIo<Box<dyn Io>>, Full<Bytes>>;
+
+/// Starts HTTP/1.1 with a lenient parser, so that a malformed header does not fail the check.
+async fn handshake(
+    stream: Box<dyn Io>,
+) -> Result<(http1::SendRequest<Full<Bytes>>, Connection), ProbeError> {
+    http1::Builder::new()
+        .max_buf_size(HEAD_MAX)
+        .max_headers(HEADERS_MAX)
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .allow_spaces_after_header_name_in_responses(true)
+        .ignore_invalid_headers_in_responses(true)
+        .handshake(TokioIo::new(stream))
+        .await
+        .map_err(|error| ProbeError(chain(&error)))
+}
+
 /// Returns the credentials of a URL as an `Authorization` header (RFC 7617).
-fn login(uri: &Uri) -> Option<HeaderValue> {
-    let (login, _) = uri.authority()?.as_str().rsplit_once('@')?;
-    let login: Vec<u8> = percent_encoding::percent_decode_str(login).collect();
-    let has_password = login.contains(&b':');
-    let login = if has_password {
-        login
-    } else {
-        [login, b":".to_vec()].concat()
-    };
-    let mut value =
-        HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(login))).ok()?;
+fn basic_auth(uri: &Uri) -> Option<HeaderValue> {
+    let (user_info, _host) = uri.authority()?.as_str().rsplit_once('@')?;
+    let mut credentials: Vec<u8> = percent_encoding::percent_decode_str(user_info).collect();
+    // The colon is required even without a password.
+    if !credentials.contains(&b':') {
+        credentials.push(b':');
+    }
+
+    let encoded = BASE64_STANDARD.encode(credentials);
+    let mut value = HeaderValue::try_from(format!("Basic {encoded}")).ok()?;
     value.set_sensitive(true);
     Some(value)
 }
@@ -237,35 +266,38 @@ fn login(uri: &Uri) -> Option<HeaderValue> {
 /// Returns a line such as `200 OK`, with the server's own reason phrase if it has one.
 fn status_line(response: &Response<Incoming>) -> String {
     let status = response.status();
-    let own = response.extensions().get::<ReasonPhrase>();
-    let words = own.map(|words| String::from_utf8_lossy(words.as_bytes()).into_owned());
-    let words = words
-        .or_else(|| status.canonical_reason().map(str::to_owned))
-        .unwrap_or_default();
-    format!("{} {words}", status.as_u16()).trim_end().to_owned()
+    let reason = match response.extensions().get::<ReasonPhrase>() {
+        Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()),
+        None => status.canonical_reason().unwrap_or_default().into(),
+    };
+    format!("{} {reason}", status.as_u16())
+        .trim_end()
+        .to_owned()
 }
 
 /// Reads the beginning of a body. If the body is incomplete, or does not end in time, the status
 /// still counts: some health URLs respond with a stream of events.
-async fn read(mut body: Incoming, max: usize, deadline: Instant) -> String {
+async fn read_body(mut body: Incoming, max: usize, deadline: Instant) -> String {
     let now = Instant::now();
     // Stop before the deadline of the whole run, which would make the check critical.
     let until = now + deadline.saturating_duration_since(now).mul_f64(0.9);
-    let mut kept = Vec::new();
-    while kept.len() < max {
+
+    let mut bytes = Vec::new();
+    while bytes.len() < max {
         let Ok(Some(Ok(frame))) = timeout_at(until, body.frame()).await else {
             break;
         };
         if let Some(data) = frame.data_ref() {
-            kept.extend_from_slice(&data[..data.len().min(max - kept.len())]);
+            bytes.extend_from_slice(&data[..data.len().min(max - bytes.len())]);
         }
     }
+
     // An incomplete character at the end is dropped; invalid bytes elsewhere are shown as
     // replacement characters.
-    if let Err(error) = std::str::from_utf8(&kept)
+    if let Err(error) = std::str::from_utf8(&bytes)
         && error.error_len().is_none()
     {
-        kept.truncate(error.valid_up_to());
+        bytes.truncate(error.valid_up_to());
     }
-    String::from_utf8_lossy(&kept).into_owned()
+    String::from_utf8_lossy(&bytes).into_owned()
 }

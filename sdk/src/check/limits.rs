@@ -88,34 +88,29 @@ impl Quality {
     /// `figures.latency` is ignored: latencies count when they are [observed](Quality::observe).
     #[must_use]
     pub fn breaches(&self, figures: &Figures) -> Vec<Breach> {
-        let latency = self.limits.latency.and_then(|limit| {
-            let value = self.window.percentile(limit.percentile)?;
-            Breach::of(
-                Figure::Latency {
-                    percentile: limit.percentile,
-                },
-                Some(value),
-                Some(limit.limit),
-            )
-        });
-        let plain = [
-            Breach::of(Figure::Memory, figures.memory, self.limits.memory),
-            Breach::of(Figure::Cpu, figures.cpu, self.limits.cpu),
-            Breach::of(
+        let limits = &self.limits;
+        let mut breaches = Vec::new();
+
+        if let Some(latency) = limits.latency {
+            let percentile = latency.percentile;
+            let value = self.window.percentile(percentile);
+            let figure = Figure::Latency { percentile };
+            breaches.extend(Breach::of(figure, value, Some(latency.limit)));
+        }
+
+        for (figure, value, limit) in [
+            (Figure::Memory, figures.memory, limits.memory),
+            (Figure::Cpu, figures.cpu, limits.cpu),
+            (
                 Figure::Throughput,
                 figures.throughput,
-                self.limits.throughput_min,
+                limits.throughput_min,
             ),
-            Breach::of(
-                Figure::ErrorRate,
-                figures.error_rate,
-                self.limits.error_rate,
-            ),
-        ];
-        latency
-            .into_iter()
-            .chain(plain.into_iter().flatten())
-            .collect()
+            (Figure::ErrorRate, figures.error_rate, limits.error_rate),
+        ] {
+            breaches.extend(Breach::of(figure, value, limit));
+        }
+        breaches
     }
 
     /// Worsens a result by the limits. The output then begins with a line that names each metric
@@ -131,12 +126,13 @@ impl Quality {
         let Some(worst) = breaches.iter().map(|breach| breach.status).max() else {
             return (status, output);
         };
-        let lines: Vec<String> = breaches.iter().map(Breach::to_string).collect();
-        let lines = lines.join("; ");
+
+        let descriptions: Vec<String> = breaches.iter().map(Breach::to_string).collect();
+        let summary = descriptions.join("; ");
         let output = if output.is_empty() {
-            lines
+            summary
         } else {
-            format!("{lines}\n{output}")
+            format!("{summary}\n{output}")
         };
         (status.max(worst), output)
     }
@@ -160,6 +156,16 @@ pub enum Figure {
     ErrorRate,
 }
 
+impl Figure {
+    fn is_beyond(self, value: f64, limit: f64) -> bool {
+        if self == Figure::Throughput {
+            value < limit
+        } else {
+            value > limit
+        }
+    }
+}
+
 /// A metric that exceeds its limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Breach {
@@ -174,27 +180,20 @@ pub struct Breach {
 }
 
 impl Breach {
+    /// Returns the worst breach of a limit; none if the value is within it, or either is missing.
     fn of(figure: Figure, value: Option<f64>, limit: Option<Limit>) -> Option<Breach> {
         let value = value?;
         let limit = limit?;
-        let past = |bound: &f64| {
-            if figure == Figure::Throughput {
-                value < *bound
-            } else {
-                value > *bound
+
+        let (limit, status) = match (limit.critical, limit.warning) {
+            (Some(critical), _) if figure.is_beyond(value, critical) => {
+                (critical, CheckStatus::Critical)
             }
+            (_, Some(warning)) if figure.is_beyond(value, warning) => {
+                (warning, CheckStatus::Warning)
+            }
+            _ => return None,
         };
-        let critical = limit
-            .critical
-            .filter(past)
-            .map(|limit| (limit, CheckStatus::Critical));
-        let warning = || {
-            limit
-                .warning
-                .filter(past)
-                .map(|limit| (limit, CheckStatus::Warning))
-        };
-        let (limit, status) = critical.or_else(warning)?;
         Some(Breach {
             figure,
             value,
@@ -213,18 +212,17 @@ impl fmt::Display for Breach {
             Figure::Throughput => f.write_str("throughput")?,
             Figure::ErrorRate => f.write_str("error rate")?,
         }
-        // Enough digits to distinguish the two, so that "200ms > 200ms" never appears.
-        let texts = |digits| {
-            (
-                shown(self.figure, self.value, digits),
-                shown(self.figure, self.limit, digits),
-            )
-        };
-        let (value, limit) = [3, 6]
-            .map(texts)
+
+        // Enough digits to distinguish the two, so that "200ms > 200ms" never appears. Seventeen
+        // digits distinguish any two `f64`.
+        let text = |number, digits| format_with_unit(self.figure, number, digits);
+        let digits = [3, 6]
             .into_iter()
-            .find(|(one, two)| one != two)
-            .unwrap_or_else(|| texts(17));
+            .find(|&digits| text(self.value, digits) != text(self.limit, digits))
+            .unwrap_or(17);
+        let value = text(self.value, digits);
+        let limit = text(self.limit, digits);
+
         let sign = if self.figure == Figure::Throughput {
             '<'
         } else {
@@ -235,27 +233,30 @@ impl fmt::Display for Breach {
 }
 
 /// Formats a metric with its unit.
-fn shown(figure: Figure, value: f64, digits: usize) -> String {
-    let scaled = |units: &[(f64, &str)]| {
-        let fits = units
-            .iter()
-            .find(|(size, _)| value.abs() >= *size)
-            .or(units.last());
-        let (size, unit) = fits.copied().unwrap_or((1.0, ""));
-        format!("{}{unit}", significant(value / size, digits))
-    };
+fn format_with_unit(figure: Figure, value: f64, digits: usize) -> String {
+    const TIME_UNITS: &[(f64, &str)] = &[(1.0, "s"), (1e-3, "ms"), (1e-6, "µs")];
+    const SIZE_UNITS: &[(f64, &str)] = &[
+        (1_073_741_824.0, "GiB"),
+        (1_048_576.0, "MiB"),
+        (1024.0, "KiB"),
+        (1.0, "B"),
+    ];
+
     match figure {
-        Figure::Latency { .. } => scaled(&[(1.0, "s"), (1e-3, "ms"), (1e-6, "µs")]),
-        Figure::Memory => scaled(&[
-            (1_073_741_824.0, "GiB"),
-            (1_048_576.0, "MiB"),
-            (1024.0, "KiB"),
-            (1.0, "B"),
-        ]),
+        Figure::Latency { .. } => format_scaled(value, TIME_UNITS, digits),
+        Figure::Memory => format_scaled(value, SIZE_UNITS, digits),
         Figure::Cpu => format!("{} cores", significant(value, digits)),
         Figure::Throughput => format!("{}/s", significant(value, digits)),
         Figure::ErrorRate => format!("{}%", significant(value * 100.0, digits)),
     }
+}
+
+/// Formats a value in the largest unit that it reaches, or else in the smallest. `units` are in
+/// descending order.
+fn format_scaled(value: f64, units: &[(f64, &str)], digits: usize) -> String {
+    let reached = units.iter().find(|(size, _)| value.abs() >= *size);
+    let (size, unit) = reached.or(units.last()).copied().unwrap_or((1.0, ""));
+    format!("{}{unit}", significant(value / size, digits))
 }
 
 /// Formats a number with this many significant digits, without trailing zeros. All digits before
@@ -267,10 +268,11 @@ fn significant(value: f64, digits: usize) -> String {
         (value.abs().log10() as usize).saturating_add(1)
     };
     let text = format!("{value:.*}", digits.saturating_sub(before_point));
-    match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text,
+
+    if !text.contains('.') {
+        return text;
     }
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 #[cfg(test)]
@@ -306,9 +308,9 @@ mod tests {
     #[track_caller]
     fn check(latencies: &[f64], figures: Figures, status: CheckStatus, output: &str) {
         let mut quality = Quality::new(limits());
-        latencies
-            .iter()
-            .for_each(|&latency| quality.observe(latency));
+        for &latency in latencies {
+            quality.observe(latency);
+        }
         assert_eq!(
             quality.judge(&figures, Passing, String::new()),
             (status, output.to_owned())
@@ -415,7 +417,9 @@ mod tests {
                 }),
         ) {
             let mut quality = Quality::new(limits());
-            latencies.iter().for_each(|&latency| quality.observe(latency));
+            for &latency in &latencies {
+                quality.observe(latency);
+            }
             let figures = Figures { throughput, error_rate, latency: None, memory, cpu };
             let (after, output) = quality.judge(&figures, status, "output".into());
             prop_assert!(after >= status);
@@ -432,7 +436,9 @@ mod tests {
             percentile in 0.01..=100.0f64,
         ) {
             let mut window = Window::new(runs);
-            latencies.iter().for_each(|&latency| window.push(latency));
+            for &latency in &latencies {
+                window.push(latency);
+            }
             let seen = &latencies[latencies.len().saturating_sub(runs as usize)..];
             let value = window.percentile(percentile).unwrap();
             prop_assert!(seen.contains(&value));

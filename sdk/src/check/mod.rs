@@ -6,7 +6,8 @@
 //! - pure: `schedule` (when a check runs, and how many results in a row count), `limits` (service
 //!   quality), `alias`, `ttl`, `output` and `redirect`;
 //! - one file per kind: `http`, `tcp`, `udp`, `grpc`, `h2ping`, `script` and `closure`;
-//! - below them: `dial` (addresses, connections), `tls`, `http2`, and `process` (memory and CPU).
+//! - below them: `dial` (addresses, connections), `tls`, `http2`, and `process` (memory and CPU);
+//! - what every kind returns: a `response` or an `error`.
 //!
 //! Knows neither the registry nor its client: control nodes, sidecars and applications decide what
 //! happens with a result.
@@ -14,10 +15,9 @@
 mod agent_tls;
 #[doc(hidden)]
 pub mod alias;
-mod answer;
 mod closure;
 mod dial;
-mod fault;
+mod error;
 mod grpc;
 mod h2ping;
 mod http;
@@ -32,6 +32,7 @@ pub mod output;
 mod probe;
 mod process_usage;
 mod redirect;
+mod response;
 mod runner;
 #[doc(hidden)]
 pub mod schedule;

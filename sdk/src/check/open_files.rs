@@ -30,9 +30,11 @@ static ORIGINAL: OnceLock<u64> = OnceLock::new();
 /// limit. The binary's `main` must begin with [`launch`].
 pub fn raise() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let Some(original) = current.filter(|_| current != maximum) else {
+    let original = current?;
+    if current == maximum {
         return current;
-    };
+    }
+
     if let Err(error) = set_soft_limit(maximum) {
         warn!(
             error = &error as &dyn std::error::Error,
@@ -41,6 +43,7 @@ pub fn raise() -> Option<u64> {
         );
         return current;
     }
+
     ORIGINAL.get_or_init(|| original);
     maximum
 }
@@ -48,13 +51,14 @@ pub fn raise() -> Option<u64> {
 /// Builds a command whose program runs with the limit that this process was started with.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let program = program.as_ref();
-    // A missing program is started directly, so that the caller gets the error of the system.
-    let original = ORIGINAL
-        .get()
-        .filter(|_| is_executable(program) && Path::new(THIS_BINARY).exists());
-    let Some(original) = original else {
+    let Some(original) = ORIGINAL.get() else {
         return Command::new(program);
     };
+    // A missing program is started directly, so that the caller gets the error of the system.
+    if !is_executable(program) || !Path::new(THIS_BINARY).exists() {
+        return Command::new(program);
+    }
+
     let mut command = Command::new(THIS_BINARY);
     command
         .arg0(LAUNCHER)
@@ -68,9 +72,13 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 #[must_use]
 pub fn launch() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
-    arguments.next().filter(|name| name == LAUNCHER)?;
+    if arguments.next()? != LAUNCHER {
+        return None;
+    }
     let limit = arguments.next()?.to_str()?.parse().ok()?;
     let program = arguments.next()?;
+
+    // `exec` returns only if it fails.
     let error = match set_soft_limit(Some(limit)) {
         Ok(()) => std::process::Command::new(&program).args(arguments).exec(),
         Err(error) => error,
@@ -91,13 +99,15 @@ fn set_soft_limit(current: Option<u64>) -> io::Result<()> {
 }
 
 fn is_executable(program: &OsStr) -> bool {
-    let runs = |path: &Path| {
-        path.metadata()
-            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
     if program.as_encoded_bytes().contains(&b'/') {
-        return runs(Path::new(program));
+        return is_executable_file(Path::new(program));
     }
     let directories = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    std::env::split_paths(&directories).any(|directory| runs(&directory.join(program)))
+    std::env::split_paths(&directories)
+        .any(|directory| is_executable_file(&directory.join(program)))
+}
+
+fn is_executable_file(path: &Path) -> bool {
+    path.metadata()
+        .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }

@@ -42,9 +42,10 @@ impl Tail {
     /// were kept.
     pub(crate) fn into_text(self) -> String {
         let kept = self.kept.len();
-        let cut = self.total > kept as u64;
+        let is_truncated = self.total > kept as u64;
+
         let mut bytes = Vec::from(self.kept);
-        if cut {
+        if is_truncated {
             // The cut may have split a character, of which at most three bytes can remain.
             let torn = bytes
                 .iter()
@@ -53,9 +54,10 @@ impl Tail {
                 .count();
             bytes.drain(..torn);
         }
+
         let text = String::from_utf8(bytes)
             .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into());
-        if cut {
+        if is_truncated {
             format!("Captured {kept} of {} bytes\n...\n{text}", self.total)
         } else {
             text

@@ -13,11 +13,11 @@ use callboard_proto::duration::GoDuration;
 use tokio::time::{Instant, timeout_at};
 
 use super::agent_tls::{AgentTls, Source};
-use super::answer::Answer;
 use super::closure::Closure;
 use super::dial::Network;
-use super::fault::Fault;
+use super::error::ProbeError;
 use super::output::clip;
+use super::response::ProbeResponse;
 use super::tls::TlsClients;
 use super::{grpc, h2ping, http, tcp, udp};
 
@@ -125,7 +125,7 @@ fn start<'a>(
     definition: &'a CheckDefinition,
     context: &'a Context,
     started: Instant,
-) -> Pin<Box<dyn Future<Output = Result<Answer, Fault>> + Send + 'a>> {
+) -> Pin<Box<dyn Future<Output = Result<ProbeResponse, ProbeError>> + Send + 'a>> {
     let limit = timeout(definition);
     let max = definition.output_max;
     match &definition.probe {
@@ -139,15 +139,19 @@ pub(crate) async fn call(definition: &CheckDefinition, closure: &Closure) -> Rep
     let started = Instant::now();
     let limit = timeout(definition);
     let result = match timeout_at(started + limit, closure.run()).await {
-        Ok((status, output)) => Ok(Answer::new(status, clip(output, definition.output_max))),
-        Err(_) => Err(Fault(timed_out(limit))),
+        Ok((status, output)) => Ok(ProbeResponse::new(
+            status,
+            clip(output, definition.output_max),
+        )),
+        Err(_elapsed) => Err(ProbeError(timed_out(limit))),
     };
     report(result, started, definition.output_max)
 }
 
-fn report(result: Result<Answer, Fault>, started: Instant, max: usize) -> Report {
+/// Converts the result of a run. An error is critical, and its text is cut at `max` bytes.
+fn report(result: Result<ProbeResponse, ProbeError>, started: Instant, max: usize) -> Report {
     match result {
-        Ok(Answer {
+        Ok(ProbeResponse {
             status,
             output,
             received,
@@ -156,7 +160,7 @@ fn report(result: Result<Answer, Fault>, started: Instant, max: usize) -> Report
             output,
             latency: received.then(|| started.elapsed()),
         },
-        Err(Fault(text)) => Report {
+        Err(ProbeError(text)) => Report {
             status: CheckStatus::Critical,
             output: clip(text, max),
             latency: None,
@@ -164,58 +168,54 @@ fn report(result: Result<Answer, Fault>, started: Instant, max: usize) -> Report
     }
 }
 
+/// Runs a network probe until `deadline`. `limit` is the timeout that the deadline comes from; the
+/// output names it. The response of an HTTP probe is cut at `output_max` bytes.
 async fn run(
     probe: &Probe,
     context: &Context,
-    max: usize,
+    output_max: usize,
     deadline: Instant,
     limit: Duration,
-) -> Result<Answer, Fault> {
+) -> Result<ProbeResponse, ProbeError> {
     let network = &context.network;
-    let late = |what: String| move |_| Err(Fault(format!("{what}: {}", timed_out(limit))));
+    let too_late = |action: String| ProbeError(format!("{action}: {}", timed_out(limit)));
+
     match probe {
-        Probe::Http(request) => timeout_at(deadline, http::run(network, request, max, deadline))
-            .await
-            .unwrap_or_else(late(format!("HTTP {} {}", request.method, request.url))),
-        Probe::Tcp {
-            address,
-            tls: wrapped,
-        } => {
-            let what = if wrapped.is_some() { "TCP+TLS" } else { "TCP" };
-            timeout_at(
-                deadline,
-                tcp::run(network, address, wrapped.as_ref(), deadline),
-            )
-            .await
-            .unwrap_or_else(late(format!("{what} connect {address}")))
+        Probe::Http(request) => {
+            let running = http::run(network, request, output_max, deadline);
+            timeout_at(deadline, running)
+                .await
+                .map_err(|_elapsed| too_late(format!("HTTP {} {}", request.method, request.url)))?
         }
-        // A UDP probe passes when the timeout is reached.
+        Probe::Tcp { address, tls } => {
+            let protocol = if tls.is_some() { "TCP+TLS" } else { "TCP" };
+            timeout_at(deadline, tcp::run(network, address, tls.as_ref(), deadline))
+                .await
+                .map_err(|_elapsed| too_late(format!("{protocol} connect {address}")))?
+        }
+        // No timeout around this one: a UDP probe passes when the deadline is reached.
         Probe::Udp { address } => udp::run(address, deadline).await,
         Probe::Grpc {
             address,
             service,
-            tls: wrapped,
-        } => timeout_at(
-            deadline,
-            grpc::run(network, address, service, wrapped.as_ref(), deadline),
-        )
-        .await
-        .unwrap_or_else(late(format!(
-            "gRPC check {}",
-            grpc::target(address, service)
-        ))),
-        Probe::H2Ping {
-            address,
-            tls: wrapped,
-        } => timeout_at(
-            deadline,
-            h2ping::run(network, address, wrapped.as_ref(), deadline),
-        )
-        .await
-        .unwrap_or_else(|_| Err(h2ping::failed(&timed_out(limit)))),
-        Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => {
-            Err(Fault(format!("a {} check cannot be run", probe.kind())))
+            tls,
+        } => {
+            let running = grpc::run(network, address, service, tls.as_ref(), deadline);
+            timeout_at(deadline, running).await.map_err(|_elapsed| {
+                too_late(format!("gRPC check {}", grpc::target(address, service)))
+            })?
         }
+        Probe::H2Ping { address, tls } => {
+            let running = h2ping::run(network, address, tls.as_ref(), deadline);
+            timeout_at(deadline, running)
+                .await
+                .map_err(|_elapsed| h2ping::failed(&timed_out(limit)))?
+        }
+        // `start` runs scripts. The other two kinds get their status from outside.
+        Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => Err(ProbeError(format!(
+            "a {} check cannot be run",
+            probe.kind()
+        ))),
     }
 }
 
@@ -229,7 +229,7 @@ async fn script(
     hidden: &[&str],
     max: usize,
     limit: Duration,
-) -> Result<Answer, Fault> {
+) -> Result<ProbeResponse, ProbeError> {
     super::script::run(args, hidden, max, limit).await
 }
 
@@ -239,6 +239,6 @@ async fn script(
     _: &[&str],
     _: usize,
     _: Duration,
-) -> Result<Answer, Fault> {
-    Err(Fault::new("script checks are not supported here"))
+) -> Result<ProbeResponse, ProbeError> {
+    Err(ProbeError::new("script checks are not supported here"))
 }

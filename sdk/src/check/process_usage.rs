@@ -63,7 +63,31 @@ pub struct Usage {
 pub struct ProcessMonitor {
     pid: Option<u32>,
     port: Option<u16>,
-    last: Option<(u32, Reading, Instant)>,
+    last: Option<Sample>,
+}
+
+/// A reading, with its process and its time.
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    pid: u32,
+    reading: Reading,
+    taken_at: Instant,
+}
+
+impl Sample {
+    /// Returns the cores used since an earlier sample; none if that is of another process, or no
+    /// time has passed.
+    fn cpu_since(&self, earlier: &Sample) -> Option<f64> {
+        let is_same_process =
+            self.pid == earlier.pid && self.reading.started == earlier.reading.started;
+        let elapsed = self.taken_at.saturating_duration_since(earlier.taken_at);
+        if !is_same_process || elapsed.is_zero() {
+            return None;
+        }
+
+        let cpu_seconds = (self.reading.cpu_seconds - earlier.reading.cpu_seconds).max(0.0);
+        Some(cpu_seconds / elapsed.as_secs_f64())
+    }
 }
 
 impl ProcessMonitor {
@@ -84,20 +108,24 @@ impl ProcessMonitor {
     /// When the process does not exist or cannot be read. The next reading searches for it again.
     pub fn read(&mut self, now: Instant) -> Result<Usage, ProcessError> {
         let last = self.last.take();
-        let (pid, reading) = match last {
-            Some((pid, before, _)) => match read(pid) {
-                Ok(reading) if reading.started == before.started => (pid, reading),
-                _ => self.find()?,
-            },
-            None => self.find()?,
+
+        // Another start time means that the PID has been reused by another process.
+        let (pid, reading) = if let Some(last) = last
+            && let Ok(reading) = read(last.pid)
+            && reading.started == last.reading.started
+        {
+            (last.pid, reading)
+        } else {
+            self.find()?
         };
-        let cpu = last.and_then(|(last_pid, before, at)| {
-            let seconds = now.saturating_duration_since(at).as_secs_f64();
-            let same = last_pid == pid && before.started == reading.started;
-            (same && seconds > 0.0)
-                .then(|| (reading.cpu_seconds - before.cpu_seconds).max(0.0) / seconds)
-        });
-        self.last = Some((pid, reading, now));
+
+        let sample = Sample {
+            pid,
+            reading,
+            taken_at: now,
+        };
+        let cpu = last.and_then(|last| sample.cpu_since(&last));
+        self.last = Some(sample);
         Ok(Usage {
             memory: reading.memory,
             cpu,
@@ -155,11 +183,15 @@ mod linux {
         let listening =
             rows.filter(|row| row.state == TcpState::Listen && row.local_address.port() == port);
         let sockets: HashSet<u64> = listening.map(|row| row.inode).collect();
+
         let not_found = ProcessError::NobodyListens(port);
         if sockets.is_empty() {
             return Err(not_found);
         }
-        let processes = procfs::process::all_processes().map_err(|_| ProcessError::NotSupported)?;
+
+        // The tables name a socket only by its inode, so the open files of all processes are read.
+        let processes = procfs::process::all_processes()
+            .map_err(|_unreadable_proc| ProcessError::NotSupported)?;
         let holders = processes
             .flatten()
             .filter(|process| holds(process, &sockets));

@@ -36,31 +36,43 @@ pub(crate) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     let location = location.split('#').next().unwrap_or_default();
     let scheme = base.scheme_str()?;
     let authority = base.authority()?;
+
     let absolute = if has_scheme(location) {
         location.to_owned()
     } else if location.starts_with("//") {
         format!("{scheme}:{location}")
     } else {
-        let (path, query) = match location.split_once('?') {
-            Some((path, query)) => (path, Some(query)),
-            None => (location, None),
-        };
-        let (path, query) = match path {
-            "" => (base.path().to_owned(), query.or(base.query())),
-            path if path.starts_with('/') => (without_dots(path), query),
-            path => {
-                let folder = base
-                    .path()
-                    .rsplit_once('/')
-                    .map_or("", |(folder, _)| folder);
-                (without_dots(&format!("{folder}/{path}")), query)
-            }
-        };
-        let query = query.map_or(String::new(), |query| format!("?{query}"));
-        format!("{scheme}://{authority}{path}{query}")
+        let target = resolve_path_and_query(base, location);
+        format!("{scheme}://{authority}{target}")
     };
+
     let uri = parse(&absolute).ok()?;
-    (matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some()).then_some(uri)
+    let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
+    (is_http && uri.host().is_some()).then_some(uri)
+}
+
+/// Resolves a reference that has neither scheme nor authority (RFC 3986, section 5.2.2).
+fn resolve_path_and_query(base: &Uri, reference: &str) -> String {
+    let (path, mut query) = match reference.split_once('?') {
+        Some((path, query)) => (path, Some(query)),
+        None => (reference, None),
+    };
+
+    let path = if path.is_empty() {
+        // Only a reference without a path inherits the query.
+        query = query.or(base.query());
+        base.path().to_owned()
+    } else if path.starts_with('/') {
+        without_dots(path)
+    } else {
+        let (directory, _file) = base.path().rsplit_once('/').unwrap_or_default();
+        without_dots(&format!("{directory}/{path}"))
+    };
+
+    match query {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    }
 }
 
 /// Parses a URL after escaping what a request line cannot contain, such as spaces.
@@ -73,6 +85,7 @@ pub(crate) fn parse(url: &str) -> Result<Uri, http::uri::InvalidUri> {
         .add(b'|')
         .add(b'^')
         .add(b'\\');
+
     let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
     format!(
         "{}{}",
@@ -94,23 +107,22 @@ fn has_scheme(location: &str) -> bool {
 
 /// Removes `.` and `..` from an absolute path (RFC 3986, section 5.2.4).
 fn without_dots(path: &str) -> String {
-    let mut kept: Vec<&str> = Vec::new();
-    let mut parts = path.split('/').skip(1).peekable();
-    while let Some(part) = parts.next() {
-        let last = parts.peek().is_none();
-        match part {
-            "." | ".." => {
-                if part == ".." {
-                    kept.pop();
-                }
-                if last {
-                    kept.push("");
-                }
-            }
-            part => kept.push(part),
+    let mut segments: Vec<&str> = Vec::new();
+    let mut ends_with_dots = false;
+    for segment in path.split('/').skip(1) {
+        ends_with_dots = matches!(segment, "." | "..");
+        match segment {
+            "." => {}
+            ".." => _ = segments.pop(),
+            name => segments.push(name),
         }
     }
-    format!("/{}", kept.join("/"))
+
+    // Such a path names a directory, so it ends with a slash.
+    if ends_with_dots {
+        segments.push("");
+    }
+    format!("/{}", segments.join("/"))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::probe::{Context, Report, call, probe};
 use super::process_usage::{ProcessError, ProcessMonitor, Usage};
 use super::schedule::{Debounce, Step, first_delay, pause};
 
-/// The change since the previous verdict.
+/// The change since the previous result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum News {
     /// The status, and perhaps the output.
@@ -37,7 +37,7 @@ pub struct CheckResult {
     pub status: CheckStatus,
     /// The output of the run that led to this status.
     pub output: Text,
-    /// The change since the previous verdict.
+    /// The change since the previous result.
     pub news: News,
     /// The time until the response of this run; none without a response.
     pub latency: Option<Duration>,
@@ -97,6 +97,7 @@ impl Runner {
         let limits = quality.limits();
         let monitor = (limits.memory.is_some() || limits.cpu.is_some())
             .then(|| ProcessMonitor::new(limits.pid, None));
+
         Runner {
             definition,
             work,
@@ -133,7 +134,7 @@ impl Runner {
         self
     }
 
-    /// Runs the check until `end`, and passes a verdict to `sink` after each run, even if nothing
+    /// Runs the check until `end`, and passes a result to `sink` after each run, even if nothing
     /// changed, because it can serve as a heartbeat. `sink` must not block. A run in progress
     /// at `end` is cancelled, and its script killed.
     pub async fn run(mut self, mut sink: impl FnMut(CheckResult), end: CancellationToken) {
@@ -143,17 +144,17 @@ impl Runner {
                 tokio::time::sleep(wait).await;
                 self.once().await
             };
-            let verdict = tokio::select! {
+            let result = tokio::select! {
                 biased;
                 () = end.cancelled() => return,
-                verdict = step => verdict,
+                result = step => result,
             };
-            sink(verdict);
+            sink(result);
             wait = pause(self.definition.interval);
         }
     }
 
-    /// Runs the check once.
+    /// Runs the check once, and applies the limits and then the thresholds to its result.
     async fn once(&mut self) -> CheckResult {
         let Report {
             status,
@@ -163,17 +164,22 @@ impl Runner {
             Work::Probe(context) => probe(&self.definition, context).await,
             Work::Closure(closure) => call(&self.definition, closure).await,
         };
+
         if let Some(latency) = latency {
             self.quality.observe(latency.as_secs_f64());
         }
-        let (figures, unknown) = self.figures().await;
+        let (figures, process_error) = self.figures().await;
         let (status, mut output) = self.quality.judge(&figures, status, output);
-        if let Some(why) = unknown {
-            let gap = if output.is_empty() { "" } else { "\n" };
-            output = format!("{output}{gap}memory and CPU are unknown: {why}");
+
+        // Unknown metrics exceed no limit, so only the output shows that a limit has no effect.
+        if let Some(error) = process_error {
+            let separator = if output.is_empty() { "" } else { "\n" };
+            output = format!("{output}{separator}memory and CPU are unknown: {error}");
         }
+
+        let news = self.apply(status, output);
         CheckResult {
-            news: self.take(status, output),
+            news,
             status: self.status,
             output: self.output.clone(),
             latency,
@@ -181,14 +187,17 @@ impl Runner {
     }
 
     /// Applies one result and returns what it changed.
-    fn take(&mut self, result: CheckStatus, output: String) -> News {
+    fn apply(&mut self, result: CheckStatus, output: String) -> News {
         let Step::Publish(status) = self.debounce.step(result) else {
             return News::Nothing;
         };
-        let news = match (status == self.status, *output == *self.output) {
-            (false, _) => News::Status,
-            (true, false) => News::Output,
-            (true, true) => return News::Nothing,
+
+        let news = if status != self.status {
+            News::Status
+        } else if *output != *self.output {
+            News::Output
+        } else {
+            return News::Nothing;
         };
         self.status = status;
         self.output = output.into();
@@ -202,16 +211,19 @@ impl Runner {
             .as_ref()
             .map(|figures| *figures.borrow())
             .unwrap_or_default();
+
+        // The process is read only for a limit whose metric the application does not report.
         let limits = self.quality.limits();
-        let wanting = (limits.memory.is_some() && figures.memory.is_none())
-            || (limits.cpu.is_some() && figures.cpu.is_none());
-        if !wanting {
+        let lacks_memory = limits.memory.is_some() && figures.memory.is_none();
+        let lacks_cpu = limits.cpu.is_some() && figures.cpu.is_none();
+        if !lacks_memory && !lacks_cpu {
             return (figures, None);
         }
         let Some(mut monitor) = self.monitor.take() else {
             return (figures, None);
         };
-        // Reads many files of /proc while it searches for a listener.
+
+        // Blocks, because it reads many files of /proc while it searches for a listener.
         let read = tokio::task::spawn_blocking(move || {
             let usage = monitor.read(Instant::now());
             (monitor, usage)
@@ -221,6 +233,7 @@ impl Runner {
             return (figures, None);
         };
         self.monitor = Some(monitor);
+
         match usage {
             Ok(Usage { memory, cpu }) => {
                 figures.memory = figures.memory.or(Some(memory));

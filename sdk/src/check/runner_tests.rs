@@ -43,11 +43,11 @@ fn script(answers: impl IntoIterator<Item = (CheckStatus, String)>) -> Closure {
     })
 }
 
-/// Runs until there are this many verdicts.
-async fn verdicts(runner: Runner, count: usize) -> Vec<(CheckResult, tokio::time::Instant)> {
+/// Runs until there are this many results.
+async fn results(runner: Runner, count: usize) -> Vec<(CheckResult, tokio::time::Instant)> {
     let (sink, mut source) = mpsc::unbounded_channel();
     let end = CancellationToken::new();
-    let note = move |verdict| sink.send((verdict, tokio::time::Instant::now())).unwrap();
+    let note = move |result| sink.send((result, tokio::time::Instant::now())).unwrap();
     let task = tokio::spawn(runner.run(note, end.clone()));
     let mut heard = Vec::new();
     while heard.len() < count {
@@ -61,7 +61,7 @@ async fn verdicts(runner: Runner, count: usize) -> Vec<(CheckResult, tokio::time
 #[tokio::test(start_paused = true)]
 async fn a_check_runs_at_once_and_then_at_its_interval() {
     let start = tokio::time::Instant::now();
-    let heard = verdicts(
+    let heard = results(
         Runner::closure(definition(), script(vec![fine(); 4]), Critical),
         4,
     )
@@ -76,7 +76,7 @@ async fn a_check_runs_at_once_and_then_at_its_interval() {
             "{gap:?}"
         );
     }
-    let news: Vec<News> = heard.iter().map(|(verdict, _)| verdict.news).collect();
+    let news: Vec<News> = heard.iter().map(|(result, _)| result.news).collect();
     assert_eq!(
         news,
         [News::Status, News::Nothing, News::Nothing, News::Nothing]
@@ -91,7 +91,7 @@ async fn a_check_of_one_second_has_run_soon_after_its_registration() {
             interval: Duration::from_secs(1),
             ..definition()
         };
-        let heard = verdicts(Runner::closure(every_second, script([fine()]), Critical), 1).await;
+        let heard = results(Runner::closure(every_second, script([fine()]), Critical), 1).await;
         assert!(heard[0].1 - start <= Duration::from_millis(501));
     }
 }
@@ -121,10 +121,10 @@ async fn a_status_changes_after_results_in_a_row() {
         script(answers),
         Passing,
     );
-    let heard = verdicts(runner, 7).await;
+    let heard = results(runner, 7).await;
     let told: Vec<(CheckStatus, &str, News)> = heard
         .iter()
-        .map(|(verdict, _)| (verdict.status, &*verdict.output, verdict.news))
+        .map(|(result, _)| (result.status, &*result.output, result.news))
         .collect();
     let expected = [
         (Passing, "", News::Nothing),
@@ -140,7 +140,7 @@ async fn a_status_changes_after_results_in_a_row() {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_that_never_ends_is_timed_out() {
-    let heard = verdicts(Runner::closure(definition(), script([]), Passing), 2).await;
+    let heard = results(Runner::closure(definition(), script([]), Passing), 2).await;
     assert_eq!(heard[0].0.status, Critical);
     assert_eq!(&*heard[0].0.output, "timed out after 10s");
     assert_eq!(heard[0].0.latency, None);
@@ -173,20 +173,20 @@ async fn a_slow_check_is_worsened_by_its_limit() {
         slow,
         Passing,
     );
-    let (verdict, _) = verdicts(runner, 1).await.remove(0);
-    assert_eq!(verdict.status, Warning);
+    let (result, _) = results(runner, 1).await.remove(0);
+    assert_eq!(result.status, Warning);
     assert!(
-        verdict.output.starts_with("latency p100 2"),
+        result.output.starts_with("latency p100 2"),
         "{}",
-        verdict.output
+        result.output
     );
     assert!(
-        verdict.output.ends_with("s > 500ms (warning)"),
+        result.output.ends_with("s > 500ms (warning)"),
         "{}",
-        verdict.output
+        result.output
     );
     assert!(
-        verdict
+        result
             .latency
             .is_some_and(|latency| latency >= Duration::from_secs(2))
     );
@@ -250,18 +250,18 @@ async fn the_memory_of_the_listener_is_limited() {
         ..definition()
     };
     let mut here = Runner::closure(definition.clone(), script([fine()]), Passing).with_port(port);
-    let verdict = here.once().await;
-    assert_eq!(verdict.status, Warning);
+    let result = here.once().await;
+    assert_eq!(result.status, Warning);
     assert!(
-        verdict.output.starts_with("memory ") && verdict.output.ends_with("> 1B (warning)"),
+        result.output.starts_with("memory ") && result.output.ends_with("> 1B (warning)"),
         "{}",
-        verdict.output
+        result.output
     );
-    let verdict = Runner::closure(definition, script([fine()]), Passing)
+    let result = Runner::closure(definition, script([fine()]), Passing)
         .once()
         .await;
     let expected = "memory and CPU are unknown: neither a process nor a port is configured";
-    assert_eq!((verdict.status, &*verdict.output), (Passing, expected));
+    assert_eq!((result.status, &*result.output), (Passing, expected));
 }
 
 #[tokio::test]
@@ -283,7 +283,7 @@ async fn a_thousand_checks_run_in_one_thread() {
             );
             let sink = sink.clone();
             tokio::spawn(runner.run(
-                move |verdict: CheckResult| sink.send((check, verdict.news)).unwrap(),
+                move |result: CheckResult| sink.send((check, result.news)).unwrap(),
                 end.clone(),
             ))
         })

@@ -25,6 +25,7 @@ pub fn first_delay(interval: Duration, random: f64) -> Duration {
     } else {
         interval
     };
+
     // NaN stays NaN in `clamp`; `max` converts it to zero.
     let random = random.clamp(0.0, 1.0).max(0.0);
     let delay = spread.mul_f64(random);
@@ -74,6 +75,7 @@ impl Debounce {
     /// Applies one result.
     pub fn step(&mut self, result: CheckStatus) -> Step {
         match result {
+            // A warning counts as a success: the instance has responded.
             CheckStatus::Passing | CheckStatus::Warning => {
                 self.failures = 0;
                 self.successes = self.successes.saturating_add(1);
@@ -83,6 +85,8 @@ impl Debounce {
                     Step::Hold
                 }
             }
+
+            // Failures in a row first cause a warning, if its threshold is the lower one.
             CheckStatus::Critical => {
                 self.successes = 0;
                 self.failures = self.failures.saturating_add(1);

@@ -18,9 +18,9 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use super::answer::Answer;
-use super::fault::{Fault, words};
+use super::error::{ProbeError, describe_io};
 use super::output::Tail;
+use super::response::ProbeResponse;
 
 /// Maximum number of bytes read after the exit, because a remaining child may write forever.
 const LEFT_IN_PIPE_MAX: usize = 1 << 20;
@@ -31,25 +31,29 @@ pub(crate) async fn run(
     hidden: &[&str],
     output_max: usize,
     limit: Duration,
-) -> Result<Answer, Fault> {
+) -> Result<ProbeResponse, ProbeError> {
     let Some((program, _)) = args.split_first() else {
-        return Err(Fault::new("the script has no program"));
+        return Err(ProbeError::new("the script has no program"));
     };
-    let failed = |error: io::Error| Fault(format!("running {program}: {}", words(&error)));
+    let failed =
+        |error: io::Error| ProbeError(format!("running {program}: {}", describe_io(&error)));
     let (mut group, mut pipe) = start(args, hidden).map_err(failed)?;
+
     let mut tail = Tail::new(output_max);
     let Ok(status) = timeout(limit, group.end(&mut pipe, &mut tail)).await else {
         group.kill();
         // Collects the killed process, so that the next run starts after its end.
         group.child.wait().await.map_err(failed)?;
-        return Err(Fault(format!(
+        return Err(ProbeError(format!(
             "Timed out ({}) running check",
             GoDuration::from(limit)
         )));
     };
     let status = status.map_err(failed)?;
+
+    // The exit may be noticed before the last output has been read.
     drain(&pipe, &mut tail);
-    Ok(Answer::new(grade(status), tail.into_text()))
+    Ok(ProbeResponse::new(grade(status), tail.into_text()))
 }
 
 fn grade(status: ExitStatus) -> CheckStatus {
@@ -61,11 +65,13 @@ fn grade(status: ExitStatus) -> CheckStatus {
     }
 }
 
+/// Starts the program, and returns it with the pipe of its output. `args` must not be empty.
 fn start(args: &[Text], hidden: &[&str]) -> io::Result<(Group, Receiver)> {
     let (reader, writer) = io::pipe()?;
     // Register the pipe before the program starts, because afterwards an error would leave it
     // running unobserved.
     let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
+
     let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
     let mut command = super::open_files::command(args[0]);
     command
@@ -77,6 +83,7 @@ fn start(args: &[Text], hidden: &[&str]) -> io::Result<(Group, Receiver)> {
     for name in hidden {
         command.env_remove(name);
     }
+
     let child = command.spawn()?;
     // Dropping `command` closes this process's copies of the writing end, without which the pipe
     // would never end.

@@ -5,9 +5,9 @@ use callboard_proto::definition::Tls;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
-use super::answer::Answer;
 use super::dial::{Network, open};
-use super::fault::Fault;
+use super::error::ProbeError;
+use super::response::ProbeResponse;
 use super::tls::Alpn;
 
 pub(crate) async fn run(
@@ -15,19 +15,18 @@ pub(crate) async fn run(
     address: &str,
     tls: Option<&Tls>,
     deadline: Instant,
-) -> Result<Answer, Fault> {
-    let what = if tls.is_some() { "TCP+TLS" } else { "TCP" };
-    match open(network, address, tls, Alpn::Any, deadline).await {
-        Ok(mut stream) => {
-            if tls.is_some() {
-                // Closes the TLS session properly, to avoid an error in the server's log.
-                let _ = stream.shutdown().await;
-            }
-            Ok(Answer::new(
-                CheckStatus::Passing,
-                format!("{what} connect {address}: Success"),
-            ))
-        }
-        Err(fault) => Err(Fault(format!("{what} connect {address}: {fault}"))),
+) -> Result<ProbeResponse, ProbeError> {
+    let protocol = if tls.is_some() { "TCP+TLS" } else { "TCP" };
+    let mut stream = open(network, address, tls, Alpn::Any, deadline)
+        .await
+        .map_err(|error| ProbeError(format!("{protocol} connect {address}: {error}")))?;
+
+    if tls.is_some() {
+        // Closes the TLS session properly, to avoid an error in the server's log. The check has
+        // passed even if that fails.
+        let _ = stream.shutdown().await;
     }
+
+    let output = format!("{protocol} connect {address}: Success");
+    Ok(ProbeResponse::new(CheckStatus::Passing, output))
 }

@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::fault::{Fault, words};
+use super::error::{ProbeError, describe_io};
 use super::verifier::Verifier;
 use crate::net::versions;
 
@@ -40,14 +40,9 @@ struct Configs {
 impl Configs {
     fn new(mut any: ClientConfig) -> Configs {
         any.resumption = Resumption::disabled();
-        let with = |protocol: &[u8]| {
-            let mut config = any.clone();
-            config.alpn_protocols = vec![protocol.to_vec()];
-            Arc::new(config)
-        };
         Configs {
-            http1: with(b"http/1.1"),
-            h2: with(b"h2"),
+            http1: with_alpn(&any, b"http/1.1"),
+            h2: with_alpn(&any, b"h2"),
             any: Arc::new(any),
         }
     }
@@ -59,6 +54,12 @@ impl Configs {
             Alpn::H2 => self.h2.clone(),
         }
     }
+}
+
+fn with_alpn(config: &ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
+    let mut config = config.clone();
+    config.alpn_protocols = vec![protocol.to_vec()];
+    Arc::new(config)
 }
 
 /// The TLS settings of all probes, built when they are first needed.
@@ -88,53 +89,53 @@ impl TlsClients {
         host: &str,
         tls: &Tls,
         alpn: Alpn,
-    ) -> Result<TlsStream<TcpStream>, Fault> {
+    ) -> Result<TlsStream<TcpStream>, ProbeError> {
         let name = if tls.server_name.is_empty() {
             host
         } else {
             &tls.server_name
         };
-        let server = ServerName::try_from(name.to_owned()).map_err(|_| {
-            Fault(format!(
+        let server = ServerName::try_from(name.to_owned()).map_err(|_invalid_name| {
+            ProbeError(format!(
                 "TLS: {name:?} is neither a DNS name nor an IP address"
             ))
         })?;
+
         let config = self.config(tls.skip_verify, alpn).await?;
-        let wrapped = TlsConnector::from(config).connect(server, stream).await;
-        wrapped.map_err(|error| {
-            Fault(format!(
-                "TLS with {name}: {}{}",
-                words(&error),
-                hint(&error)
-            ))
+        let handshake = TlsConnector::from(config).connect(server, stream);
+        handshake.await.map_err(|error| {
+            let hint = hint(&error);
+            ProbeError(format!("TLS with {name}: {}{hint}", describe_io(&error)))
         })
     }
 
-    async fn config(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, Fault> {
+    async fn config(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, ProbeError> {
         let configs = if skip_verify {
             self.unverified
                 .get_or_try_init(async || client(Verifier::new(None)).map(Configs::new))
-                .await
+                .await?
         } else {
-            let roots = || self.roots.clone();
-            let build = async || {
-                // The platform's root certificates are files of some hundred kilobytes.
-                let built = tokio::task::spawn_blocking({
-                    let roots = roots();
-                    move || verified(roots)
-                })
-                .await;
-                built
-                    .map_err(|_| Fault::new("TLS: loading the trusted roots failed"))?
-                    .map(Configs::new)
-            };
-            self.verified.get_or_try_init(build).await
+            self.verified
+                .get_or_try_init(|| self.build_verified())
+                .await?
         };
-        let mut config = configs?.get(alpn);
+
+        let mut config = configs.get(alpn);
         if let Some(identity) = &self.identity {
             Arc::make_mut(&mut config).client_auth_cert_resolver = identity.clone();
         }
         Ok(config)
+    }
+
+    async fn build_verified(&self) -> Result<Configs, ProbeError> {
+        // The platform's root certificates are files of some hundred kilobytes.
+        let roots = self.roots.clone();
+        let config = tokio::task::spawn_blocking(move || verified(roots))
+            .await
+            .map_err(|_panic_or_shutdown| {
+                ProbeError::new("TLS: loading the trusted roots failed")
+            })??;
+        Ok(Configs::new(config))
     }
 }
 
@@ -146,14 +147,14 @@ impl fmt::Debug for TlsClients {
     }
 }
 
-fn verified(mut roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Fault> {
+fn verified(mut roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, ProbeError> {
     roots.extend(rustls_native_certs::load_native_certs().certs);
     client(Verifier::new(Some(roots)))
 }
 
-fn client(verifier: Verifier) -> Result<ClientConfig, Fault> {
+fn client(verifier: Verifier) -> Result<ClientConfig, ProbeError> {
     let builder =
-        versions(ring::default_provider()).map_err(|error| Fault(format!("TLS: {error}")))?;
+        versions(ring::default_provider()).map_err(|error| ProbeError(format!("TLS: {error}")))?;
     Ok(builder
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))

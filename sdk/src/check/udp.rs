@@ -8,29 +8,30 @@ use callboard_proto::CheckStatus;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
-use super::answer::Answer;
 use super::dial::resolve;
-use super::fault::{Fault, words};
+use super::error::{ProbeError, describe_io};
+use super::response::ProbeResponse;
 
 /// The datagram. Some servers take an empty one for the end of their input.
 const MESSAGE: &[u8] = b"\n";
 
-pub(crate) async fn run(address: &str, deadline: Instant) -> Result<Answer, Fault> {
-    let named = |fault: Fault| Fault(format!("UDP connect {address}: {fault}"));
-    let mut faults = Vec::new();
-    for to in resolve(address, deadline).await.map_err(named)? {
+pub(crate) async fn run(address: &str, deadline: Instant) -> Result<ProbeResponse, ProbeError> {
+    let with_target = |error: ProbeError| ProbeError(format!("UDP connect {address}: {error}"));
+
+    let mut failures = Vec::new();
+    for to in resolve(address, deadline).await.map_err(with_target)? {
         match exchange(to, deadline).await {
             Ok(replied) => {
-                let answer = Answer::new(
+                let response = ProbeResponse::new(
                     CheckStatus::Passing,
                     format!("UDP connect {address}: Success"),
                 );
-                return Ok(if replied { answer } else { answer.silent() });
+                return Ok(if replied { response } else { response.silent() });
             }
-            Err(error) => faults.push(format!("asking {to}: {}", words(&error))),
+            Err(error) => failures.push(format!("asking {to}: {}", describe_io(&error))),
         }
     }
-    Err(named(Fault(faults.join("; "))))
+    Err(with_target(ProbeError(failures.join("; "))))
 }
 
 /// Returns whether a reply arrived in time.
@@ -42,9 +43,10 @@ async fn exchange(to: SocketAddr, deadline: Instant) -> std::io::Result<bool> {
     let socket = UdpSocket::bind(any).await?;
     socket.connect(to).await?;
     socket.send(MESSAGE).await?;
+
     // A longer reply is truncated, since its content does not matter.
     match timeout_at(deadline, socket.recv(&mut [0; 16])).await {
         Ok(received) => received.map(|_| true),
-        Err(_) => Ok(false),
+        Err(_elapsed) => Ok(false),
     }
 }

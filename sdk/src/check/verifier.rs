@@ -11,6 +11,9 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use x509_parser::public_key::PublicKey;
 
+/// The size of the shortest RSA key that ring verifies.
+const RSA_BYTES_MIN: usize = 2048 / 8;
+
 #[derive(Debug)]
 pub(super) struct Verifier {
     roots: Option<Vec<CertificateDer<'static>>>,
@@ -33,6 +36,7 @@ impl Verifier {
 }
 
 impl ServerCertVerifier for Verifier {
+    /// Checks that a trusted root stands behind the certificate, and that it is for `name`.
     fn verify_server_cert(
         &self,
         der: &CertificateDer<'_>,
@@ -44,33 +48,42 @@ impl ServerCertVerifier for Verifier {
         let Some(roots) = &self.roots else {
             return Ok(ServerCertVerified::assertion());
         };
+
+        // webpki cannot parse version 1. It must parse every other certificate, because that is
+        // where it refuses unknown critical extensions.
         let leaf = parse(der)?;
-        // webpki refuses unknown critical extensions when it parses.
-        let is_old = leaf.version() == X509Version::V1 && leaf.extensions().is_empty();
-        let modern = if is_old {
+        let is_version_1 = leaf.version() == X509Version::V1 && leaf.extensions().is_empty();
+        let webpki_leaf = if is_version_1 {
             None
         } else {
             Some(ParsedCertificate::try_from(der)?)
         };
-        match &modern {
-            _ if roots.contains(der) => check_use(&leaf, now)?,
-            Some(modern) if !leaf.is_ca() => {
-                verify_server_cert_signed_by_trust_anchor(
-                    modern,
-                    &self.store,
-                    intermediates,
-                    now,
-                    self.algorithms.all,
-                )?;
-            }
-            _ if is_issued_by_root(&leaf, roots) => check_use(&leaf, now)?,
-            _ => return Err(CertificateError::UnknownIssuer.into()),
-        }
-        // Name constraints do not cover the common name, so it counts only where there can be none.
-        if !(has_only_common_name(&leaf, name)
-            && (roots.contains(der) || is_issued_by_root(&leaf, roots)))
+
+        let is_trusted_itself = roots.contains(der);
+        if is_trusted_itself {
+            check_use(&leaf, now)?;
+        } else if let Some(webpki_leaf) = &webpki_leaf
+            && !leaf.is_ca()
         {
-            verify_server_name(&modern.ok_or(CertificateError::NotValidForName)?, name)?;
+            verify_server_cert_signed_by_trust_anchor(
+                webpki_leaf,
+                &self.store,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+        } else if is_issued_by_root(&leaf, roots) {
+            // webpki refuses version 1 and CAs as leaves. They count only without intermediates.
+            check_use(&leaf, now)?;
+        } else {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+
+        // Name constraints do not cover the common name, so it counts only where there can be none.
+        let matches_by_common_name = has_only_common_name(&leaf, name)
+            && (is_trusted_itself || is_issued_by_root(&leaf, roots));
+        if !matches_by_common_name {
+            verify_server_name(&webpki_leaf.ok_or(CertificateError::NotValidForName)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -83,7 +96,8 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = public_key(der)?;
         let key = webpki::RawPublicKeyEntity::try_from(&key)
-            .map_err(|_| CertificateError::BadEncoding)?;
+            .map_err(|_malformed| CertificateError::BadEncoding)?;
+
         // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
         let schemes = self
             .algorithms
@@ -91,13 +105,15 @@ impl ServerCertVerifier for Verifier {
             .iter()
             .filter(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
-        match algorithms.any(|algorithm| {
+        let is_valid = algorithms.any(|algorithm| {
             key.verify_signature(*algorithm, message, signed.signature())
                 .is_ok()
-        }) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        });
+
+        if !is_valid {
+            return Err(CertificateError::BadSignature.into());
         }
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13_signature(
@@ -117,7 +133,7 @@ impl ServerCertVerifier for Verifier {
 fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     X509Certificate::from_der(der)
         .map(|(_, parsed)| parsed)
-        .map_err(|_| CertificateError::BadEncoding)
+        .map_err(|_malformed| CertificateError::BadEncoding)
 }
 
 /// Returns the key of a certificate. A short one is named here, because ring would only report a
@@ -125,10 +141,12 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
 fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
     let key = parse(der)?.tbs_certificate.subject_pki;
     match key.parsed() {
-        Ok(PublicKey::RSA(rsa)) if rsa.modulus.len() < 2048 / 8 => Err(Error::General(format!(
-            "the server's RSA key has {} bits; at least 2048 bits are needed",
-            rsa.key_size()
-        ))),
+        Ok(PublicKey::RSA(rsa)) if rsa.modulus.len() < RSA_BYTES_MIN => {
+            Err(Error::General(format!(
+                "the server's RSA key has {} bits; at least 2048 bits are needed",
+                rsa.key_size()
+            )))
+        }
         _ => Ok(key.raw.into()),
     }
 }
@@ -148,20 +166,26 @@ fn is_issued_by_root(leaf: &X509Certificate<'_>, roots: &[CertificateDer<'_>]) -
 
 /// Checks that a server may use the certificate now.
 fn check_use(leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let now = now.as_secs().cast_signed();
-    match leaf
+    let usage = leaf
         .extended_key_usage()
-        .map_err(|_| CertificateError::BadEncoding)?
-    {
-        _ if now < leaf.validity().not_before.timestamp() => Err(CertificateError::NotValidYet),
-        _ if now > leaf.validity().not_after.timestamp() => Err(CertificateError::Expired),
-        Some(usage) if !usage.value.server_auth && !usage.value.any => {
-            Err(CertificateError::InvalidPurpose)
-        }
-        _ => Ok(()),
+        .map_err(|_malformed| CertificateError::BadEncoding)?;
+
+    let now = now.as_secs().cast_signed();
+    if now < leaf.validity().not_before.timestamp() {
+        return Err(CertificateError::NotValidYet);
     }
+    if now > leaf.validity().not_after.timestamp() {
+        return Err(CertificateError::Expired);
+    }
+
+    // Without the extension, a certificate may serve any purpose.
+    if usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any) {
+        return Err(CertificateError::InvalidPurpose);
+    }
+    Ok(())
 }
 
+/// Whether the certificate has `name` as its common name, and no alternative names.
 fn has_only_common_name(leaf: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
     let mut names = leaf
         .subject()

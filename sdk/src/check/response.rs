@@ -7,15 +7,15 @@ pub(crate) const USER_AGENT: &str = "Consul Health Check";
 
 /// The response of a probe.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ProbeResponse {
     pub(super) status: CheckStatus,
     pub(super) output: String,
     pub(super) received: bool,
 }
 
-impl Answer {
-    pub(crate) fn new(status: CheckStatus, output: String) -> Answer {
-        Answer {
+impl ProbeResponse {
+    pub(crate) fn new(status: CheckStatus, output: String) -> ProbeResponse {
+        ProbeResponse {
             status,
             output,
             received: true,
@@ -23,8 +23,8 @@ impl Answer {
     }
 
     /// Marks the status as concluded from silence, so that the elapsed time is not a latency.
-    pub(crate) fn silent(self) -> Answer {
-        Answer {
+    pub(crate) fn silent(self) -> ProbeResponse {
+        ProbeResponse {
             received: false,
             ..self
         }

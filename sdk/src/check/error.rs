@@ -4,22 +4,22 @@ use std::{fmt, io};
 
 /// Why a probe received no response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Fault(pub(crate) String);
+pub(crate) struct ProbeError(pub(crate) String);
 
-impl fmt::Display for Fault {
+impl fmt::Display for ProbeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl Fault {
-    pub(crate) fn new(text: impl Into<String>) -> Fault {
-        Fault(text.into())
+impl ProbeError {
+    pub(crate) fn new(text: impl Into<String>) -> ProbeError {
+        ProbeError(text.into())
     }
 }
 
 /// Formats an I/O error as a lower-case phrase, without the system's error number.
-pub(crate) fn words(error: &io::Error) -> String {
+pub(crate) fn describe_io(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error ").next().unwrap_or_default();
     let mut chars = text.chars();
@@ -37,11 +37,12 @@ pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let words = error
-            .downcast_ref::<io::Error>()
-            .map_or_else(|| error.to_string(), words);
-        if !text.contains(&words) {
-            text = format!("{text}: {words}");
+        let cause_text = match error.downcast_ref::<io::Error>() {
+            Some(error) => describe_io(error),
+            None => error.to_string(),
+        };
+        if !text.contains(&cause_text) {
+            text = format!("{text}: {cause_text}");
         }
         cause = error.source();
     }
