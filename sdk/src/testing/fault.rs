@@ -43,7 +43,17 @@ struct FaultRule {
     fault: Fault,
     // How many more requests it affects; none: all.
     left: Option<u32>,
-    then: Arc<State>,
+    // The state that `Fault::Lag` serves. Empty for the other faults.
+    snapshot: Arc<State>,
+}
+
+/// Why the faults of a request are looked up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lookup {
+    /// The request has arrived. It counts towards faults for a number of requests.
+    Arrival,
+    /// The request has waited, and the faults may have changed meanwhile.
+    Recheck,
 }
 
 /// The current faults.
@@ -73,7 +83,7 @@ impl Faults {
         left: Option<u32>,
         state: &State,
     ) {
-        let then = if fault == Fault::Lag {
+        let snapshot = if fault == Fault::Lag {
             Arc::new(state.clone())
         } else {
             Arc::default()
@@ -83,41 +93,49 @@ impl Faults {
             path: path.to_owned(),
             fault,
             left,
-            then,
+            snapshot,
         });
     }
 
+    /// Removes the faults of a server, or all faults if `server` is empty.
     pub(super) fn heal(&mut self, server: &str) {
         self.0
             .retain(|rule| !server.is_empty() && rule.server != server);
     }
 
-    /// Returns the faults that affect a request. `arrives`: it counts towards faults for a number
-    /// of requests.
+    /// Returns the faults that affect a request.
     pub(super) fn affecting(
         &mut self,
         server: &str,
         method: &Method,
         path: &str,
-        arrives: bool,
+        lookup: Lookup,
     ) -> ActiveFaults {
-        let line = format!("{method} {path}");
+        // The prefix of a rule may begin with a method.
+        let request_line = format!("{method} {path}");
+
         let mut active = ActiveFaults::default();
         for rule in &mut self.0 {
-            let matches = path.starts_with(&rule.path) || line.starts_with(&rule.path);
-            if !server.starts_with(&rule.server) || !matches || rule.left == Some(0) {
+            let matches_path = path.starts_with(&rule.path) || request_line.starts_with(&rule.path);
+            let is_used_up = rule.left == Some(0);
+            if !server.starts_with(&rule.server) || !matches_path || is_used_up {
                 continue;
             }
-            if let (Some(left), true) = (&mut rule.left, arrives) {
+
+            if lookup == Lookup::Arrival
+                && let Some(left) = &mut rule.left
+            {
                 *left -= 1;
             }
+
+            // Delays add up. Of the faults that provide a state or a response, the first wins.
             match rule.fault {
                 Fault::Slow(delay) => active.delay += delay,
                 Fault::Hang => active.hang = true,
                 Fault::Hasty => active.hasty = true,
                 Fault::Leaderless => active.leaderless = true,
                 Fault::Cut => active.cut = true,
-                Fault::Lag => active.lag = active.lag.or_else(|| Some(Arc::clone(&rule.then))),
+                Fault::Lag => active.lag = active.lag.or_else(|| Some(Arc::clone(&rule.snapshot))),
                 Fault::Status(..) | Fault::Close | Fault::NoIndex => {
                     active.instead = active.instead.or(Some(rule.fault));
                 }
@@ -140,40 +158,42 @@ mod tests {
         faults.add("two", "", Fault::Slow(Duration::from_secs(2)), None, &state);
         assert_eq!(
             faults
-                .affecting("two:2", &Method::GET, "/v1/kv/a", true)
+                .affecting("two:2", &Method::GET, "/v1/kv/a", Lookup::Arrival)
                 .delay,
             Duration::from_secs(3),
             "delays add up"
         );
         assert_eq!(
             faults
-                .affecting("one:1", &Method::GET, "/v1/kv/a", false)
+                .affecting("one:1", &Method::GET, "/v1/kv/a", Lookup::Recheck)
                 .instead,
             Some(Fault::Close),
             "a request that already arrived does not count again"
         );
         assert_eq!(
             faults
-                .affecting("one:1", &Method::GET, "/v1/kv/a", true)
+                .affecting("one:1", &Method::GET, "/v1/kv/a", Lookup::Arrival)
                 .instead,
             Some(Fault::Close)
         );
         assert_eq!(
             faults
-                .affecting("one:1", &Method::GET, "/v1/kv/a", true)
+                .affecting("one:1", &Method::GET, "/v1/kv/a", Lookup::Arrival)
                 .instead,
             None,
             "the fault was for one request"
         );
         faults.heal("two");
         assert_eq!(
-            faults.affecting("two:2", &Method::GET, "/", true).delay,
+            faults
+                .affecting("two:2", &Method::GET, "/", Lookup::Arrival)
+                .delay,
             Duration::from_secs(1)
         );
         faults.heal("");
         assert!(
             faults
-                .affecting("two:2", &Method::GET, "/", true)
+                .affecting("two:2", &Method::GET, "/", Lookup::Arrival)
                 .delay
                 .is_zero()
         );

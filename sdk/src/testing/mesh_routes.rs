@@ -17,8 +17,11 @@ use crate::error::Cause;
 
 const DOMAIN: &str = "00000000-0000-0000-0000-000000000000.consul";
 const CA_NAME: &str = "Callboard test CA";
-/// The validity that rcgen gives a certificate.
-const VALID: [&str; 2] = ["1975-01-01T00:00:00Z", "4096-01-01T00:00:00Z"];
+// The validity that rcgen gives a certificate.
+const NOT_BEFORE: &str = "1975-01-01T00:00:00Z";
+const NOT_AFTER: &str = "4096-01-01T00:00:00Z";
+/// The index of roots and certificates, which never change here.
+const CA_INDEX: u64 = 1;
 
 static CA: LazyLock<Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error>> =
     LazyLock::new(|| {
@@ -29,30 +32,43 @@ static CA: LazyLock<Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error>> =
     });
 
 /// Handles a request; none if it is for another route.
-pub(super) fn answer(state: &State, call: &Call<'_>) -> Option<Reply> {
+pub(super) fn handle(state: &State, call: &Call<'_>) -> Option<Reply> {
     let (body, index) = match call.path {
-        "/v1/agent/connect/ca/roots" | "/v1/connect/ca/roots" => (roots(), 1),
+        "/v1/agent/connect/ca/roots" | "/v1/connect/ca/roots" => (roots(), CA_INDEX),
         "/v1/connect/intentions/match" if call.params.get("by") == Some("destination") => (
             intentions(state, call.params.get("name")?),
             state.config_index,
         ),
-        _ => (leaf(&call.after("/v1/agent/connect/ca/leaf/")?), 1),
+        _ => (leaf(&call.after("/v1/agent/connect/ca/leaf/")?), CA_INDEX),
     };
-    Some(body.map_or_else(
-        |error| Reply::text(500, error.to_string()),
-        |body| Reply::json(&body).at(index),
-    ))
+
+    Some(match body {
+        Ok(body) => Reply::json(&body).at(index),
+        Err(error) => Reply::text(500, error.to_string()),
+    })
 }
 
 fn roots() -> Result<Value, Cause> {
     let root = json!({
-        "ID": "1", "Name": CA_NAME, "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
-        "NotBefore": VALID[0], "NotAfter": VALID[1], "RootCert": CA.as_ref()?.pem(), "IntermediateCerts": null,
-        "Active": true, "PrivateKeyType": "ec", "PrivateKeyBits": 256, "CreateIndex": 1, "ModifyIndex": 1,
+        "ID": "1",
+        "Name": CA_NAME,
+        "SerialNumber": 1,
+        "SigningKeyID": "",
+        "ExternalTrustDomain": "",
+        "NotBefore": NOT_BEFORE,
+        "NotAfter": NOT_AFTER,
+        "RootCert": CA.as_ref()?.pem(),
+        "IntermediateCerts": null,
+        "Active": true,
+        "PrivateKeyType": "ec",
+        "PrivateKeyBits": 256,
+        "CreateIndex": CA_INDEX,
+        "ModifyIndex": CA_INDEX,
     });
     Ok(json!({"ActiveRootID": "1", "TrustDomain": DOMAIN, "Roots": [root]}))
 }
 
+/// Issues a new certificate for a service.
 fn leaf(service: &str) -> Result<Value, Cause> {
     let uri = format!(
         "spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{}",
@@ -62,31 +78,40 @@ fn leaf(service: &str) -> Result<Value, Cause> {
     params.subject_alt_names = vec![SanType::URI(uri.as_str().try_into()?)];
     let key = KeyPair::generate()?;
     let certificate = params.signed_by(&key, CA.as_ref()?)?;
+
     Ok(json!({
-        "SerialNumber": "01", "CertPEM": certificate.pem(), "PrivateKeyPEM": key.serialize_pem(), "Service": service,
-        "ServiceURI": uri, "ValidAfter": VALID[0], "ValidBefore": VALID[1], "CreateIndex": 1, "ModifyIndex": 1,
+        "SerialNumber": "01",
+        "CertPEM": certificate.pem(),
+        "PrivateKeyPEM": key.serialize_pem(),
+        "Service": service,
+        "ServiceURI": uri,
+        "ValidAfter": NOT_BEFORE,
+        "ValidBefore": NOT_AFTER,
+        "CreateIndex": CA_INDEX,
+        "ModifyIndex": CA_INDEX,
     }))
 }
 
+/// Lists the intentions whose destination is a service or `*`.
 fn intentions(state: &State, service: &str) -> Result<Value, Cause> {
     let mut rows = Vec::new();
-    for name in [service, ANY] {
-        let Some(stored) = state
-            .config
-            .get(&("service-intentions".to_owned(), name.to_owned()))
-        else {
+    for destination in [service, ANY] {
+        let key = ("service-intentions".to_owned(), destination.to_owned());
+        let Some(stored) = state.config.get(&key) else {
             continue;
         };
         let ConfigEntry::Intentions(entry) = ConfigEntry::parse(&serde_json::to_vec(stored)?)?
         else {
             continue;
         };
+
         for intention in Intention::all([&*entry]) {
             let mut row = json!(IntentionShown::new(
                 &intention,
                 Index(1),
                 Index(state.config_index)
             ));
+            // A requirement of the whole entry reaches clients with each of its rows.
             row["JWT"] = json!(entry.jwt);
             rows.push(row);
         }

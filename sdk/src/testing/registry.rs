@@ -10,7 +10,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::fault::Fault;
 use super::serve;
-use super::shared::{Shared, Traffic};
+use super::shared::{Access, Shared, Traffic};
 use super::state::State;
 use crate::client::Client;
 use crate::config::ClientBuilder;
@@ -43,6 +43,7 @@ impl Registry {
             end: end.clone(),
             _end: Arc::new(end.drop_guard()),
         };
+
         registry.spawn(Self::accept(
             registry.shared.clone(),
             listener,
@@ -78,6 +79,7 @@ impl Registry {
     pub async fn listen(&self) -> std::io::Result<SocketAddr> {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
+
         let shared = self.shared.clone();
         let end = self.end.clone();
         self.spawn(async move {
@@ -87,6 +89,7 @@ impl Registry {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                     continue;
                 };
+
                 let shared = shared.clone();
                 let end = end.clone();
                 let server = address.to_string();
@@ -155,12 +158,12 @@ impl Registry {
 
     /// Reads the state of the registry.
     pub fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        self.shared.with(false, |state| look(state))
+        self.shared.with(Access::Read, |state| look(state))
     }
 
     /// Changes the state of the registry, and wakes blocking queries.
     pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        self.shared.with(true, change)
+        self.shared.with(Access::Write, change)
     }
 
     /// Adds a passing instance on 127.0.0.1.
@@ -214,7 +217,7 @@ impl Registry {
     /// # Panics
     /// When they do not after two minutes.
     pub async fn until_heard(&self, mut wanted: impl FnMut(&Self) -> bool) {
-        reached(self.shared.heard.subscribe(), || wanted(self)).await;
+        reached(self.shared.traffic_changed.subscribe(), || wanted(self)).await;
     }
 
     /// Restores an earlier copy, obtained with `look(State::clone)`, and closes every connection,
@@ -260,6 +263,7 @@ impl Registry {
 async fn reached(mut changed: watch::Receiver<()>, mut is_true: impl FnMut() -> bool) {
     let wait = async {
         while !is_true() {
+            // Cannot fail, because the registry holds the sender.
             let _ = changed.changed().await;
         }
     };

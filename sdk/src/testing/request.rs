@@ -30,7 +30,7 @@ pub(super) struct Reply {
     /// blocking query.
     pub(super) absent: bool,
     /// Whether indexes can only be compared for equality.
-    pub(super) pseudo: bool,
+    pub(super) has_pseudo_index: bool,
 }
 
 impl Reply {
@@ -40,7 +40,7 @@ impl Reply {
             body: text.into().into_bytes(),
             index: None,
             absent: false,
-            pseudo: false,
+            has_pseudo_index: false,
         }
     }
 
@@ -54,6 +54,7 @@ impl Reply {
         }
     }
 
+    /// Sets the index, which lets a read block. The API never reports the index 0.
     pub(super) fn at(self, index: u64) -> Self {
         Self {
             index: Some(index.max(1)),
@@ -84,6 +85,7 @@ impl Call<'_> {
         self.params.filled(NODE_PARAM).unwrap_or(NODE)
     }
 
+    /// Returns the key in `State::rows` of an instance on the request's node.
     pub(super) fn key(&self, id: &str) -> (String, String) {
         (id.to_owned(), self.node().to_owned())
     }

@@ -23,232 +23,257 @@ use super::state::{NODE, State};
 use super::{mesh_routes, store_routes};
 
 /// Handles a request.
-pub(super) fn answer(state: &mut State, call: &Call<'_>) -> Reply {
-    let put = *call.method == Method::PUT;
+pub(super) fn handle(state: &mut State, call: &Call<'_>) -> Reply {
     if *call.method == Method::OPTIONS && call.path == "/v1/openapi.json" {
         // By this route, clients recognize a control node that understands more than Consul's
         // fields.
         return Reply::text(200, "");
     }
-    if let Some(reply) = mesh_routes::answer(state, call) {
+
+    // The mesh comes first, because some of its routes are below `/v1/agent/`.
+    if let Some(reply) = mesh_routes::handle(state, call) {
         return reply;
     }
     if call.path.starts_with("/v1/agent/") {
-        return if put {
+        return if *call.method == Method::PUT {
             agent_write(state, call)
         } else {
             agent_read(state, call)
         };
     }
-    if let Some(reply) = store_routes::answer(state, call) {
-        return reply;
-    }
-    catalog(state, call).unwrap_or_else(|| {
-        Reply::text(
-            404,
-            format!(
-                "the test registry has no route {} {}",
-                call.method, call.path
-            ),
-        )
-    })
+
+    store_routes::handle(state, call)
+        .or_else(|| catalog(state, call))
+        .unwrap_or_else(|| no_route(call.method, call.path))
 }
 
+fn no_route(method: &Method, path: &str) -> Reply {
+    Reply::text(
+        404,
+        format!("the test registry has no route {method} {path}"),
+    )
+}
+
+/// Handles a PUT below `/v1/agent/`.
 fn agent_write(state: &mut State, call: &Call<'_>) -> Reply {
     if call.path == "/v1/agent/service/register" {
-        let request: ServiceRequest = match from_slice(call.body, Unknown::Refuse) {
-            Ok(request) => request,
-            Err(error) => return Reply::text(400, error.to_string()),
-        };
-        let address = call
-            .params
-            .filled(NODE_ADDRESS_PARAM)
-            .unwrap_or("127.0.0.1");
-        return match state.register(request, call.node(), address, call.now) {
-            Ok(()) => Reply::text(200, ""),
-            Err(text) => Reply::text(400, text),
-        };
+        return register(state, call);
     }
-    let known = |known: bool, what: &str, id: &str| match known {
-        true => Reply::text(200, ""),
-        false => Reply::text(
-            404,
-            format!("Unknown {what} ID {id:?}. Ensure that the {what} ID is passed, not the name."),
-        ),
-    };
+
     if let Some(id) = call.after("/v1/agent/service/deregister/") {
-        return known(state.remove_at(&call.key(&id)), "service", &id);
+        let is_found = state.remove_at(&call.key(&id));
+        return ok_if_found(is_found, "service", &id);
     }
+
     if let Some(id) = call.after("/v1/agent/service/maintenance/") {
-        let Some(on) = call.params.get("enable").and_then(parse_bool) else {
+        let Some(enable) = call.params.get("enable").and_then(parse_bool) else {
             return Reply::text(400, "Missing value for enable");
         };
-        return known(
-            state.maintain(
-                &call.key(&id),
-                on,
-                call.params.get("reason").unwrap_or_default(),
-            ),
-            "service",
-            &id,
-        );
+        let reason = call.params.get("reason").unwrap_or_default();
+        let is_found = state.maintain(&call.key(&id), enable, reason);
+        return ok_if_found(is_found, "service", &id);
     }
-    let short = [
-        ("pass", CheckStatus::Passing),
-        ("warn", CheckStatus::Warning),
-        ("fail", CheckStatus::Critical),
-    ];
-    let short = short.into_iter().find_map(|(word, status)| {
-        Some((call.after(&format!("/v1/agent/check/{word}/"))?, status))
-    });
-    let (id, update) = match (call.after("/v1/agent/check/update/"), short) {
-        (Some(id), _) => match from_slice::<CheckUpdate>(call.body, Unknown::Refuse) {
-            Ok(update) => (id, update),
-            Err(error) => return Reply::text(400, error.to_string()),
-        },
-        (None, Some((id, status))) => {
-            let output = call.params.get("note").unwrap_or_default().to_owned();
-            (
-                id,
-                CheckUpdate {
-                    status: status.to_string(),
-                    output,
-                    figures: None,
-                },
-            )
-        }
-        (None, None) => {
-            return Reply::text(
-                404,
-                format!("the test registry has no route PUT {}", call.path),
-            );
-        }
+
+    // A heartbeat has two forms: with a JSON body, or with the status in the path.
+    if let Some(id) = call.after("/v1/agent/check/update/") {
+        return match from_slice(call.body, Unknown::Refuse) {
+            Ok(update) => heartbeat(state, call, &id, update),
+            Err(error) => Reply::text(400, error.to_string()),
+        };
+    }
+    if let Some((id, update)) = heartbeat_in_path(call) {
+        return heartbeat(state, call, &id, update);
+    }
+
+    no_route(&Method::PUT, call.path)
+}
+
+fn register(state: &mut State, call: &Call<'_>) -> Reply {
+    let request: ServiceRequest = match from_slice(call.body, Unknown::Refuse) {
+        Ok(request) => request,
+        Err(error) => return Reply::text(400, error.to_string()),
     };
-    match state.beat(call.node(), &id, update, call.now) {
-        Ok(found) => known(found, "check", &id),
-        Err(text) => Reply::text(400, text),
+
+    let node_address = call
+        .params
+        .filled(NODE_ADDRESS_PARAM)
+        .unwrap_or("127.0.0.1");
+    match state.register(request, call.node(), node_address, call.now) {
+        Ok(()) => Reply::text(200, ""),
+        Err(error) => Reply::text(400, error.to_string()),
     }
 }
 
+/// Reads a heartbeat such as `/v1/agent/check/pass/ID`. Returns the check's ID with the update.
+fn heartbeat_in_path(call: &Call<'_>) -> Option<(String, CheckUpdate)> {
+    for (prefix, status) in [
+        ("/v1/agent/check/pass/", CheckStatus::Passing),
+        ("/v1/agent/check/warn/", CheckStatus::Warning),
+        ("/v1/agent/check/fail/", CheckStatus::Critical),
+    ] {
+        if let Some(id) = call.after(prefix) {
+            let update = CheckUpdate {
+                status: status.to_string(),
+                output: call.params.get("note").unwrap_or_default().to_owned(),
+                figures: None,
+            };
+            return Some((id, update));
+        }
+    }
+    None
+}
+
+fn heartbeat(state: &mut State, call: &Call<'_>, id: &str, update: CheckUpdate) -> Reply {
+    match state.beat(call.node(), id, update, call.now) {
+        Ok(is_found) => ok_if_found(is_found, "check", id),
+        Err(error) => Reply::text(400, error.to_string()),
+    }
+}
+
+/// Returns the reply to a write for a service or a check, as `kind` says.
+fn ok_if_found(is_found: bool, kind: &str, id: &str) -> Reply {
+    if is_found {
+        return Reply::text(200, "");
+    }
+    Reply::text(
+        404,
+        format!("Unknown {kind} ID {id:?}. Ensure that the {kind} ID is passed, not the name."),
+    )
+}
+
+/// Handles a read below `/v1/agent/`. An agent knows only the instances of its own node.
 fn agent_read(state: &State, call: &Call<'_>) -> Reply {
-    let mine = || {
-        state
-            .rows
-            .values()
-            .filter(|row| row.node.name.as_str() == call.node())
-    };
     let datacenter = datacenter();
+    let local_rows = state
+        .instances()
+        .filter(|row| row.node.name.as_str() == call.node());
+
+    if let Some(id) = call.after("/v1/agent/service/") {
+        return match state.rows.get(&call.key(&id)) {
+            Some(row) => Reply::json(&AgentService::of(&row.instance, &datacenter)),
+            None => Reply::text(404, format!("unknown service ID: {id}")),
+        };
+    }
+
     match call.path {
         "/v1/agent/services" => {
-            let rows = mine().map(|row| {
-                (
-                    row.instance.id.to_string(),
-                    AgentService::of(&row.instance, &datacenter),
-                )
-            });
-            Reply::json(&rows.collect::<BTreeMap<_, _>>())
+            let mut services = BTreeMap::new();
+            for Row { instance, .. } in local_rows {
+                let service = AgentService::of(instance, &datacenter);
+                services.insert(instance.id.to_string(), service);
+            }
+            Reply::json(&services)
         }
         "/v1/agent/checks" => {
-            let checks = mine().flat_map(|row| &row.checks);
-            Reply::json(
-                &checks
-                    .map(|check| (check.id.to_string(), HealthCheck::of(check)))
-                    .collect::<BTreeMap<_, _>>(),
-            )
+            let checks: BTreeMap<_, _> = local_rows
+                .flat_map(|row| &row.checks)
+                .map(|check| (check.id.to_string(), HealthCheck::of(check)))
+                .collect();
+            Reply::json(&checks)
         }
         "/v1/agent/self" => {
             Reply::json(&serde_json::json!({"Config": {"Datacenter": "dc1", "NodeName": NODE}}))
         }
-        _ => match call.after("/v1/agent/service/") {
-            Some(id) => match state.rows.get(&call.key(&id)) {
-                Some(row) => Reply::json(&AgentService::of(&row.instance, &datacenter)),
-                None => Reply::text(404, format!("unknown service ID: {id}")),
-            },
-            None => Reply::text(
-                404,
-                format!("the test registry has no route GET {}", call.path),
-            ),
-        },
+        _ => no_route(&Method::GET, call.path),
     }
 }
 
+/// Handles a request for health, catalog or status; none if it is for another route.
 fn catalog(state: &State, call: &Call<'_>) -> Option<Reply> {
-    let datacenter = datacenter();
     if let Some(service) = call.after("/v1/health/service/") {
-        let filter =
-            match Filter::<ServiceEntry>::parse(call.options.filter.as_deref().unwrap_or_default())
-            {
-                Ok(filter) => filter,
-                Err(error) => return Some(Reply::text(400, error.to_string())),
-            };
-        let passing = call.params.has("passing");
-        let rows: Vec<ServiceEntry> = of_service(state, &service)
-            .map(|row| entry(row, &datacenter))
-            .filter(|entry| {
-                !passing || entry.status() == AggregatedStatus::Status(CheckStatus::Passing)
-            })
-            .filter(|entry| filter.matches(entry))
-            .collect();
-        let reply = Reply::json(&rows).at(state.service_index(&service));
-        return Some(if of_service(state, &service).next().is_none() {
-            reply.absent()
-        } else {
-            reply
-        });
+        return Some(health_service(state, call, &service));
     }
     if let Some(service) = call.after("/v1/health/connect/") {
-        let serves = |row: &&Row| {
-            row.instance
-                .mesh_service()
-                .is_some_and(|name| name.as_str().eq_ignore_ascii_case(&service))
-        };
-        let rows: Vec<_> = state
-            .rows
-            .values()
-            .filter(serves)
-            .map(|row| entry(row, &datacenter))
-            .collect();
-        let indexes = rows
-            .iter()
-            .map(|row| state.service_index(row.service.service.as_str()));
-        return Some(Reply::json(&rows).at(indexes.fold(state.services_index(), Ord::max)));
+        return Some(health_connect(state, &service));
     }
     if let Some(service) = call.after("/v1/catalog/service/") {
-        let rows = of_service(state, &service)
-            .map(|row| CatalogService::of(&row.node, &row.instance, &datacenter));
-        return Some(Reply::json(&rows.collect::<Vec<_>>()).at(state.service_index(&service)));
+        return Some(catalog_service(state, &service));
     }
-    let reply = match call.path {
-        "/v1/catalog/services" => {
-            let mut services: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-            for row in state.rows.values() {
-                let tags = services
-                    .entry(row.instance.service.to_string())
-                    .or_default();
-                tags.extend(row.instance.tags.iter().map(ToString::to_string));
-            }
-            Reply::json(&services).at(state.services_index())
-        }
-        "/v1/catalog/nodes" => {
-            let nodes: BTreeMap<_, _> = state
-                .rows
-                .values()
-                .map(|row| (row.node.name.clone(), &row.node))
-                .collect();
-            Reply::json(
-                &nodes
-                    .values()
-                    .map(|node| NodeShown::of(node, &datacenter))
-                    .collect::<Vec<_>>(),
-            )
-            .at(state.services_index())
-        }
+
+    Some(match call.path {
+        "/v1/catalog/services" => catalog_services(state),
+        "/v1/catalog/nodes" => catalog_nodes(state),
         "/v1/catalog/datacenters" => Reply::json(&["dc1"]),
         "/v1/status/leader" => Reply::json(&"127.0.0.1:8300"),
         "/v1/status/peers" => Reply::json(&["127.0.0.1:8300"]),
         _ => return None,
+    })
+}
+
+/// Lists the instances of a service with their checks.
+fn health_service(state: &State, call: &Call<'_>, service: &str) -> Reply {
+    let expression = call.options.filter.as_deref().unwrap_or_default();
+    let filter = match Filter::<ServiceEntry>::parse(expression) {
+        Ok(filter) => filter,
+        Err(error) => return Reply::text(400, error.to_string()),
     };
-    Some(reply)
+
+    let datacenter = datacenter();
+    let only_passing = call.params.has("passing");
+    let passing = AggregatedStatus::Status(CheckStatus::Passing);
+    let entries: Vec<ServiceEntry> = of_service(state, service)
+        .map(|row| entry(row, &datacenter))
+        .filter(|entry| !only_passing || entry.status() == passing)
+        .filter(|entry| filter.matches(entry))
+        .collect();
+
+    // A service whose instances are all filtered out still exists, and has an index of its own.
+    let reply = Reply::json(&entries).at(state.service_index(service));
+    let exists = of_service(state, service).next().is_some();
+    if exists { reply } else { reply.absent() }
+}
+
+/// Lists the instances through which the mesh reaches a service.
+fn health_connect(state: &State, service: &str) -> Reply {
+    let datacenter = datacenter();
+    let entries: Vec<_> = state
+        .instances()
+        .filter(|row| {
+            let served = row.instance.mesh_service();
+            served.is_some_and(|name| name.as_str().eq_ignore_ascii_case(service))
+        })
+        .map(|row| entry(row, &datacenter))
+        .collect();
+
+    // A proxy is registered under a name of its own, so the index of `service` is not enough.
+    let index = entries
+        .iter()
+        .map(|entry| state.service_index(entry.service.service.as_str()))
+        .fold(state.services_index(), Ord::max);
+    Reply::json(&entries).at(index)
+}
+
+fn catalog_service(state: &State, service: &str) -> Reply {
+    let datacenter = datacenter();
+    let instances: Vec<_> = of_service(state, service)
+        .map(|row| CatalogService::of(&row.node, &row.instance, &datacenter))
+        .collect();
+    Reply::json(&instances).at(state.service_index(service))
+}
+
+/// Lists the names of the services, each with the tags of all its instances.
+fn catalog_services(state: &State) -> Reply {
+    let mut services: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for Row { instance, .. } in state.instances() {
+        let tags = services.entry(instance.service.to_string()).or_default();
+        tags.extend(instance.tags.iter().map(ToString::to_string));
+    }
+    Reply::json(&services).at(state.services_index())
+}
+
+/// Lists the nodes. This registry stores a node only as a part of its instances.
+fn catalog_nodes(state: &State) -> Reply {
+    let by_name: BTreeMap<_, _> = state
+        .instances()
+        .map(|row| (row.node.name.clone(), &row.node))
+        .collect();
+
+    let datacenter = datacenter();
+    let nodes: Vec<_> = by_name
+        .values()
+        .map(|node| NodeShown::of(node, &datacenter))
+        .collect();
+    Reply::json(&nodes).at(state.services_index())
 }
 
 fn datacenter() -> Text {

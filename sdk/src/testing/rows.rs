@@ -19,7 +19,7 @@ pub struct Row {
     /// Its checks.
     pub checks: Vec<Check>,
     /// When its TTL check becomes critical without a heartbeat.
-    pub(super) beat_by: Option<Instant>,
+    pub(super) ttl_deadline: Option<Instant>,
 }
 
 impl Row {
@@ -47,6 +47,7 @@ pub(super) fn is_ttl(check: &Check) -> bool {
         .is_some_and(|definition| matches!(definition.probe, Probe::Ttl { .. }))
 }
 
+/// Returns the TTL of the first check that has one.
 pub(super) fn ttl(checks: &[Check]) -> Option<Duration> {
     checks
         .iter()
@@ -56,6 +57,7 @@ pub(super) fn ttl(checks: &[Check]) -> Option<Duration> {
         })
 }
 
+/// Builds the critical check that stands for the maintenance mode of an instance.
 pub(super) fn maintenance(row: &Row, id: CheckId, reason: &str) -> Check {
     Check {
         node: row.node.name.clone(),

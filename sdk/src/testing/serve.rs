@@ -23,10 +23,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-use super::fault::{ActiveFaults, Fault};
+use super::fault::{ActiveFaults, Fault, Lookup};
 use super::request::{Call, Reply};
 use super::routes;
-use super::shared::Shared;
+use super::shared::{Access, Shared};
 use super::state::State;
 
 /// Maximum size of a request body in bytes.
@@ -66,7 +66,8 @@ pub(super) async fn connection<S>(shared: Arc<Shared>, server: String, stream: S
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (http2, closed) = shared.connected();
+    let (http2_streams, closed) = shared.connected();
+
     let hung_up = closed.clone();
     let service = service_fn(move |request| {
         let shared = shared.clone();
@@ -77,12 +78,13 @@ where
             if hung_up {
                 Err(io::ErrorKind::ConnectionReset.into())
             } else {
-                answer(&shared, &server, request).await
+                handle(&shared, &server, request).await
             }
         }
     });
+
     // An error means that the client disconnected, or a requested fault.
-    match http2 {
+    match http2_streams {
         None => {
             let serving = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
@@ -98,7 +100,8 @@ where
     }
 }
 
-async fn answer(
+/// Logs and handles a request. An error makes hyper close the connection without a response.
+async fn handle(
     shared: &Shared,
     server: &str,
     request: Request<Incoming>,
@@ -109,31 +112,29 @@ async fn answer(
         .await
         .map_err(io::Error::other)?
         .to_bytes();
-    let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
-    shared.note(
-        format!("{server} {} {path}", head.method),
-        head.version == Version::HTTP_2,
-    );
+
+    // Logged before it is handled, so that a test also sees the requests that block or hang.
+    let target = head.uri.path_and_query().map_or("/", |path| path.as_str());
+    let over_http2 = head.version == Version::HTTP_2;
+    shared.log_request(format!("{server} {} {target}", head.method), over_http2);
+
     let (reply, faults) = reply(shared, server, &head, &body).await;
-    match faults.instead {
+    let reply = match faults.instead {
         Some(Fault::Close) => return Err(io::ErrorKind::ConnectionReset.into()),
-        Some(Fault::Status(status, text)) => return response(&Reply::text(status, text), &faults),
-        Some(Fault::NoIndex) if reply.index.is_some() => {
-            return response(
-                &Reply {
-                    index: None,
-                    body: b"[]".to_vec(),
-                    ..reply
-                },
-                &faults,
-            );
-        }
-        _ => {}
-    }
+        Some(Fault::Status(status, text)) => Reply::text(status, text),
+        Some(Fault::NoIndex) if reply.index.is_some() => Reply {
+            index: None,
+            body: b"[]".to_vec(),
+            ..reply
+        },
+        _ => reply,
+    };
     response(&reply, &faults)
 }
 
+/// Builds the HTTP response of a reply. An error closes the connection without a response.
 fn response(reply: &Reply, faults: &ActiveFaults) -> Result<Response<TruncatableBody>, io::Error> {
+    // A cut response announces its whole length and sends half. An empty body has no middle.
     let whole = Bytes::copy_from_slice(&reply.body);
     if faults.cut && whole.is_empty() {
         return Err(io::ErrorKind::ConnectionReset.into());
@@ -148,8 +149,11 @@ fn response(reply: &Reply, faults: &ActiveFaults) -> Result<Response<Truncatable
         length: whole.len() as u64,
         cut: faults.cut,
     };
+
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(reply.status).map_err(io::Error::other)?;
+
+    // Only reads that can block have the query metadata.
     if let Some(index) = reply.index {
         let headers = response.headers_mut();
         headers.insert(INDEX, index.into());
@@ -163,39 +167,46 @@ fn response(reply: &Reply, faults: &ActiveFaults) -> Result<Response<Truncatable
     Ok(response)
 }
 
-/// Handles a request. Returns the reply and the faults that affected it last.
+/// Handles a request, and repeats a blocking query until it has to return. Returns the reply and
+/// the faults that affected it last.
 async fn reply(shared: &Shared, server: &str, head: &Parts, body: &[u8]) -> (Reply, ActiveFaults) {
     let path = head.uri.path();
-    let query = head.uri.query().unwrap_or_default();
-    let (params, options) = match Params::parse(query)
-        .and_then(|params| Ok((ReadOptions::from_params(&params)?, params)))
-    {
-        Ok((options, params)) => (params, options),
-        Err(error) => return (Reply::text(400, error.to_string()), ActiveFaults::default()),
+    let (params, options) = match parse_query(head.uri.query().unwrap_or_default()) {
+        Ok(parsed) => parsed,
+        Err(bad_request) => return (bad_request, ActiveFaults::default()),
     };
-    let mut faults = shared.faults(server, &head.method, path, true);
+
+    let mut faults = shared.faults(server, &head.method, path, Lookup::Arrival);
     if !faults.delay.is_zero() {
         tokio::time::sleep(faults.delay).await;
     }
+
     let mut changed = shared.changed.subscribe();
-    let read = head.method == Method::GET;
-    let stale = read && options.consistency == Consistency::Stale;
-    let until = Instant::now() + options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
-    let mut seen = options.index.filter(|_| read).map(|index| index.0);
-    let mut was_absent = false;
+    let is_read = head.method == Method::GET;
+    let is_stale_read = is_read && options.consistency == Consistency::Stale;
+    let deadline = Instant::now() + options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
+    let mut query = BlockingQuery {
+        index: options.index.filter(|_| is_read).map(|index| index.0),
+        was_absent: false,
+    };
+
     loop {
+        // Marked as seen before the state is read, so that no later change is missed.
         changed.borrow_and_update();
         while faults.hang {
-            // The sender is in `shared`.
+            // Cannot fail, because the sender is in `shared`.
             let _ = changed.changed().await;
-            faults = shared.faults(server, &head.method, path, false);
+            faults = shared.faults(server, &head.method, path, Lookup::Recheck);
         }
+
+        // With these faults the request has no effect. `handle` replaces the empty reply.
         if matches!(faults.instead, Some(Fault::Close | Fault::Status(..))) {
             return (Reply::text(500, ""), faults);
         }
-        if faults.leaderless && !stale {
+        if faults.leaderless && !is_stale_read {
             return (Reply::text(500, "No cluster leader"), faults);
         }
+
         let now = Instant::now();
         let call = Call {
             method: &head.method,
@@ -206,33 +217,61 @@ async fn reply(shared: &Shared, server: &str, head: &Parts, body: &[u8]) -> (Rep
             now,
         };
         let reply = match &faults.lag {
-            Some(then) if stale => routes::answer(&mut State::clone(then), &call),
-            _ => shared.with(!read, |state| routes::answer(state, &call)),
+            Some(snapshot) if is_stale_read => routes::handle(&mut State::clone(snapshot), &call),
+            _ if is_read => shared.with(Access::Read, |state| routes::handle(state, &call)),
+            _ => shared.with(Access::Write, |state| routes::handle(state, &call)),
         };
-        let (Some(asked), Some(index)) = (seen, reply.index) else {
-            return (reply, faults);
-        };
-        let news = if reply.pseudo {
-            index != asked
-        } else {
-            index > asked
-        };
-        // A change of other data does not end a query for a value that does not exist.
-        let others = news && was_absent && reply.absent;
-        if (news && !others)
-            || faults.hasty
-            || faults.instead.is_some()
-            || faults.cut
-            || now >= until
-        {
+
+        let is_satisfied = query.is_satisfied_by(&reply);
+        let fault_ends_wait = faults.hasty || faults.instead.is_some() || faults.cut;
+        if is_satisfied || fault_ends_wait || now >= deadline {
             return (reply, faults);
         }
-        if others {
-            seen = Some(index);
-        }
-        was_absent = reply.absent;
+
         // The next iteration determines why the wait ended.
-        let _ = tokio::time::timeout_at(until, changed.changed()).await;
-        faults = shared.faults(server, &head.method, path, false);
+        let _ = tokio::time::timeout_at(deadline, changed.changed()).await;
+        faults = shared.faults(server, &head.method, path, Lookup::Recheck);
+    }
+}
+
+/// Parses a query string. The error is the reply to a malformed one.
+fn parse_query(query: &str) -> Result<(Params<'_>, ReadOptions), Reply> {
+    let params = Params::parse(query).map_err(|error| Reply::text(400, error.to_string()))?;
+    let options =
+        ReadOptions::from_params(&params).map_err(|error| Reply::text(400, error.to_string()))?;
+    Ok((params, options))
+}
+
+/// What a request waits for.
+struct BlockingQuery {
+    /// The index whose data the client already has; none if the request does not block.
+    index: Option<u64>,
+    /// Whether the previous reply said that the value does not exist.
+    was_absent: bool,
+}
+
+impl BlockingQuery {
+    /// Returns whether a reply ends the request. Remembers a reply that does not.
+    fn is_satisfied_by(&mut self, reply: &Reply) -> bool {
+        let (Some(client_index), Some(index)) = (self.index, reply.index) else {
+            return true;
+        };
+        let has_changed = if reply.has_pseudo_index {
+            index != client_index
+        } else {
+            index > client_index
+        };
+
+        // A missing value has the index of other data, whose changes must not end the query.
+        let is_still_absent = self.was_absent && reply.absent;
+        if has_changed && !is_still_absent {
+            return true;
+        }
+
+        if has_changed {
+            self.index = Some(index);
+        }
+        self.was_absent = reply.absent;
+        false
     }
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::fault::{ActiveFaults, Faults};
+use super::fault::{ActiveFaults, Faults, Lookup};
 use super::state::State;
 
 /// Maximum number of lines in the log.
@@ -38,21 +38,33 @@ pub(super) struct Shared {
     pub(super) inner: Mutex<Inner>,
     pub(super) changed: watch::Sender<()>,
     // Signals a new connection or request.
-    pub(super) heard: watch::Sender<()>,
+    pub(super) traffic_changed: watch::Sender<()>,
+}
+
+/// Whether an access to the state may change it, and so has to wake blocking queries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Read,
+    Write,
 }
 
 impl Shared {
-    pub(super) fn with<T>(&self, changes: bool, act: impl FnOnce(&mut State) -> T) -> T {
+    /// Runs `action` on the state, after the TTLs that have run out have taken effect.
+    pub(super) fn with<T>(&self, access: Access, action: impl FnOnce(&mut State) -> T) -> T {
         let now = tokio::time::Instant::now();
         let mut inner = self.inner.lock();
-        let expired = inner.state.expire_sessions(now) | inner.state.expire_beats(now);
-        let done = act(&mut inner.state);
-        let ended = inner.state.end_dependants();
+        let sessions_expired = inner.state.expire_sessions(now);
+        let checks_expired = inner.state.expire_beats(now);
+
+        let result = action(&mut inner.state);
+        // The expiry or the action may have failed a check on which a session depends.
+        let sessions_ended = inner.state.end_dependants();
         drop(inner);
-        if changes || expired || ended {
+
+        if access == Access::Write || sessions_expired || checks_expired || sessions_ended {
             self.changed.send_replace(());
         }
-        done
+        result
     }
 
     pub(super) fn faults(
@@ -60,15 +72,15 @@ impl Shared {
         server: &str,
         method: &Method,
         path: &str,
-        arrives: bool,
+        lookup: Lookup,
     ) -> ActiveFaults {
         self.inner
             .lock()
             .faults
-            .affecting(server, method, path, arrives)
+            .affecting(server, method, path, lookup)
     }
 
-    pub(super) fn note(&self, line: String, over_http2: bool) {
+    pub(super) fn log_request(&self, line: String, over_http2: bool) {
         let mut inner = self.inner.lock();
         if inner.log.len() == LOG_MAX {
             inner.log.pop_front();
@@ -76,7 +88,7 @@ impl Shared {
         inner.log.push_back(line);
         inner.traffic.over_http2 += usize::from(over_http2);
         drop(inner);
-        self.heard.send_replace(());
+        self.traffic_changed.send_replace(());
     }
 
     /// Counts a connection. Returns its maximum number of HTTP/2 streams, if it may use HTTP/2, and
@@ -86,7 +98,7 @@ impl Shared {
         inner.traffic.connections += 1;
         let settings = (inner.http2, inner.closed.clone());
         drop(inner);
-        self.heard.send_replace(());
+        self.traffic_changed.send_replace(());
         settings
     }
 
@@ -94,13 +106,17 @@ impl Shared {
     pub(super) async fn expire(&self) {
         let mut changed = self.changed.subscribe();
         loop {
-            let next = self.inner.lock().state.next_expiry();
-            match next {
-                None => drop(changed.changed().await),
-                Some(at) => match tokio::time::timeout_at(at, changed.changed()).await {
-                    Ok(_) => {}
-                    Err(_) => self.with(false, |_| ()),
-                },
+            let next_expiry = self.inner.lock().state.next_expiry();
+            let Some(deadline) = next_expiry else {
+                // Cannot fail, because the sender is in `self`.
+                let _ = changed.changed().await;
+                continue;
+            };
+
+            // A change may have moved the deadline. Otherwise any access applies the expiry.
+            let change = tokio::time::timeout_at(deadline, changed.changed()).await;
+            if change.is_err() {
+                self.with(Access::Read, |_| ());
             }
         }
     }

@@ -6,17 +6,21 @@
 //! sessions, config entries and events are in `store`. Used by `routes`, and by tests through
 //! [`super::Registry::change`].
 
-use super::rows::{Row, SessionState, is_ttl, maintenance, ttl};
+use std::collections::{BTreeMap, VecDeque};
+
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::CheckUpdate;
+use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::event::UserEvent;
+use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::check::{Check, SERVICE_MAINTENANCE, TTL_EXPIRED};
 use callboard_proto::kv::KvEntry;
 use callboard_proto::name::CheckId;
-use callboard_proto::{CheckStatus, Index, Node, NodeName};
+use callboard_proto::{CheckStatus, Index, Instance, Node, NodeName};
 use serde_json::Value;
-use std::collections::{BTreeMap, VecDeque};
 use tokio::time::Instant;
+
+use super::rows::{Row, SessionState, is_ttl, maintenance, ttl};
 
 /// The default node of instances and sessions.
 pub const NODE: &str = "n1";
@@ -35,14 +39,14 @@ pub struct State {
     pub(super) tombstones: BTreeMap<String, u64>,
     pub(super) kv_index: u64,
     // Until when a key cannot be locked.
-    pub(super) delays: BTreeMap<String, Instant>,
+    pub(super) lock_delays: BTreeMap<String, Instant>,
     pub(super) sessions: BTreeMap<String, SessionState>,
     pub(super) sessions_index: u64,
     pub(super) config: BTreeMap<(String, String), Value>,
     pub(super) config_index: u64,
     pub(super) events: VecDeque<UserEvent>,
     // Counts generated IDs. Not reset when data is lost, so that an ID is never reused.
-    pub(super) named: u64,
+    pub(super) ids_issued: u64,
 }
 
 impl Default for State {
@@ -56,13 +60,13 @@ impl Default for State {
             kv: BTreeMap::new(),
             tombstones: BTreeMap::new(),
             kv_index: 0,
-            delays: BTreeMap::new(),
+            lock_delays: BTreeMap::new(),
             sessions: BTreeMap::new(),
             sessions_index: 0,
             config: BTreeMap::new(),
             config_index: 0,
             events: VecDeque::new(),
-            named: 0,
+            ids_issued: 0,
         }
     }
 }
@@ -114,23 +118,18 @@ impl State {
     /// # Panics
     /// When the name or ID is invalid.
     pub fn add(&mut self, service: &str, id: &str, port: u16) {
+        // The TTL is so long that a test needs no heartbeats.
+        let check =
+            format!(r#"{{"CheckID":"service:{id}","Name":"c","TTL":"24h","Status":"passing"}}"#);
         let request = ServiceRequest {
             id: id.into(),
             name: service.into(),
             address: "127.0.0.1".into(),
             port,
+            check: from_slice(check.as_bytes(), Unknown::Refuse).ok(),
             ..ServiceRequest::default()
         };
-        let check =
-            format!(r#"{{"CheckID":"service:{id}","Name":"c","TTL":"24h","Status":"passing"}}"#);
-        let check = callboard_proto::api::decode::from_slice(
-            check.as_bytes(),
-            callboard_proto::api::decode::Unknown::Refuse,
-        );
-        let request = ServiceRequest {
-            check: check.ok(),
-            ..request
-        };
+
         if let Err(error) = self.register(request, NODE, "127.0.0.1", Instant::now()) {
             panic!("cannot add {service} {id}: {error}");
         }
@@ -143,38 +142,28 @@ impl State {
         node: &str,
         address: &str,
         now: Instant,
-    ) -> Result<(), String> {
-        let name = NodeName::parse(node).map_err(|error| error.to_string())?;
-        let (mut instance, checks) = request.validate(&name).map_err(|error| error.to_string())?;
+    ) -> Result<(), InvalidRequest> {
+        let node_name = NodeName::parse(node).map_err(|error| InvalidRequest(error.to_string()))?;
+        let (mut instance, checks) = request.validate(&node_name)?;
         let mut checks: Vec<Check> = checks.into_iter().map(|new| new.check).collect();
         for check in &mut checks {
             check.service = instance.service.clone();
             check.service_tags = instance.tags.clone();
         }
-        let node = Node {
-            name: name.clone(),
-            address: address.into(),
-            ..Node::default()
-        };
-        let key = (instance.id.to_string(), name.to_string());
-        let beat_by = ttl(&checks).map(|ttl| now + ttl);
-        if let Some(known) = self.rows.get_mut(&key) {
-            let same = known.instance.same_as(&instance)
-                && known.checks.len() == checks.len()
-                && known.checks.iter().zip(&checks).all(|(old, new)| {
-                    old.same_as(&Check {
-                        output: old.output.clone(),
-                        ..new.clone()
-                    })
-                });
-            if same {
-                known.beat_by = beat_by;
-                return Ok(());
-            }
+
+        // A repeated registration only restarts the TTL.
+        let key = (instance.id.to_string(), node_name.to_string());
+        let ttl_deadline = ttl(&checks).map(|ttl| now + ttl);
+        if let Some(existing) = self.rows.get_mut(&key)
+            && is_same_registration(existing, &instance, &checks)
+        {
+            existing.ttl_deadline = ttl_deadline;
+            return Ok(());
         }
-        let gone = self.rows.remove(&key);
+
+        let replaced = self.rows.remove(&key);
         let index = self.next_index();
-        instance.created = gone
+        instance.created = replaced
             .as_ref()
             .map_or(Index(index), |row| row.instance.created);
         instance.modified = Index(index);
@@ -182,17 +171,25 @@ impl State {
             check.created = instance.created;
             check.modified = Index(index);
         }
+
         let service = instance.service.folded().to_string();
+        let node = Node {
+            name: node_name,
+            address: address.into(),
+            ..Node::default()
+        };
         self.rows.insert(
             key,
             Row {
                 node,
                 instance,
                 checks,
-                beat_by,
+                ttl_deadline,
             },
         );
-        if let Some(old) = gone {
+
+        // The ID may have belonged to another service, which has lost an instance then.
+        if let Some(old) = replaced {
             self.touch(old.instance.service.folded().as_str(), index);
         }
         self.touch(&service, index);
@@ -201,7 +198,7 @@ impl State {
 
     /// Removes an instance; false when there was none.
     pub fn remove(&mut self, id: &str) -> bool {
-        let Some(key) = self.rows.keys().find(|(known, _)| known == id).cloned() else {
+        let Some(key) = self.rows.keys().find(|(row_id, _)| row_id == id).cloned() else {
             return false;
         };
         self.remove_at(&key)
@@ -234,6 +231,7 @@ impl State {
         else {
             return false;
         };
+
         change(row);
         row.instance.modified = Index(index);
         let service = row.instance.service.folded().to_string();
@@ -256,51 +254,55 @@ impl State {
     pub(super) fn beat(
         &mut self,
         node: &str,
-        check: &str,
+        check_id: &str,
         update: CheckUpdate,
         now: Instant,
-    ) -> Result<bool, String> {
-        let status: CheckStatus = update
-            .status
-            .parse()
-            .map_err(|_| format!("Invalid check status: '{}'", update.status))?;
-        let found = self.rows.iter_mut().find(|((_, at), row)| {
-            at == node && row.checks.iter().any(|known| known.id.as_str() == check)
+    ) -> Result<bool, InvalidRequest> {
+        let Ok(status) = update.status.parse::<CheckStatus>() else {
+            let message = format!("Invalid check status: '{}'", update.status);
+            return Err(InvalidRequest(message));
+        };
+
+        let mut rows_of_node = self.rows.iter_mut().filter(|((_, name), _)| name == node);
+        let found = rows_of_node.find_map(|(key, row)| {
+            let position = row
+                .checks
+                .iter()
+                .position(|check| check.id.as_str() == check_id)?;
+            Some((key.clone(), row, position))
         });
-        let Some((key, row)) = found else {
+        let Some((key, row, position)) = found else {
             return Ok(false);
         };
-        let key = key.clone();
-        row.beat_by = ttl(&row.checks).map(|ttl| now + ttl);
-        let known = row
-            .checks
-            .iter_mut()
-            .find(|known| known.id.as_str() == check);
-        let news = known.is_some_and(|known| {
-            let news = known.status != status;
-            known.status = status;
-            known.output = update.output.as_str().into();
-            news
-        });
+
+        row.ttl_deadline = ttl(&row.checks).map(|ttl| now + ttl);
+        let check = &mut row.checks[position];
+        let is_new_status = check.status != status;
+        check.status = status;
+        check.output = update.output.as_str().into();
         self.beats.push(update);
-        if news {
+
+        // New output alone advances no index, so heartbeats do not wake blocking queries.
+        if is_new_status {
             self.touch_row(&key);
         }
         Ok(true)
     }
 
     /// Enables or disables maintenance mode for an instance; false when it is unknown.
-    pub(super) fn maintain(&mut self, key: &(String, String), on: bool, reason: &str) -> bool {
+    pub(super) fn maintain(&mut self, key: &(String, String), enable: bool, reason: &str) -> bool {
         let Some(row) = self.rows.get_mut(key) else {
             return false;
         };
+
         let id = format!("{SERVICE_MAINTENANCE}{}", row.instance.id);
-        let before = row.checks.len();
+        let checks_before = row.checks.len();
         row.checks.retain(|check| check.id.as_str() != id);
-        if on && let Ok(check_id) = CheckId::parse(&id) {
+        if enable && let Ok(check_id) = CheckId::parse(&id) {
             row.checks.push(maintenance(row, check_id, reason));
         }
-        if on || before != row.checks.len() {
+
+        if enable || checks_before != row.checks.len() {
             self.touch_row(key);
         }
         true
@@ -308,16 +310,16 @@ impl State {
 
     /// Turns TTL checks without a timely heartbeat critical. Returns whether anything changed.
     pub(super) fn expire_beats(&mut self, now: Instant) -> bool {
-        let late = |row: &Row| row.beat_by.is_some_and(|by| by <= now);
         let keys: Vec<_> = self
             .rows
             .iter()
-            .filter(|(_, row)| late(row))
+            .filter(|(_, row)| row.ttl_deadline.is_some_and(|deadline| deadline <= now))
             .map(|(key, _)| key.clone())
             .collect();
+
         for key in &keys {
             if let Some(row) = self.rows.get_mut(key) {
-                row.beat_by = None;
+                row.ttl_deadline = None;
                 if let Some(check) = row.checks.iter_mut().find(|check| is_ttl(check)) {
                     check.status = CheckStatus::Critical;
                     check.output = TTL_EXPIRED.into();
@@ -330,30 +332,31 @@ impl State {
 
     /// Returns when the next heartbeat or session expires.
     pub(super) fn next_expiry(&self) -> Option<Instant> {
-        let beats = self.rows.values().filter_map(|row| row.beat_by);
+        let beats = self.rows.values().filter_map(|row| row.ttl_deadline);
         beats
             .chain(self.sessions.values().filter_map(|session| session.expires))
             .min()
     }
 
+    /// Records a change of an instance's checks as a write with a new index.
     fn touch_row(&mut self, key: &(String, String)) {
         let index = self.next_index();
         let Some(row) = self.rows.get_mut(key) else {
             return;
         };
-        row.checks
-            .iter_mut()
-            .for_each(|check| check.modified = Index(index));
+        for check in &mut row.checks {
+            check.modified = Index(index);
+        }
         let service = row.instance.service.folded().to_string();
         self.touch(&service, index);
     }
 
+    /// Records that a service changed at `index`. `service` is its name in lower case.
     fn touch(&mut self, service: &str, index: u64) {
-        if self
-            .rows
-            .values()
-            .any(|row| row.instance.service.folded().as_str() == service)
-        {
+        let has_instances = self
+            .instances()
+            .any(|row| row.instance.service.folded().as_str() == service);
+        if has_instances {
             self.services.insert(service.to_owned(), index);
         } else {
             self.services.remove(service);
@@ -363,12 +366,11 @@ impl State {
 
     /// Returns the index of a service's instances.
     pub(super) fn service_index(&self, service: &str) -> u64 {
-        let known = self.services.get(&service.to_ascii_lowercase()).copied();
-        known.unwrap_or(if self.last_removal > 0 {
-            self.last_removal
-        } else {
-            self.services_index()
-        })
+        match self.services.get(&service.to_ascii_lowercase()) {
+            Some(index) => *index,
+            None if self.last_removal > 0 => self.last_removal,
+            None => self.services_index(),
+        }
     }
 
     pub(super) fn services_index(&self) -> u64 {
@@ -388,7 +390,7 @@ impl State {
     /// Deletes everything, including the index, like a registry that lost its disk.
     pub fn lose_data(&mut self) {
         *self = Self {
-            named: self.named,
+            ids_issued: self.ids_issued,
             beats: std::mem::take(&mut self.beats),
             ..Self::default()
         };
@@ -397,35 +399,53 @@ impl State {
     /// Restores an earlier copy, including its index. All TTLs start again. The recorded heartbeats
     /// stay.
     pub(super) fn set_back(&mut self, copy: Self, now: Instant) {
-        let named = self.named.max(copy.named);
+        let ids_issued = self.ids_issued.max(copy.ids_issued);
         let beats = std::mem::take(&mut self.beats);
         *self = Self {
-            named,
+            ids_issued,
             beats,
             ..copy
         };
-        self.rows
-            .values_mut()
-            .for_each(|row| row.beat_by = ttl(&row.checks).map(|ttl| now + ttl));
+
+        for row in self.rows.values_mut() {
+            row.ttl_deadline = ttl(&row.checks).map(|ttl| now + ttl);
+        }
     }
 
     /// Keeps the data and restarts the index, like a registry restored from a backup.
     pub fn reset_index(&mut self) {
         self.index = 1;
-        self.services.values_mut().for_each(|index| *index = 1);
+        for index in self.services.values_mut() {
+            *index = 1;
+        }
+
+        // An index of 0 means that there has been no such write, which stays true.
         self.last_removal = self.last_removal.min(1);
         self.kv_index = self.kv_index.min(1);
         self.tombstones.clear();
         self.sessions_index = self.sessions_index.min(1);
         self.config_index = self.config_index.min(1);
+
         for row in self.rows.values_mut() {
             row.instance.modified = Index(1);
-            row.checks
-                .iter_mut()
-                .for_each(|check| check.modified = Index(1));
+            for check in &mut row.checks {
+                check.modified = Index(1);
+            }
         }
-        self.kv
-            .values_mut()
-            .for_each(|entry| entry.modified = Index(1));
+        for entry in self.kv.values_mut() {
+            entry.modified = Index(1);
+        }
     }
+}
+
+/// Whether a registration equals the stored one, apart from the output of its checks.
+fn is_same_registration(stored: &Row, instance: &Instance, checks: &[Check]) -> bool {
+    stored.instance.same_as(instance)
+        && stored.checks.len() == checks.len()
+        && stored.checks.iter().zip(checks).all(|(old, new)| {
+            old.same_as(&Check {
+                output: old.output.clone(),
+                ..new.clone()
+            })
+        })
 }

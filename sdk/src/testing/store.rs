@@ -27,73 +27,90 @@ pub(super) struct Put {
     pub(super) release: Option<String>,
 }
 
+/// A lock was requested for a session that does not exist.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid session {0:?}")]
+pub(super) struct InvalidSession(String);
+
 impl State {
     /// Writes a key unconditionally.
     pub fn put(&mut self, key: &str, value: &[u8]) {
         self.write(key, value, 0, None);
     }
 
-    /// Writes a key as requested. An error is the text of a 500.
+    /// Writes a key as requested. Returns false, and writes nothing, if the index of `cas` does not
+    /// match or the session cannot acquire or release the lock.
     pub(super) fn put_as(
         &mut self,
         key: &str,
         value: &[u8],
         how: &Put,
         now: Instant,
-    ) -> Result<bool, String> {
-        let holder = self
-            .kv
-            .get(key)
-            .map(|entry| entry.session.to_string())
-            .unwrap_or_default();
-        if let Some(cas) = how.cas {
-            let modified = self.kv.get(key).map_or(0, |entry| entry.modified.0);
-            if modified != cas {
-                return Ok(false);
-            }
+    ) -> Result<bool, InvalidSession> {
+        let existing = self.kv.get(key);
+        let holder: &str = existing.map_or("", |entry| &entry.session);
+
+        // A missing key has the index 0, so `cas=0` only creates.
+        let modified = existing.map_or(0, |entry| entry.modified.0);
+        if how.cas.is_some_and(|cas| cas != modified) {
+            return Ok(false);
         }
+
         if let Some(session) = &how.acquire {
             if !self.sessions.contains_key(session) {
-                return Err(format!("invalid session {session:?}"));
+                return Err(InvalidSession(session.clone()));
             }
-            let delayed = self.delays.get(key).is_some_and(|until| *until > now);
-            if (!holder.is_empty() && holder != *session) || (holder.is_empty() && delayed) {
-                return Ok(false);
+            // After the end of its holder's session, a key stays unavailable for the lock delay.
+            let is_available = if holder.is_empty() {
+                self.lock_delays.get(key).is_none_or(|until| *until <= now)
+            } else {
+                holder == session
+            };
+            if is_available {
+                self.write(key, value, how.flags, Some(session));
             }
-            self.write(key, value, how.flags, Some(session));
-            return Ok(true);
+            return Ok(is_available);
         }
+
         if let Some(session) = &how.release {
-            if holder.is_empty() || holder != *session {
-                return Ok(false);
+            let is_holder = !holder.is_empty() && holder == session;
+            if is_holder {
+                self.write(key, value, how.flags, Some(""));
             }
-            self.write(key, value, how.flags, Some(""));
-            return Ok(true);
+            return Ok(is_holder);
         }
+
+        // Locks are advisory: a plain write succeeds and keeps the holder.
         self.write(key, value, how.flags, None);
         Ok(true)
     }
 
-    /// `holder`: none leaves the lock unchanged.
+    /// Writes a key, unless nothing would change. `holder` is the session that has the lock
+    /// afterwards: an empty one releases the lock, and none leaves it unchanged.
     fn write(&mut self, key: &str, value: &[u8], flags: u64, holder: Option<&str>) {
-        let known = self.kv.get(key);
-        let session = holder.unwrap_or_else(|| known.map_or("", |entry| &entry.session));
-        let taken = !session.is_empty() && known.is_none_or(|entry| *entry.session != *session);
-        if known.is_some_and(|entry| {
-            *entry.value == *value && entry.flags == flags && *entry.session == *session
-        }) {
+        let existing = self.kv.get(key);
+        let old_session: &str = existing.map_or("", |entry| &entry.session);
+        let session = holder.unwrap_or(old_session);
+
+        let has_same_content =
+            existing.is_some_and(|entry| *entry.value == *value && entry.flags == flags);
+        if has_same_content && session == old_session {
             return;
         }
-        let (created, lock_index) =
-            known.map_or((None, 0), |entry| (Some(entry.created), entry.lock_index));
+
+        // The lock index counts how often the lock has been acquired.
+        let is_acquired = !session.is_empty() && session != old_session;
+        let lock_index = existing.map_or(0, |entry| entry.lock_index) + u64::from(is_acquired);
+        let created = existing.map(|entry| entry.created);
         let session = session.to_owned();
+
         let index = Index(self.next_index());
         let entry = KvEntry {
             key: key.into(),
             value: value.into(),
             flags,
             session: session.into(),
-            lock_index: lock_index + u64::from(taken),
+            lock_index,
             created: created.unwrap_or(index),
             modified: index,
         };
@@ -114,20 +131,23 @@ impl State {
         if cas.is_some_and(|cas| entry.modified.0 != cas) {
             return false;
         }
-        self.delete_under(key, |known| known == key);
+        self.delete_under(key, |candidate| candidate == key);
         true
     }
 
+    /// Deletes the keys with a prefix that satisfy `wanted`, in one write.
     pub(super) fn delete_under(&mut self, prefix: &str, wanted: impl Fn(&str) -> bool) {
         let keys: Vec<String> = self
             .kv
             .keys()
-            .filter(|known| known.starts_with(prefix) && wanted(known))
+            .filter(|key| key.starts_with(prefix) && wanted(key))
             .cloned()
             .collect();
         if keys.is_empty() {
             return;
         }
+
+        // The tombstones make the index of a prefix grow when one of its keys is deleted.
         let index = self.next_index();
         self.kv_index = index;
         for key in keys {
@@ -153,7 +173,7 @@ impl State {
         live.max(dead).unwrap_or(self.kv_index)
     }
 
-    /// Creates a session. An error is the text of a 500.
+    /// Creates a session and returns its ID.
     pub(super) fn open_session(
         &mut self,
         request: SessionRequest,
@@ -161,21 +181,17 @@ impl State {
     ) -> Result<String, InvalidRequest> {
         let id = self.new_id();
         let mut row = request.validate(&id, &default_node(), TTL_MIN)?;
+
+        // A session with such a check would end at once.
         for check in required_checks(&row) {
-            match self.check_status(check) {
-                None => {
-                    return Err(InvalidRequest(format!(
-                        "Missing check '{check}' registration"
-                    )));
-                }
-                Some(CheckStatus::Critical) => {
-                    return Err(InvalidRequest(format!(
-                        "Check '{check}' is in critical state"
-                    )));
-                }
-                Some(_) => {}
-            }
+            let problem = match self.check_status(check) {
+                None => format!("Missing check '{check}' registration"),
+                Some(CheckStatus::Critical) => format!("Check '{check}' is in critical state"),
+                Some(_) => continue,
+            };
+            return Err(InvalidRequest(problem));
         }
+
         let index = self.next_index();
         self.sessions_index = index;
         row.created = Index(index);
@@ -206,18 +222,22 @@ impl State {
         };
         let index = self.next_index();
         self.sessions_index = index;
-        let held: Vec<String> = self
+
+        let locked_keys: Vec<String> = self
             .kv
             .values()
             .filter(|entry| *entry.session == *id)
             .map(|entry| entry.key.to_string())
             .collect();
-        for key in held {
+        for key in locked_keys {
             self.kv_index = index;
+
+            // The former holder gets time to notice its loss before another session takes over.
             if !session.lock_delay.is_zero() {
-                self.delays
+                self.lock_delays
                     .insert(key.clone(), Instant::now() + session.lock_delay);
             }
+
             if session.behavior == SessionBehavior::Delete {
                 self.kv.remove(&key);
                 self.tombstones.insert(key, index);
@@ -236,17 +256,18 @@ impl State {
             .map(|check| check.status)
     }
 
+    fn is_missing_or_critical(&self, check: &CheckId) -> bool {
+        matches!(self.check_status(check), None | Some(CheckStatus::Critical))
+    }
+
     /// Ends the sessions that depend on a missing or critical check. Returns whether there were
     /// any.
     pub(super) fn end_dependants(&mut self) -> bool {
-        let is_bad = |check: &CheckId| {
-            self.check_status(check)
-                .is_none_or(|status| status == CheckStatus::Critical)
-        };
-        let bad = self
+        let ids: Vec<String> = self
             .sessions()
-            .filter(|row| required_checks(row).any(is_bad));
-        let ids: Vec<String> = bad.map(|row| row.id.to_string()).collect();
+            .filter(|row| required_checks(row).any(|check| self.is_missing_or_critical(check)))
+            .map(|row| row.id.to_string())
+            .collect();
         for id in &ids {
             self.end_session(id);
         }
@@ -255,12 +276,11 @@ impl State {
 
     /// Ends expired sessions. Returns whether there were any.
     pub(super) fn expire_sessions(&mut self, now: Instant) -> bool {
-        let over = |live: &&SessionState| live.expires.is_some_and(|at| at <= now);
         let ids: Vec<String> = self
             .sessions
             .values()
-            .filter(over)
-            .map(|live| live.row.id.to_string())
+            .filter(|session| session.expires.is_some_and(|deadline| deadline <= now))
+            .map(|session| session.row.id.to_string())
             .collect();
         for id in &ids {
             self.end_session(id);
@@ -271,30 +291,28 @@ impl State {
     /// Writes a config entry, identified by its `Kind` and `Name`. Returns false when one of them
     /// is missing.
     pub fn put_config(&mut self, mut entry: Value) -> bool {
-        let part = |name: &str| {
-            entry
-                .get(name)
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-                .to_owned()
-        };
-        let key = (part("Kind"), part("Name"));
-        if key.0.is_empty() || key.1.is_empty() {
+        let kind = entry["Kind"].as_str().unwrap_or_default();
+        let name = entry["Name"].as_str().unwrap_or_default();
+        if kind.is_empty() || name.is_empty() {
             return false;
         }
-        let created = self
-            .config
-            .get(&key)
-            .map(|known| known["CreateIndex"].clone());
-        if let Some(known) = self.config.get(&key) {
-            entry["CreateIndex"] = known["CreateIndex"].clone();
-            entry["ModifyIndex"] = known["ModifyIndex"].clone();
-            if *known == entry {
+        let key = (kind.to_owned(), name.to_owned());
+
+        // The stored indexes are copied first, so that only the content is compared. A write
+        // without a change advances no index.
+        let is_new = !self.config.contains_key(&key);
+        if let Some(stored) = self.config.get(&key) {
+            entry["CreateIndex"] = stored["CreateIndex"].clone();
+            entry["ModifyIndex"] = stored["ModifyIndex"].clone();
+            if *stored == entry {
                 return true;
             }
         }
+
         let index = self.next_index();
-        entry["CreateIndex"] = created.unwrap_or_else(|| index.into());
+        if is_new {
+            entry["CreateIndex"] = index.into();
+        }
         entry["ModifyIndex"] = index.into();
         self.config_index = index;
         self.config.insert(key, entry);
@@ -303,11 +321,8 @@ impl State {
 
     /// Deletes a config entry, if it exists.
     pub fn delete_config(&mut self, kind: &str, name: &str) {
-        if self
-            .config
-            .remove(&(kind.to_owned(), name.to_owned()))
-            .is_some()
-        {
+        let removed = self.config.remove(&(kind.to_owned(), name.to_owned()));
+        if removed.is_some() {
             self.config_index = self.next_index();
         }
     }
@@ -319,9 +334,10 @@ impl State {
             name: name.to_owned(),
             payload: UserEvent::encode(payload),
             version: 1,
-            ltime: self.named,
+            ltime: self.ids_issued,
             ..UserEvent::default()
         };
+
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
@@ -331,19 +347,17 @@ impl State {
 
     /// Returns a new ID in the form of a UUID. Every run generates the same IDs.
     fn new_id(&mut self) -> String {
-        self.named += 1;
+        self.ids_issued += 1;
+
         // Spread over both halves, because otherwise consecutive events would have consecutive
         // pseudo indexes.
-        let high = self.named.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let parts = (
+        let high = self.ids_issued.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        format!(
+            "{:08x}-{:04x}-4{:03x}-8000-{:012x}",
             high >> 32,
             (high >> 16) & 0xffff,
             high & 0xfff,
-            self.named & 0xffff_ffff_ffff,
-        );
-        format!(
-            "{:08x}-{:04x}-4{:03x}-8000-{:012x}",
-            parts.0, parts.1, parts.2, parts.3
+            self.ids_issued & 0xffff_ffff_ffff,
         )
     }
 }

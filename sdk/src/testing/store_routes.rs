@@ -5,6 +5,7 @@ use callboard_proto::api::event::UserEvent;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::session::{Session, SessionCreated, SessionRequest};
 use callboard_proto::kv::VALUE_MAX;
+use callboard_proto::session::SessionRow;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -12,7 +13,8 @@ use super::request::{Call, Reply};
 use super::state::State;
 use super::store::Put;
 
-pub(super) fn answer(state: &mut State, call: &Call<'_>) -> Option<Reply> {
+/// Handles a request; none if it is for another route.
+pub(super) fn handle(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     if let Some(key) = call.after("/v1/kv/") {
         return Some(match *call.method {
             Method::PUT => kv_put(state, call, &key),
@@ -29,193 +31,246 @@ pub(super) fn answer(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     event(state, call)
 }
 
+/// Reads one key. With the parameter `keys` or `recurse`, lists those that begin with `key`.
 fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
-    let under = || state.kv.values().filter(|entry| entry.key.starts_with(key));
-    let absent = |index: u64| Reply::text(404, "").at(index).absent();
-    let listed = |is_empty: bool, rows: Reply| {
-        let index = state.prefix_index(key);
-        if is_empty {
-            absent(index)
-        } else {
-            rows.at(index)
-        }
-    };
+    let under_prefix = state.kv.values().filter(|entry| entry.key.starts_with(key));
     if call.params.has("keys") {
         let separator = call.params.filled("separator");
-        let mut keys: Vec<String> = under()
-            .map(|entry| {
-                let rest = &entry.key[key.len()..];
-                let end =
-                    separator.and_then(|separator| Some(rest.find(separator)? + separator.len()));
-                format!("{key}{}", end.map_or(rest, |end| &rest[..end]))
-            })
+        let mut names: Vec<&str> = under_prefix
+            .map(|entry| up_to_separator(&entry.key, key.len(), separator))
             .collect();
-        keys.dedup();
-        return listed(keys.is_empty(), Reply::json(&keys));
+        // The keys are sorted, so equal names are neighbors.
+        names.dedup();
+        return kv_list(&names, state.prefix_index(key));
     }
     if call.params.has("recurse") {
-        let rows: Vec<KvShown> = under().map(KvShown::of).collect();
-        return listed(rows.is_empty(), Reply::json(&rows));
+        let entries: Vec<KvShown> = under_prefix.map(KvShown::of).collect();
+        return kv_list(&entries, state.prefix_index(key));
     }
-    match state.kv.get(key) {
-        _ if key.is_empty() => Reply::text(400, "Missing key name"),
-        None => absent(state.kv_index),
-        Some(entry) if call.params.has("raw") => Reply {
+
+    if key.is_empty() {
+        return Reply::text(400, "Missing key name");
+    }
+    let Some(entry) = state.kv.get(key) else {
+        return kv_not_found(state.kv_index);
+    };
+
+    let reply = if call.params.has("raw") {
+        Reply {
             body: entry.value.to_vec(),
             ..Reply::text(200, "")
         }
-        .at(entry.modified.0),
-        Some(entry) => Reply::json(&[KvShown::of(entry)]).at(entry.modified.0),
-    }
+    } else {
+        Reply::json(&[KvShown::of(entry)])
+    };
+    reply.at(entry.modified.0)
 }
 
+/// Cuts a key after the first separator that follows its prefix.
+fn up_to_separator<'a>(key: &'a str, prefix_len: usize, separator: Option<&str>) -> &'a str {
+    if let Some(separator) = separator
+        && let Some(offset) = key[prefix_len..].find(separator)
+    {
+        return &key[..prefix_len + offset + separator.len()];
+    }
+    key
+}
+
+/// The API responds to an empty list of keys with a 404.
+fn kv_list(items: &[impl serde::Serialize], index: u64) -> Reply {
+    if items.is_empty() {
+        return kv_not_found(index);
+    }
+    Reply::json(&items).at(index)
+}
+
+fn kv_not_found(index: u64) -> Reply {
+    Reply::text(404, "").at(index).absent()
+}
+
+/// Writes a key. The body of the reply says whether the condition of the write held.
 fn kv_put(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
     if key.is_empty() {
         return Reply::text(400, "Missing key name");
     }
-    if call.body.len() > VALUE_MAX {
-        return Reply::text(
-            413,
-            format!(
-                "Request body({} bytes) too large, max size: {VALUE_MAX} bytes.",
-                call.body.len()
-            ),
-        );
+    let size = call.body.len();
+    if size > VALUE_MAX {
+        let message = format!("Request body({size} bytes) too large, max size: {VALUE_MAX} bytes.");
+        return Reply::text(413, message);
     }
-    let number = |name: &str| call.params.filled(name).map(str::parse::<u64>).transpose();
-    let (Ok(flags), Ok(cas)) = (number("flags"), number("cas")) else {
+
+    let (Ok(flags), Ok(cas)) = (number(call, "flags"), number(call, "cas")) else {
         return Reply::text(500, "flags and cas must be numbers");
     };
-    let text = |name: &str| call.params.get(name).map(str::to_owned);
     let how = Put {
         flags: flags.unwrap_or(0),
         cas,
-        acquire: text("acquire"),
-        release: text("release"),
+        acquire: call.params.get("acquire").map(str::to_owned),
+        release: call.params.get("release").map(str::to_owned),
     };
-    if usize::from(how.cas.is_some())
+
+    // A write has at most one condition.
+    let conditions = usize::from(how.cas.is_some())
         + usize::from(how.acquire.is_some())
-        + usize::from(how.release.is_some())
-        > 1
-    {
+        + usize::from(how.release.is_some());
+    if conditions > 1 {
         return Reply::text(400, "Conflicting flags");
     }
+
     match state.put_as(key, call.body, &how, call.now) {
-        Ok(done) => Reply::json(&done),
-        Err(text) => Reply::text(500, text),
+        Ok(is_written) => Reply::json(&is_written),
+        Err(error) => Reply::text(500, error.to_string()),
     }
 }
 
 fn kv_delete(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
-    let cas = match call.params.filled("cas").map(str::parse::<u64>).transpose() {
-        Ok(cas) => cas,
-        Err(_) => return Reply::text(400, "cas must be a number"),
+    let Ok(cas) = number(call, "cas") else {
+        return Reply::text(400, "cas must be a number");
     };
-    match (call.params.has("recurse"), cas) {
-        (true, Some(_)) => return Reply::text(400, "Conflicting flags"),
-        (true, None) => state.delete_under(key, |_| true),
-        (false, _) if key.is_empty() => return Reply::text(400, "Missing key name"),
-        (false, cas) => return Reply::json(&state.delete(key, cas)),
+
+    // Here `key` is a prefix, and an empty one deletes everything.
+    if call.params.has("recurse") {
+        if cas.is_some() {
+            return Reply::text(400, "Conflicting flags");
+        }
+        state.delete_under(key, |_| true);
+        return Reply::json(&true);
     }
-    Reply::json(&true)
+
+    if key.is_empty() {
+        return Reply::text(400, "Missing key name");
+    }
+    Reply::json(&state.delete(key, cas))
 }
 
+/// Parses a numeric parameter; none if it is missing or empty.
+fn number(call: &Call<'_>, name: &str) -> Result<Option<u64>, std::num::ParseIntError> {
+    call.params.filled(name).map(str::parse).transpose()
+}
+
+/// Handles `/v1/session/{rest}`; none for an unknown operation.
 fn session(state: &mut State, call: &Call<'_>, rest: &str) -> Option<Reply> {
-    let put = *call.method == Method::PUT;
-    let shown = |state: &State, wanted: &dyn Fn(&str, &str) -> bool| {
-        let rows = state
-            .sessions()
-            .filter(|row| wanted(&row.id, row.node.as_str()));
-        Reply::json(&rows.map(Session::of).collect::<Vec<_>>()).at(state.sessions_index)
-    };
-    let (verb, name) = rest.split_once('/').unwrap_or((rest, ""));
-    Some(match (put, verb) {
-        (true, "create") => {
-            let body = if call.body.is_empty() {
-                b"{}"
-            } else {
-                call.body
-            };
-            match from_slice::<SessionRequest>(body, Unknown::Refuse) {
-                Err(error) => Reply::text(400, error.to_string()),
-                Ok(request) => match state.open_session(request, call.now) {
-                    Err(error) => Reply::text(500, error.to_string()),
-                    Ok(id) => Reply::json(&SessionCreated { id }),
-                },
-            }
+    // The argument is the ID of a session, or the name of a node.
+    let (operation, argument) = rest.split_once('/').unwrap_or((rest, ""));
+    if *call.method == Method::PUT {
+        return session_write(state, call, operation, argument);
+    }
+
+    Some(match operation {
+        "info" if state.sessions.contains_key(argument) => {
+            list_sessions(state, |row| *row.id == *argument)
         }
-        (true, "renew") => match state.renew(name, call.now) {
-            Some(session) => Reply::json(&[session]),
-            None => Reply::text(404, format!("Session id '{name}' not found")),
-        },
-        (true, "destroy") if name.is_empty() => Reply::text(400, "Missing session"),
-        (true, "destroy") => {
-            state.end_session(name);
-            Reply::json(&true)
-        }
-        (false, "info") => {
-            let reply = shown(state, &|id, _| id == name);
-            if state.sessions.contains_key(name) {
-                reply
-            } else {
-                reply.absent()
-            }
-        }
-        (false, "node") => shown(state, &|_, node| node == name),
-        (false, "list") => shown(state, &|_, _| true),
+        "info" => list_sessions(state, |row| *row.id == *argument).absent(),
+        "node" => list_sessions(state, |row| row.node.as_str() == argument),
+        "list" => list_sessions(state, |_| true),
         _ => return None,
     })
 }
 
+fn session_write(state: &mut State, call: &Call<'_>, operation: &str, id: &str) -> Option<Reply> {
+    Some(match operation {
+        "create" => create_session(state, call),
+        "renew" => match state.renew(id, call.now) {
+            Some(session) => Reply::json(&[session]),
+            None => Reply::text(404, format!("Session id '{id}' not found")),
+        },
+        "destroy" if id.is_empty() => Reply::text(400, "Missing session"),
+        "destroy" => {
+            state.end_session(id);
+            Reply::json(&true)
+        }
+        _ => return None,
+    })
+}
+
+fn create_session(state: &mut State, call: &Call<'_>) -> Reply {
+    // Every field has a default, so the body is optional.
+    let body = if call.body.is_empty() {
+        b"{}"
+    } else {
+        call.body
+    };
+    let request: SessionRequest = match from_slice(body, Unknown::Refuse) {
+        Ok(request) => request,
+        Err(error) => return Reply::text(400, error.to_string()),
+    };
+
+    match state.open_session(request, call.now) {
+        Ok(id) => Reply::json(&SessionCreated { id }),
+        Err(error) => Reply::text(500, error.to_string()),
+    }
+}
+
+fn list_sessions(state: &State, wanted: impl Fn(&SessionRow) -> bool) -> Reply {
+    let rows = state.sessions().filter(|row| wanted(row));
+    let sessions: Vec<_> = rows.map(Session::of).collect();
+    Reply::json(&sessions).at(state.sessions_index)
+}
+
+/// Handles `/v1/config[/KIND[/NAME]]`; none if the method does not fit the path.
 fn config(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     let rest = call.after("/v1/config")?;
     let rest = rest.strip_prefix('/').unwrap_or(&rest);
     let (kind, name) = rest.split_once('/').unwrap_or((rest, ""));
+
     Some(match *call.method {
-        Method::PUT if rest.is_empty() => match serde_json::from_slice::<Value>(call.body) {
-            Err(error) => Reply::text(400, format!("Request decoding failed: {error}")),
-            Ok(entry) => match state.put_config(entry) {
-                true => Reply::json(&true),
-                false => Reply::text(400, "Request decoding failed: an entry needs Kind and Name"),
-            },
-        },
+        // A write has its kind and name in the body.
+        Method::PUT if rest.is_empty() => config_put(state, call.body),
         Method::DELETE if !name.is_empty() => {
             state.delete_config(kind, name);
             Reply::json(&json!({}))
         }
-        Method::GET if kind.is_empty() => {
-            Reply::text(404, "Must provide either a kind or both kind and name")
-        }
-        Method::GET if name.is_empty() => {
-            let entries = state
-                .config
-                .iter()
-                .filter(|((known, _), _)| known == kind)
-                .map(|(_, entry)| entry);
-            Reply::json(&entries.collect::<Vec<_>>()).at(state.config_index)
-        }
-        Method::GET => match state.config.get(&(kind.to_owned(), name.to_owned())) {
-            Some(entry) => {
-                Reply::json(entry).at(entry["ModifyIndex"].as_u64().unwrap_or(state.config_index))
-            }
-            None => Reply::text(
-                404,
-                format!("Config entry not found for {kind:?} / {name:?}"),
-            )
-            .at(state.config_index)
-            .absent(),
-        },
+        Method::GET => config_read(state, kind, name),
         _ => return None,
     })
 }
 
+fn config_put(state: &mut State, body: &[u8]) -> Reply {
+    let entry: Value = match serde_json::from_slice(body) {
+        Ok(entry) => entry,
+        Err(error) => return Reply::text(400, format!("Request decoding failed: {error}")),
+    };
+
+    if state.put_config(entry) {
+        Reply::json(&true)
+    } else {
+        Reply::text(400, "Request decoding failed: an entry needs Kind and Name")
+    }
+}
+
+/// Reads one config entry, or all entries of a kind if `name` is empty.
+fn config_read(state: &State, kind: &str, name: &str) -> Reply {
+    if kind.is_empty() {
+        return Reply::text(404, "Must provide either a kind or both kind and name");
+    }
+
+    if name.is_empty() {
+        let entries: Vec<_> = state
+            .config
+            .iter()
+            .filter(|((entry_kind, _), _)| entry_kind == kind)
+            .map(|(_, entry)| entry)
+            .collect();
+        return Reply::json(&entries).at(state.config_index);
+    }
+
+    // The 404 has an index too, so that a client can wait for the entry to appear.
+    let Some(entry) = state.config.get(&(kind.to_owned(), name.to_owned())) else {
+        let message = format!("Config entry not found for {kind:?} / {name:?}");
+        return Reply::text(404, message).at(state.config_index).absent();
+    };
+    Reply::json(entry).at(entry["ModifyIndex"].as_u64().unwrap_or(state.config_index))
+}
+
+/// Fires or lists events; none if the request is for another route.
 fn event(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     if let Some(name) = call.after("/v1/event/fire/") {
-        return Some(match name.is_empty() {
-            true => Reply::text(400, "Missing name"),
-            false => Reply::json(&state.fire(&name, call.body)),
-        });
+        if name.is_empty() {
+            return Some(Reply::text(400, "Missing name"));
+        }
+        return Some(Reply::json(&state.fire(&name, call.body)));
     }
+
     if call.path != "/v1/event/list" {
         return None;
     }
@@ -225,9 +280,11 @@ fn event(state: &mut State, call: &Call<'_>) -> Option<Reply> {
         .iter()
         .filter(|event| name.is_none_or(|name| event.name == name))
         .collect();
+
+    // The index is derived from the ID of the last event, so it does not grow.
     let index = events.last().map_or(1, |event| event.list_index().0);
     Some(Reply {
-        pseudo: true,
+        has_pseudo_index: true,
         ..Reply::json(&events).at(index)
     })
 }
