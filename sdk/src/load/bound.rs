@@ -67,13 +67,11 @@ mod tests {
         let response = |status: u16, headers: &[&HeaderName]| {
             let mut response = Response::new(());
             *response.status_mut() = StatusCode::from_u16(status).unwrap();
-            headers.iter().for_each(|name| {
-                drop(
-                    response
-                        .headers_mut()
-                        .insert(*name, HeaderValue::from(1u32)),
-                )
-            });
+            for name in headers {
+                response
+                    .headers_mut()
+                    .insert(*name, HeaderValue::from(1u32));
+            }
             response
         };
         assert!(is_refusal(&response(503, &[&BOUND_HEADER, &LOAD_HEADER])));

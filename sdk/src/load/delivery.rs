@@ -58,12 +58,11 @@ impl Undelivered {
             Self::Overloaded => "overloaded; paired",
             Self::Closing => "closing; paired",
         };
-        response
-            .headers_mut()
-            .insert(&UNDELIVERED_HEADER, HeaderValue::from_static(value));
-        response
-            .headers_mut()
-            .append(LOAD_HEADER, HeaderValue::from_static(UNDELIVERED_LINE));
+        let headers = response.headers_mut();
+        headers.insert(&UNDELIVERED_HEADER, HeaderValue::from_static(value));
+        headers.append(LOAD_HEADER, HeaderValue::from_static(UNDELIVERED_LINE));
+
+        // By the extension, `report` tells this mark from one that the application passed on.
         response.extensions_mut().insert(self);
     }
 
@@ -76,12 +75,16 @@ impl Undelivered {
             || headers
                 .get("grpc-status")
                 .is_some_and(|status| status != "0");
+
         let mut parts = value.to_str().ok()?.split(';').map(str::trim);
         let reason = match parts.next()? {
             "unreachable" => Self::Unreachable,
             "closing" => Self::Closing,
             _ => Self::Overloaded,
         };
+
+        // A paired mark without its line comes from an earlier hop: the server in between has seen
+        // the request.
         let is_of_this_hop =
             parts.all(|parameter| parameter != PAIRED) || has_line(headers, UNDELIVERED_LINE);
         (is_error && is_of_this_hop).then_some(reason)
@@ -144,23 +147,26 @@ pub(crate) fn end_hop<B>(response: &mut Response<B>) -> Option<Load> {
         // The server may be a service in this process.
         response.extensions_mut().remove::<Undelivered>();
     }
+
     let headers = response.headers_mut();
-    has_header(headers, &LOAD_HEADER)
-        .then(|| super::header::read(&headers.remove(&LOAD_HEADER)?))
-        .flatten()
+    if !has_header(headers, &LOAD_HEADER) {
+        return None;
+    }
+    super::header::read(&headers.remove(&LOAD_HEADER)?)
 }
 
 /// Returns whether `callboard-load` has a line. An intermediary may have joined the lines with
 /// commas.
 #[inline]
 fn has_line(headers: &HeaderMap, wanted: &str) -> bool {
-    let lines = || {
-        headers
-            .get_all(&LOAD_HEADER)
-            .into_iter()
-            .flat_map(|line| line.as_bytes().split(|&b| b == b','))
-    };
-    has_header(headers, &LOAD_HEADER) && lines().any(|line| line.trim_ascii() == wanted.as_bytes())
+    if !has_header(headers, &LOAD_HEADER) {
+        return false;
+    }
+    headers
+        .get_all(&LOAD_HEADER)
+        .into_iter()
+        .flat_map(|value| value.as_bytes().split(|&byte| byte == b','))
+        .any(|line| line.trim_ascii() == wanted.as_bytes())
 }
 
 #[cfg(test)]

@@ -33,10 +33,10 @@ pub fn read(value: &HeaderValue) -> Option<Load> {
 
 /// Parses a number of digits only, without a sign.
 pub(super) fn digits(text: &str) -> Option<u32> {
-    text.bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then(|| text.parse().ok())
-        .flatten()
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    text.parse().ok()
 }
 
 #[cfg(test)]

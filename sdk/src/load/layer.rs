@@ -67,24 +67,27 @@ where
         self.inner.poll_ready(cx)
     }
 
+    /// Counts a request until its response body ends, or refuses it if its bound is reached.
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let reporter = self.reporter.clone();
+
         // Removed, because it is meant for this server and not for those that it calls.
         let bound = request
             .headers_mut()
             .remove(&BOUND_HEADER)
             .as_ref()
             .and_then(read_bound);
-        let begun = match bound {
-            None => Ok(reporter.begin()),
-            Some(bound) => reporter.begin_within(bound).ok_or(bound),
+        let mut serving = match bound {
+            None => reporter.begin(),
+            Some(bound) => match reporter.begin_within(bound) {
+                Some(serving) => serving,
+                None => return Box::pin(async move { Ok(refusal(reporter.load(), bound)) }),
+            },
         };
-        let mut serving = match begun {
-            Ok(serving) => serving,
-            Err(bound) => return Box::pin(async move { Ok(refusal(reporter.load(), bound)) }),
-        };
+
         let pending = self.inner.call(request);
         Box::pin(async move {
+            // Failures are often fast, so they must not count for the latency.
             let mut response = match pending.await {
                 Ok(response) => response,
                 Err(error) => {
@@ -95,13 +98,12 @@ where
             if response.status().is_server_error() {
                 serving.fail();
             }
-            let load = reporter.load();
+
             // This request will have ended when the caller reads the header.
-            let load = Load {
-                in_flight: load.in_flight.saturating_sub(1),
-                ..load
-            };
+            let mut load = reporter.load();
+            load.in_flight = load.in_flight.saturating_sub(1);
             report(&mut response, load);
+
             Ok(response.map(|inner| ReportedBody {
                 inner: Some(inner),
                 _serving: Some(serving),

@@ -13,6 +13,13 @@ pub const PACKET_LEN: usize = 24;
 
 const MAGIC: [u8; 4] = *b"CBLD";
 const VERSION: u8 = 1;
+const KIND_REQUEST: u8 = 0;
+const KIND_REPLY: u8 = 1;
+/// What a request has in the place of the load.
+const PADDING: Load = Load {
+    in_flight: 0,
+    latency: 0,
+};
 
 /// A parsed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,16 +43,10 @@ impl Packet {
     #[must_use]
     pub fn bytes(self) -> [u8; PACKET_LEN] {
         let (kind, nonce, load) = match self {
-            Self::Ask { nonce } => (
-                0,
-                nonce,
-                Load {
-                    in_flight: 0,
-                    latency: 0,
-                },
-            ),
-            Self::Reply { nonce, load } => (1, nonce, load),
+            Self::Ask { nonce } => (KIND_REQUEST, nonce, PADDING),
+            Self::Reply { nonce, load } => (KIND_REPLY, nonce, load),
         };
+
         let mut bytes = [0; PACKET_LEN];
         bytes[..4].copy_from_slice(&MAGIC);
         bytes[4..6].copy_from_slice(&[VERSION, kind]);
@@ -63,24 +64,22 @@ impl Packet {
         let (nonce, rest) = rest.split_first_chunk::<8>()?;
         let (in_flight, latency) = rest.split_first_chunk::<4>()?;
         let latency: &[u8; 4] = latency.try_into().ok()?;
+
+        let [magic @ .., version, kind, 0, 0] = *head else {
+            return None;
+        };
+        if magic != MAGIC || version != VERSION {
+            return None;
+        }
+
         let nonce = u64::from_be_bytes(*nonce);
         let load = Load {
             in_flight: u32::from_be_bytes(*in_flight),
             latency: u32::from_be_bytes(*latency),
         };
-        if head[..4] != MAGIC || head[4] != VERSION || head[6..] != [0, 0] {
-            return None;
-        }
-        match head[5] {
-            0 if load
-                == (Load {
-                    in_flight: 0,
-                    latency: 0,
-                }) =>
-            {
-                Some(Self::Ask { nonce })
-            }
-            1 => Some(Self::Reply { nonce, load }),
+        match kind {
+            KIND_REQUEST if load == PADDING => Some(Self::Ask { nonce }),
+            KIND_REPLY => Some(Self::Reply { nonce, load }),
             _ => None,
         }
     }

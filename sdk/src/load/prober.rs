@@ -24,12 +24,12 @@ use crate::balance::{Balancer, Policy, ProbeTargets};
 use crate::catalog::Member;
 use crate::endpoint::{Load, ProbePool};
 
-/// Maximum number of pending probes. The lowest bits of a nonce are the probe's position.
+/// Maximum number of pending probes. The lowest bits of a nonce are the index of the probe's slot.
 const OUTSTANDING_MAX: usize = 64;
 /// The interval between two rounds while there are calls.
-const ROUND: Duration = Duration::from_millis(1);
+const ROUND_INTERVAL: Duration = Duration::from_millis(1);
 /// The interval between two checks for new endpoints while there are no calls.
-const REST: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of unanswered probes in a row after which an endpoint counts as silent.
 const UNANSWERED_MAX: u32 = 3;
 
@@ -57,19 +57,21 @@ pub struct Prober {
     settings: ProberSettings,
     budget: Arc<ProbeBudget>,
     schedule: Schedule,
+    /// For IPv4 and IPv6, each opened with its first probe.
     sockets: [Option<UdpSocket>; 2],
-    waiting: Vec<Option<Waiting>>,
+    slots: Vec<Option<PendingProbe>>,
+    /// The unanswered probes in a row, by the endpoint's position in the snapshot.
     unanswered: HashMap<usize, u32>,
 }
 
 /// A pending probe.
 #[derive(Debug)]
-struct Waiting {
+struct PendingProbe {
     nonce: u64,
     to: SocketAddr,
     position: usize,
     member: Arc<Member>,
-    until: Instant,
+    deadline: Instant,
 }
 
 impl Prober {
@@ -88,6 +90,7 @@ impl Prober {
         if !replies.employ() {
             return None;
         }
+
         Some(Self {
             balancer,
             replies,
@@ -95,7 +98,7 @@ impl Prober {
             budget,
             schedule: Schedule::new(probes),
             sockets: [None, None],
-            waiting: (0..OUTSTANDING_MAX).map(|_| None).collect(),
+            slots: (0..OUTSTANDING_MAX).map(|_| None).collect(),
             unanswered: HashMap::new(),
         })
     }
@@ -106,16 +109,20 @@ impl Prober {
         let mut generation = None;
         loop {
             let snapshot = self.balancer.snapshot();
-            if generation.replace(snapshot.generation()) != Some(snapshot.generation()) {
+            if generation != Some(snapshot.generation()) {
+                generation = Some(snapshot.generation());
                 targets = self.balancer.targets();
                 // The positions belong to other endpoints now.
                 self.unanswered.clear();
             }
+
             let idle = match &targets {
                 None => true,
                 Some(targets) => self.round(targets).await,
             };
-            let pause = if idle { REST } else { ROUND };
+
+            // An idle prober is woken by the next pick, and otherwise only looks for new endpoints.
+            let pause = if idle { IDLE_INTERVAL } else { ROUND_INTERVAL };
             tokio::select! {
                 () = self.replies.woken(), if idle => {}
                 () = readable(&self.sockets) => self.receive(),
@@ -127,6 +134,7 @@ impl Prober {
     /// Sends the probes that are due; returns whether none is due or pending.
     async fn round(&mut self, targets: &ProbeTargets) -> bool {
         self.expire();
+
         let picks = self.replies.picks();
         let noted = self.replies.noted();
         let due = self.schedule.due(picks, noted);
@@ -137,39 +145,50 @@ impl Prober {
             }
         }
         self.schedule.sent(granted, picks, noted);
-        granted == due && self.waiting.iter().all(Option::is_none) && self.replies.sleep(picks)
+
+        let has_pending = self.slots.iter().any(Option::is_some);
+        if granted != due || has_pending {
+            return false;
+        }
+        // Returns false if there have been more picks meanwhile.
+        self.replies.sleep(picks)
     }
 
+    /// Probes the endpoint at `position`. Does nothing if a probe of it is pending, all slots are
+    /// taken, or the endpoint has no IP address.
     async fn send_probe(&mut self, targets: &ProbeTargets, position: usize, port: u16) {
-        let is_pending = self
-            .waiting
-            .iter()
-            .flatten()
-            .any(|waiting| waiting.position == position);
-        let Some(slot_index) = self.waiting.iter().position(Option::is_none) else {
+        let mut pending = self.slots.iter().flatten();
+        if pending.any(|probe| probe.position == position) {
+            return;
+        }
+        let Some(slot_index) = self.slots.iter().position(Option::is_none) else {
             return;
         };
-        let Some(member) = targets.snapshot().member(position).filter(|_| !is_pending) else {
+        let Some(member) = targets.snapshot().member(position) else {
             return;
         };
         let Some(host) = member.endpoint().socket() else {
             return;
         };
+
+        // The nonce is random but for its lowest bits, by which a reply finds its slot.
         let to = SocketAddr::new(host.ip(), port);
         let nonce =
             fastrand::u64(..) / OUTSTANDING_MAX as u64 * OUTSTANDING_MAX as u64 + slot_index as u64;
+
         let member = Arc::clone(member);
-        let until = Instant::now() + self.settings.timeout;
+        let deadline = Instant::now() + self.settings.timeout;
         if let Err(error) = self.send(nonce, to).await {
             // The probe stays pending and counts as unanswered.
             debug!(%to, %error, "could not send load probe");
         }
-        self.waiting[slot_index] = Some(Waiting {
+
+        self.slots[slot_index] = Some(PendingProbe {
             nonce,
             to,
             position,
             member,
-            until,
+            deadline,
         });
     }
 
@@ -186,13 +205,14 @@ impl Prober {
                 socket.insert(UdpSocket::bind((any, 0)).await?)
             }
         };
-        socket
-            .send_to(&Packet::Ask { nonce }.bytes(), to)
-            .await
-            .map(drop)
+
+        socket.send_to(&Packet::Ask { nonce }.bytes(), to).await?;
+        Ok(())
     }
 
+    /// Handles the replies that have arrived, without waiting for more.
     fn receive(&mut self) {
+        // One byte longer than a packet, to detect longer datagrams.
         let mut bytes = [0; PACKET_LEN + 1];
         for family in 0..self.sockets.len() {
             // Limited, so that foreign packets cannot keep the task busy.
@@ -212,43 +232,48 @@ impl Prober {
         let Some(Packet::Reply { nonce, load }) = Packet::read(bytes) else {
             return;
         };
-        let slot = &mut self.waiting[nonce as usize % OUTSTANDING_MAX];
-        let Some(waiting) = slot.take_if(|waiting| waiting.nonce == nonce && waiting.to == from)
-        else {
+
+        // A forged or outdated reply leaves the pending probe in its slot.
+        let slot = &mut self.slots[nonce as usize % OUTSTANDING_MAX];
+        let Some(probe) = slot.take_if(|probe| probe.nonce == nonce && probe.to == from) else {
             return;
         };
-        if Instant::now() > waiting.until {
-            self.record_unanswered(&waiting);
+        if Instant::now() > probe.deadline {
+            self.record_unanswered(&probe);
             return;
         }
-        self.unanswered.remove(&waiting.position);
-        let stats = waiting.member.stats();
+
+        self.unanswered.remove(&probe.position);
+        let stats = probe.member.stats();
         self.replies
-            .note(waiting.position, stats, load, stats.clock().exact());
+            .note(probe.position, stats, load, stats.clock().exact());
         self.schedule.replied();
     }
 
     fn expire(&mut self) {
         let now = Instant::now();
-        for slot_index in 0..self.waiting.len() {
-            if let Some(waiting) = self.waiting[slot_index].take_if(|waiting| now > waiting.until) {
-                self.record_unanswered(&waiting);
+        for slot_index in 0..self.slots.len() {
+            if let Some(probe) = self.slots[slot_index].take_if(|probe| now > probe.deadline) {
+                self.record_unanswered(&probe);
             }
         }
     }
 
-    fn record_unanswered(&mut self, waiting: &Waiting) {
-        let unanswered = self.unanswered.entry(waiting.position).or_default();
+    fn record_unanswered(&mut self, probe: &PendingProbe) {
+        let unanswered = self.unanswered.entry(probe.position).or_default();
         *unanswered = unanswered.saturating_add(1);
+
+        // Without an entry in the pool, a silent endpoint would never be chosen. The load that this
+        // process has measured takes the place of its reply.
         if *unanswered >= UNANSWERED_MAX {
-            let stats = waiting.member.stats();
+            let stats = probe.member.stats();
             let in_flight = u32::try_from(stats.in_flight()).unwrap_or(u32::MAX);
             let load = Load {
                 in_flight,
                 latency: stats.latency().average() as u32,
             };
             self.replies
-                .stand_in(waiting.position, stats, load, stats.clock().exact());
+                .stand_in(probe.position, stats, load, stats.clock().exact());
             self.schedule.replied();
         }
     }
@@ -262,14 +287,15 @@ impl Drop for Prober {
 
 /// Waits until one of the sockets has data.
 async fn readable(sockets: &[Option<UdpSocket>; 2]) {
-    async fn one(socket: &Option<UdpSocket>) {
+    async fn readable_if_open(socket: &Option<UdpSocket>) {
         match socket {
             Some(socket) if socket.readable().await.is_ok() => {}
             _ => std::future::pending().await,
         }
     }
+
     tokio::select! {
-        () = one(&sockets[0]) => {}
-        () = one(&sockets[1]) => {}
+        () = readable_if_open(&sockets[0]) => {}
+        () = readable_if_open(&sockets[1]) => {}
     }
 }

@@ -32,9 +32,10 @@ pub struct Serving {
     shared: Arc<Shared>,
     /// Requests in flight when it arrived, including itself.
     load: u32,
-    /// When it arrived, in microseconds of the clock.
-    begun: u64,
-    counts: bool,
+    /// When it arrived, by the reporter's clock.
+    started_us: u64,
+    /// Whether its duration is recorded.
+    is_sampled: bool,
 }
 
 impl LoadReporter {
@@ -77,9 +78,9 @@ impl LoadReporter {
         let shared = Arc::clone(&self.shared);
         Serving {
             load: before.saturating_add(1),
-            begun: shared.clock.micros(),
+            started_us: shared.clock.micros(),
             shared,
-            counts: true,
+            is_sampled: true,
         }
     }
 
@@ -88,31 +89,29 @@ impl LoadReporter {
     #[must_use]
     pub fn load(&self) -> Load {
         let in_flight = self.shared.in_flight.load(Relaxed);
-        let now = self.shared.clock.micros() / 1000;
-        Load {
-            in_flight,
-            latency: self
-                .shared
-                .samples
-                .estimate(in_flight.saturating_add(1), now),
-        }
+        let now_ms = self.shared.clock.micros() / 1000;
+
+        // The estimate is for the next request, which would be in flight too.
+        let next_load = in_flight.saturating_add(1);
+        let latency = self.shared.samples.estimate(next_load, now_ms);
+        Load { in_flight, latency }
     }
 }
 
 impl Serving {
     /// Excludes the request from the durations, because failures are often fast.
     pub fn fail(&mut self) {
-        self.counts = false;
+        self.is_sampled = false;
     }
 }
 
 impl Drop for Serving {
     fn drop(&mut self) {
         self.shared.in_flight.fetch_sub(1, Relaxed);
-        if self.counts {
-            let now = self.shared.clock.micros();
-            let took = u32::try_from(now.saturating_sub(self.begun)).unwrap_or(u32::MAX);
-            self.shared.samples.note(self.load, took, now / 1000);
+        if self.is_sampled {
+            let now_us = self.shared.clock.micros();
+            let took_us = u32::try_from(now_us.saturating_sub(self.started_us)).unwrap_or(u32::MAX);
+            self.shared.samples.note(self.load, took_us, now_us / 1000);
         }
     }
 }

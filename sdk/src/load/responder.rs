@@ -37,7 +37,7 @@ impl Responder {
         let address = socket.local_addr()?;
         let end = CancellationToken::new();
         let ended = end.clone();
-        tokio::spawn(async move { ended.run_until_cancelled(answer(socket, reporter)).await });
+        tokio::spawn(async move { ended.run_until_cancelled(respond(socket, reporter)).await });
         Ok(Self {
             address,
             _end: end.drop_guard(),
@@ -57,7 +57,7 @@ impl Responder {
     }
 }
 
-async fn answer(socket: UdpSocket, reporter: LoadReporter) {
+async fn respond(socket: UdpSocket, reporter: LoadReporter) {
     // One byte longer than a packet, to detect longer datagrams.
     let mut bytes = [0; PACKET_LEN + 1];
     loop {
@@ -69,6 +69,7 @@ async fn answer(socket: UdpSocket, reporter: LoadReporter) {
                 continue;
             }
         };
+
         let Some(Packet::Ask { nonce }) = Packet::read(&bytes[..len]) else {
             continue;
         };

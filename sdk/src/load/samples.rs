@@ -41,45 +41,55 @@ impl Default for Samples {
 }
 
 impl Samples {
-    /// Records a request that arrived as the `load`-th in flight, took `micros` and ended at `now`,
-    /// in milliseconds.
-    pub(crate) fn note(&self, load: u32, micros: u32, now: u64) {
+    /// Records a request that arrived as the `load`-th in flight, took `micros` and ended at
+    /// `now_ms`.
+    pub(crate) fn note(&self, load: u32, micros: u32, now_ms: u64) {
         let slot = self.next.fetch_add(1, Relaxed) as usize % KEPT;
-        let time = (now >> TIME_UNIT & TIME_MASK) << LOAD_BITS;
-        self.samples[slot].store(
-            u64::from(micros.max(1)) << 32 | time | u64::from(load.min(LOAD_MAX)),
-            Relaxed,
-        );
+
+        // The duration is at least 1, because a sample of 0 marks an empty slot.
+        let duration_bits = u64::from(micros.max(1)) << 32;
+        let time_bits = ((now_ms >> TIME_UNIT) & TIME_MASK) << LOAD_BITS;
+        let load_bits = u64::from(load.min(LOAD_MAX));
+        self.samples[slot].store(duration_bits | time_bits | load_bits, Relaxed);
     }
 
     /// Estimates in microseconds how long a request takes that arrives as the `load`-th in flight
-    /// at `now`; 0 when nothing is known.
-    pub(crate) fn estimate(&self, load: u32, now: u64) -> u32 {
+    /// at `now_ms`; 0 when nothing is known.
+    pub(crate) fn estimate(&self, load: u32, now_ms: u64) -> u32 {
         let load = load.clamp(1, LOAD_MAX);
+
         // Load distance in the upper bits and duration below, so that sorting orders by distance.
-        let mut near = [u64::MAX; KEPT];
+        let mut candidates = [u64::MAX; KEPT];
         let mut count = 0;
         for sample in self.samples.iter().map(|sample| sample.load(Relaxed)) {
-            let age = (now >> TIME_UNIT).wrapping_sub(sample >> LOAD_BITS) & TIME_MASK;
+            let age = (now_ms >> TIME_UNIT).wrapping_sub(sample >> LOAD_BITS) & TIME_MASK;
             if sample == 0 || age > AGE_MAX {
                 continue;
             }
-            let seen = (sample as u32 & LOAD_MAX).max(1);
-            let distance = u64::from(seen.abs_diff(load)) * 64 / u64::from(seen.max(load));
-            near[count] = distance << 32 | u64::from(scaled_to((sample >> 32) as u32, seen, load));
+
+            // The distance is relative, in 64ths of the higher load.
+            let sample_load = (sample as u32 & LOAD_MAX).max(1);
+            let distance =
+                u64::from(sample_load.abs_diff(load)) * 64 / u64::from(sample_load.max(load));
+            let micros = scaled_to((sample >> 32) as u32, sample_load, load);
+            candidates[count] = (distance << 32) | u64::from(micros);
             count += 1;
         }
         if count == 0 {
             return 0;
         }
-        let nearest = count.min(NEAREST);
-        near[..count].sort_unstable();
-        let near = &mut near[..nearest];
-        near.iter_mut()
-            .for_each(|sample| *sample &= u64::from(u32::MAX));
-        near.sort_unstable();
-        let kept = nearest - nearest / 8;
-        (near[..kept].iter().sum::<u64>() / kept as u64) as u32
+
+        // Of the nearest samples only the durations matter, so their distances are masked off.
+        candidates[..count].sort_unstable();
+        let durations = &mut candidates[..count.min(NEAREST)];
+        for duration in &mut *durations {
+            *duration &= u64::from(u32::MAX);
+        }
+
+        // Without the slowest eighth, a few outliers do not move the mean.
+        durations.sort_unstable();
+        let fastest = &durations[..durations.len() - durations.len() / 8];
+        (fastest.iter().sum::<u64>() / fastest.len() as u64) as u32
     }
 }
 
@@ -89,6 +99,7 @@ fn scaled_to(micros: u32, from: u32, to: u32) -> u32 {
     let micros = u64::from(micros);
     let from = u64::from(from);
     let to = u64::from(to);
+
     let scaled = if from > 2 * to {
         micros * 2 * to / from
     } else if to > 2 * from {
@@ -128,12 +139,16 @@ mod tests {
     #[test]
     fn old_samples_count_for_half_a_minute() {
         let samples = Samples::default();
-        (0..5).for_each(|_| samples.note(4, 10_000, 10));
+        for _ in 0..5 {
+            samples.note(4, 10_000, 10);
+        }
         assert_eq!(
             (samples.estimate(4, 29_000), samples.estimate(4, 31_000)),
             (10_000, 0)
         );
-        (0..KEPT).for_each(|_| samples.note(5, 20_000, 31_000));
+        for _ in 0..KEPT {
+            samples.note(5, 20_000, 31_000);
+        }
         assert_eq!(samples.estimate(5, 31_000), 20_000);
     }
 
@@ -144,7 +159,9 @@ mod tests {
             load in 4u32..8,
         ) {
             let samples = Samples::default();
-            seen.iter().for_each(|(load, micros)| samples.note(*load, *micros, 5));
+            for (load, micros) in &seen {
+                samples.note(*load, *micros, 5);
+            }
             let estimate = samples.estimate(load, 5);
             let kept = &seen[seen.len().saturating_sub(KEPT)..];
             let scaled_to: Vec<u32> = kept.iter().map(|(from, micros)| scaled_to(*micros, *from, load)).collect();

@@ -20,7 +20,7 @@ pub struct Schedule {
     picks: u64,
     replies: u64,
     /// The number of recorded loads that were replies to this prober's probes.
-    own: u64,
+    probe_replies: u64,
 }
 
 impl Schedule {
@@ -32,7 +32,7 @@ impl Schedule {
             unsent: 0.0,
             picks: 0,
             replies: 0,
-            own: 0,
+            probe_replies: 0,
         }
     }
 
@@ -47,17 +47,20 @@ impl Schedule {
         self.unsent = self.due_exactly(picks, replies) - f64::from(count);
         self.picks = picks;
         self.replies = replies;
-        self.own = 0;
+        self.probe_replies = 0;
     }
 
     /// Records a reply to a probe.
     pub fn replied(&mut self) {
-        self.own += 1;
+        self.probe_replies += 1;
     }
 
     fn due_exactly(&self, picks: u64, replies: u64) -> f64 {
         let picks = picks.wrapping_sub(self.picks) as f64;
-        let reported = replies.wrapping_sub(self.replies).saturating_sub(self.own) as f64;
+        // Each load that came with a response saves a probe.
+        let reported = replies
+            .wrapping_sub(self.replies)
+            .saturating_sub(self.probe_replies) as f64;
         (self.unsent + picks * self.per_pick - reported).clamp(0.0, DUE_MAX)
     }
 }
@@ -66,45 +69,47 @@ impl Schedule {
 #[derive(Debug)]
 pub struct ProbeBudget {
     clock: Clock,
-    /// Microseconds between two probes.
-    every: u64,
+    /// The time between two probes at the even rate.
+    interval_us: u64,
     /// When the next probe would be due if they were sent evenly.
-    next: AtomicU64,
+    next_us: AtomicU64,
 }
 
 impl ProbeBudget {
     /// Maximum burst, in microseconds of the even rate: 20 ms.
-    const BURST: u64 = 20_000;
+    const BURST_US: u64 = 20_000;
 
     /// Builds a budget of this many probes per second, at least one.
     #[must_use]
     pub fn new(per_second: u32, clock: Clock) -> Self {
         Self {
             clock,
-            every: 1_000_000 / u64::from(per_second.clamp(1, 1_000_000)),
-            next: AtomicU64::new(0),
+            interval_us: 1_000_000 / u64::from(per_second.clamp(1, 1_000_000)),
+            next_us: AtomicU64::new(0),
         }
     }
 
     /// Takes up to `wanted` probes, and returns how many may be sent now.
     pub fn take(&self, wanted: u32) -> u32 {
-        let now = self.clock.micros();
-        let mut next = self.next.load(Relaxed);
+        let now_us = self.clock.micros();
+        let mut next_us = self.next_us.load(Relaxed);
         loop {
-            let from = next.max(now.saturating_sub(Self::BURST));
-            let fits = now.saturating_sub(from) / self.every;
-            let granted = u64::from(wanted).min(fits);
+            // Unused time is saved up for at most one burst.
+            let from_us = next_us.max(now_us.saturating_sub(Self::BURST_US));
+            let available = now_us.saturating_sub(from_us) / self.interval_us;
+            let granted = u64::from(wanted).min(available);
             if granted == 0 {
                 return 0;
             }
-            match self.next.compare_exchange_weak(
-                next,
-                from + granted * self.every,
-                Relaxed,
-                Relaxed,
-            ) {
+
+            // The prober of another service may have taken probes meanwhile.
+            let after_us = from_us + granted * self.interval_us;
+            match self
+                .next_us
+                .compare_exchange_weak(next_us, after_us, Relaxed, Relaxed)
+            {
                 Ok(_) => return granted as u32,
-                Err(newer) => next = newer,
+                Err(current_us) => next_us = current_us,
             }
         }
     }
@@ -112,8 +117,8 @@ impl ProbeBudget {
     /// Returns the time until another probe may be sent.
     #[must_use]
     pub fn pause(&self) -> Duration {
-        let due = self.next.load(Relaxed) + self.every;
-        Duration::from_micros(due.saturating_sub(self.clock.micros()))
+        let due_us = self.next_us.load(Relaxed) + self.interval_us;
+        Duration::from_micros(due_us.saturating_sub(self.clock.micros()))
     }
 }
 
@@ -128,7 +133,9 @@ mod tests {
         assert_eq!(schedule.due(2, 0), 6);
         schedule.sent(6, 2, 0);
         assert_eq!(schedule.due(2, 0), 0);
-        (0..6).for_each(|_| schedule.replied());
+        for _ in 0..6 {
+            schedule.replied();
+        }
         assert_eq!(
             schedule.due(4, 8),
             4,
