@@ -25,6 +25,8 @@ use crate::call::is_grpc;
 use crate::error::{Cause, chain};
 use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
 
+const GRPC_PERMISSION_DENIED: &str = "7";
+
 /// Yields authenticated connections, and plain ones where they are allowed. A slow handshake delays
 /// no other.
 pub(crate) struct MeshListener {
@@ -67,18 +69,21 @@ impl MeshListener {
     }
 }
 
+/// Accepts a new connection in plaintext where that is allowed, and otherwise with mutual TLS.
 async fn open(
     stream: TcpStream,
     address: SocketAddr,
     mesh: Mesh,
     plaintext: Plaintext,
 ) -> Result<Accepted, Cause> {
-    if plaintext.accepts(&stream, true).await? {
+    let is_http = true;
+    if plaintext.accepts(&stream, is_http).await? {
         return Ok(Accepted {
             peer: Peer::Anonymous(address, plaintext),
             stream: Either::Right(stream),
         });
     }
+
     let stream = mesh.authenticate(stream).await?;
     Ok(Accepted {
         peer: Peer::Authenticated(stream.peer().clone()),
@@ -94,7 +99,8 @@ impl Listener for MeshListener {
         loop {
             tokio::select! {
                 (stream, address) = self.plain.accept() => {
-                    self.handshakes.spawn(open(stream, address, self.mesh.clone(), self.plaintext.clone()));
+                    let mesh = self.mesh.clone();
+                    self.handshakes.spawn(open(stream, address, mesh, self.plaintext.clone()));
                 }
                 Some(Ok(handshake)) = self.handshakes.join_next() => match handshake {
                     Ok(accepted) => {
@@ -156,26 +162,35 @@ pub(crate) async fn enforce(
     let is_grpc = is_grpc(request.headers());
     let is_connect = request.method() == Method::CONNECT;
     request.extensions_mut().insert(ConnectInfo(peer.address()));
+
+    // Intentions do not apply to plaintext, which has no identity.
     let caller = match peer {
         Peer::Authenticated(caller) => caller,
-        Peer::Anonymous(_, plaintext) if plaintext.admit(&mut request) => {
+        Peer::Anonymous(_, plaintext) => {
+            if !plaintext.admit(&mut request) {
+                return deny(Plaintext::REFUSAL.to_owned(), is_grpc);
+            }
             return next.run(request).await;
         }
-        Peer::Anonymous(..) => return deny(Plaintext::REFUSAL.to_owned(), is_grpc),
     };
+
     let mut admission = match caller.admit(&mut request) {
         Ok(admission) => admission,
         Err(refusal) => return refuse(refusal, is_grpc),
     };
     request.extensions_mut().insert(ConnectInfo(caller.clone()));
     request.extensions_mut().insert(caller);
+
+    // A changed intention cancels the handler.
     let response = tokio::select! {
         response = next.run(request) => response,
         refusal = &mut admission => return refuse(refusal, is_grpc),
     };
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS
-        || (is_connect && response.status().is_success())
-    {
+
+    // A tunnel outlives its response, so a later denial has to close the whole connection.
+    let is_tunnel = response.status() == StatusCode::SWITCHING_PROTOCOLS
+        || (is_connect && response.status().is_success());
+    if is_tunnel {
         admission.keep_with_connection();
         return response;
     }
@@ -191,17 +206,17 @@ fn refuse(refusal: Refusal, is_grpc: bool) -> Response {
 
 fn deny(text: String, is_grpc: bool) -> Response {
     let denied = ("x-callboard-error", "denied");
-    match is_grpc {
-        // The status is PERMISSION_DENIED.
-        true => [
-            ("content-type", "application/grpc"),
-            ("grpc-status", "7"),
-            ("grpc-message", &text),
-            denied,
-        ]
-        .into_response(),
-        false => (StatusCode::FORBIDDEN, [denied], text).into_response(),
+    if !is_grpc {
+        return (StatusCode::FORBIDDEN, [denied], text).into_response();
     }
+
+    let headers = [
+        ("content-type", "application/grpc"),
+        ("grpc-status", GRPC_PERMISSION_DENIED),
+        ("grpc-message", &text),
+        denied,
+    ];
+    headers.into_response()
 }
 
 /// A response body that fails when its request is denied.

@@ -21,7 +21,7 @@ use crate::tower::FlightLayer;
 pub(super) struct Probes {
     pub(super) flight: FlightLayer,
     /// Set when the registration is confirmed.
-    pub(super) standing: Arc<OnceLock<watch::Receiver<RegistrationState>>>,
+    pub(super) registration: Arc<OnceLock<watch::Receiver<RegistrationState>>>,
 }
 
 impl Probes {
@@ -29,12 +29,13 @@ impl Probes {
         if self.flight.is_leaving() {
             return (StatusCode::SERVICE_UNAVAILABLE, "leaving\n");
         }
-        let Some(standing) = self.standing.get() else {
+
+        let Some(registration) = self.registration.get() else {
             return (StatusCode::SERVICE_UNAVAILABLE, "not registered yet\n");
         };
-        let standing = standing.borrow();
-        match standing.status {
-            _ if standing.registrations == 0 => {
+        let state = registration.borrow();
+        match state.status {
+            _ if state.registrations == 0 => {
                 (StatusCode::SERVICE_UNAVAILABLE, "not registered yet\n")
             }
             Some(CheckStatus::Critical) => (StatusCode::SERVICE_UNAVAILABLE, "critical\n"),

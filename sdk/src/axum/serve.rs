@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -54,35 +54,35 @@ const LINGER: Duration = Duration::from_secs(1);
 /// # }
 /// ```
 pub fn serve(listener: TcpListener, router: Router) -> Serve {
-    let serve = Serve::new(listener, router, |acceptor, router, stop| async move {
-        match acceptor {
-            Acceptor::Plain(listener) => {
-                let server = axum::serve(
-                    listener,
-                    router.into_make_service_with_connect_info::<SocketAddr>(),
-                );
-                Ok(server
-                    .with_graceful_shutdown(stop.cancelled_owned())
-                    .await?)
-            }
-            #[cfg(feature = "tls")]
-            Acceptor::Mesh(listener) => {
-                use axum::ServiceExt as _;
-                let service = tower_layer::Layer::layer(
-                    &axum::middleware::from_fn(enforce),
-                    router.with_state(()),
-                );
-                let server = axum::serve(
-                    listener,
-                    service.into_make_service_with_connect_info::<Peer>(),
-                );
-                Ok(server
-                    .with_graceful_shutdown(stop.cancelled_owned())
-                    .await?)
-            }
+    Serve::new(listener, router, run_axum).probes("/live", "/ready")
+}
+
+/// Runs axum's server until `stop` is cancelled and the last connection has ended.
+async fn run_axum(
+    acceptor: Acceptor,
+    router: Router,
+    stop: CancellationToken,
+) -> Result<(), Cause> {
+    let stopped = stop.cancelled_owned();
+    match acceptor {
+        Acceptor::Plain(listener) => {
+            let make_service = router.into_make_service_with_connect_info::<SocketAddr>();
+            let server = axum::serve(listener, make_service);
+            Ok(server.with_graceful_shutdown(stopped).await?)
         }
-    });
-    serve.probes("/live", "/ready")
+        #[cfg(feature = "tls")]
+        Acceptor::Mesh(listener) => {
+            use axum::ServiceExt as _;
+            use tower_layer::Layer as _;
+
+            // Wrapped around the router, because `Router::layer` would run after the routing,
+            // which has to see the normalized path.
+            let service = axum::middleware::from_fn(enforce).layer(router.with_state(()));
+            let make_service = service.into_make_service_with_connect_info::<Peer>();
+            let server = axum::serve(listener, make_service);
+            Ok(server.with_graceful_shutdown(stopped).await?)
+        }
+    }
 }
 
 /// The source of a server's connections.
@@ -222,7 +222,11 @@ impl Registering {
     /// As [`Client::register`], and [`Error::Config`] when the listener has no address. The server
     /// is stopped then.
     pub async fn start(self) -> Result<Serving, Error> {
-        let (server, client, service) = self.launch().await?;
+        let Launched {
+            server,
+            client,
+            service,
+        } = self.launch().await?;
         let registered = client.register(service).await?;
         Ok(server.with_registration(registered))
     }
@@ -233,7 +237,12 @@ impl Registering {
     /// As [`Self::start`]. A signal before the registration is confirmed is not an error: the
     /// server finishes its requests, and the instance is deregistered.
     pub async fn run_until_drained<S: Future>(self, signal: S) -> Result<Drained, Error> {
-        let (server, client, service) = self.launch().await?;
+        let Launched {
+            server,
+            client,
+            service,
+        } = self.launch().await?;
+
         let mut signal = std::pin::pin!(signal);
         let registered = tokio::select! {
             registered = client.register(service) => registered?,
@@ -244,98 +253,127 @@ impl Registering {
                 return Ok(Drained { finished, deregistered: false });
             }
         };
+
         let serving = server.with_registration(registered);
         signal.await;
         Ok(serving.drain().await)
     }
 
-    async fn launch(self) -> Result<(Server, Client, Service), Error> {
+    /// Starts to serve, and completes the service with what callers need to reach the server.
+    async fn launch(self) -> Result<Launched, Error> {
         let Self {
-            serve:
-                Serve {
-                    listener,
-                    router,
-                    probes: paths,
-                    drain,
-                    spawn,
-                    ..
-                },
+            serve,
             client,
             mut service,
         } = self;
-        let address = listener.local_addr().map_err(|error| Error::Config {
+        let address = serve.listener.local_addr().map_err(|error| Error::Config {
             setting: "listener",
             reason: format!("no local address: {error}"),
         })?;
-        let acceptor = match plain(listener) {
+
+        let acceptor = match plain(serve.listener) {
             #[cfg(feature = "tls")]
-            listener if self.serve.is_mesh => {
-                let mesh = client.mesh(service.name()).await?;
-                mesh.intentions().await?;
+            listener if serve.is_mesh => {
                 service = service.connect_native();
-                let plaintext = crate::mesh::Plaintext::new(
-                    client.declarations(),
-                    service.name(),
-                    &self.serve.exposed,
-                );
-                Acceptor::Mesh(MeshListener::new(listener, mesh, plaintext.await))
+                let name = service.name();
+                Acceptor::Mesh(mesh_listener(listener, &client, name, &serve.exposed).await?)
             }
             listener => Acceptor::Plain(listener),
         };
-        if let Some(protocol) = self.serve.protocol {
+        if let Some(protocol) = serve.protocol {
             service = service.default_meta("protocol", protocol);
         }
+
+        // An application that advertises a port responds to the load probes itself.
+        let reporter = LoadReporter::new();
+        let responder = if service.is_probed() {
+            None
+        } else {
+            respond_to_load_probes(reporter.clone(), address).await
+        };
+        if let Some(responder) = &responder {
+            service = service.probed_on(responder.port());
+        }
+
+        // The last layer is the outermost. Those that refuse requests are outside of the flight
+        // layer, because a refused request is not served.
         let in_flight = InFlight::default();
         let unsent = Unsent::default();
-        let probes = Probes {
-            flight: FlightLayer::new(in_flight.clone()),
-            standing: Arc::default(),
-        };
-        let reporter = LoadReporter::new();
-        let mut responder = None;
-        // An application that advertises a port responds to the load probes itself.
-        if !service.is_probed() {
-            match Responder::bind(reporter.clone(), (address.ip(), 0)).await {
-                Ok(bound) => (service, responder) = (service.probed_on(bound.port()), Some(bound)),
-                // Callers then know the load from the responses alone.
-                Err(error) => {
-                    tracing::warn!(
-                        %error,
-                        "could not open a port for load probes; serving without them"
-                    )
-                }
-            }
-        }
-        let mut router = router
-            .layer(axum::middleware::map_response_with_state(
-                unsent.clone(),
-                Unsent::count,
-            ))
-            .layer(probes.flight.clone())
+        let flight = FlightLayer::new(in_flight.clone());
+        let count_unsent = axum::middleware::map_response_with_state(unsent.clone(), Unsent::count);
+        let mut router = serve
+            .router
+            .layer(count_unsent)
+            .layer(flight.clone())
             .layer(InboundLayer::new())
             .layer(ReportLoadLayer::new(reporter))
             .layer(RateLimitLayer::new(client.rate_limiter(&service)?));
-        if let Some((live, ready)) = paths {
+
+        // Added after the layers, so that probes are neither counted nor refused.
+        let probes = Probes {
+            flight,
+            registration: Arc::default(),
+        };
+        if let Some((live, ready)) = serve.probes {
             router = probes.clone().add(router, &live, &ready);
         }
+
         let stop = CancellationToken::new();
-        let task = spawn(acceptor, router, stop.clone());
-        let stop = stop.drop_guard();
-        Ok((
-            Server {
-                address,
-                in_flight: in_flight.clone(),
-                unsent,
-                probes,
-                drain,
-                stop,
-                task,
-                _responder: responder,
-            },
+        let task = (serve.spawn)(acceptor, router, stop.clone());
+        let server = Server {
+            address,
+            in_flight: in_flight.clone(),
+            unsent,
+            probes,
+            drain: serve.drain,
+            stop: stop.drop_guard(),
+            task,
+            _responder: responder,
+        };
+        Ok(Launched {
+            server,
             client,
-            service.bound(address).in_flight(in_flight),
-        ))
+            service: service.bound(address).in_flight(in_flight),
+        })
     }
+}
+
+/// Obtains the identity of a service, and returns a listener that authenticates its callers.
+#[cfg(feature = "tls")]
+async fn mesh_listener(
+    listener: PlainListener,
+    client: &Client,
+    service: &str,
+    exposed: &[String],
+) -> Result<MeshListener, Error> {
+    let mesh = client.mesh(service).await?;
+    // Without the intentions, the server would refuse every request.
+    mesh.intentions().await?;
+
+    let plaintext = crate::mesh::Plaintext::new(client.declarations(), service, exposed).await;
+    Ok(MeshListener::new(listener, mesh, plaintext))
+}
+
+/// Responds to load probes on a free UDP port of the server's IP address. Returns none if no port
+/// can be opened; callers then know the load from the responses alone.
+async fn respond_to_load_probes(reporter: LoadReporter, server: SocketAddr) -> Option<Responder> {
+    match Responder::bind(reporter, (server.ip(), 0)).await {
+        Ok(responder) => Some(responder),
+        Err(error) => {
+            tracing::warn!(
+                %error,
+                "could not open a port for load probes; serving without them"
+            );
+            None
+        }
+    }
+}
+
+/// A running server, with the service that is to be registered for it.
+struct Launched {
+    server: Server,
+    client: Client,
+    service: Service,
 }
 
 /// A running server without a registration. It stops accepting when it is dropped.
@@ -352,8 +390,9 @@ struct Server {
 
 impl Server {
     fn with_registration(self, registered: Registered) -> Serving {
-        let standing: &OnceLock<_> = &self.probes.standing;
-        standing.get_or_init(|| registered.subscribe());
+        self.probes
+            .registration
+            .get_or_init(|| registered.subscribe());
         Serving {
             server: self,
             registered,
@@ -364,6 +403,8 @@ impl Server {
     /// not delay that.
     async fn finish(self) {
         drop(self.stop);
+
+        // The server's task ends only with its last connection, which a client may keep open.
         let is_idle = || self.in_flight.count() == 0 && self.unsent.is_empty();
         let stays_idle = async {
             loop {
@@ -383,6 +424,8 @@ impl Server {
             },
             () = stays_idle => {}
         }
+
+        // The application may count other work too: see `Serving::in_flight`.
         self.in_flight.idle().await;
     }
 }

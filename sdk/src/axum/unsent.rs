@@ -28,17 +28,20 @@ impl Unsent {
 }
 
 /// Lives until the connection drops the bytes.
-struct Chunk(Bytes, Unsent);
+struct Chunk {
+    bytes: Bytes,
+    unsent: Unsent,
+}
 
 impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 }
 
 impl Drop for Chunk {
     fn drop(&mut self) {
-        self.1.0.fetch_sub(1, Relaxed);
+        self.unsent.0.fetch_sub(1, Relaxed);
     }
 }
 
@@ -58,7 +61,8 @@ impl http_body::Body for CountedBody {
         Pin::new(&mut self.body).poll_frame(cx).map_ok(|frame| {
             frame.map_data(|bytes| {
                 self.unsent.0.fetch_add(1, Relaxed);
-                Bytes::from_owner(Chunk(bytes, self.unsent.clone()))
+                let unsent = self.unsent.clone();
+                Bytes::from_owner(Chunk { bytes, unsent })
             })
         })
     }

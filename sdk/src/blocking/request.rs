@@ -20,7 +20,8 @@ use crate::request::Body;
 /// ```no_run
 /// # fn example(client: &callboard::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let users = client.service("users")?;
-/// let names: Vec<String> = users.get("/users").query(&[("page", 2)]).send()?.error_for_status()?.json()?;
+/// let response = users.get("/users").query(&[("page", 2)]).send()?;
+/// let names: Vec<String> = response.error_for_status()?.json()?;
 /// # Ok(())
 /// # }
 /// ```

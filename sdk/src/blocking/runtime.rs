@@ -18,6 +18,9 @@ use crate::error::Error;
 /// `main`.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
+/// How often a future is polled without a wakeup while it blocks the thread of another runtime.
+const NESTED_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// An async client with its runtime. Dropping it shuts both down.
 #[derive(Debug)]
 pub(super) struct Runtime {
@@ -30,32 +33,35 @@ pub(super) struct Runtime {
 }
 
 impl Runtime {
+    /// Builds the client, and starts the thread that runs its tasks.
     pub(super) fn start(settings: ClientBuilder) -> Result<Self, Error> {
-        let failed = |error| Error::Config {
-            setting: "runtime",
-            reason: format!("could not be started: {error}"),
-        };
+        // The runtime below has its own thread, so the watches need no other.
         let client = settings.watch_thread(false).build()?;
-        let end = CancellationToken::new();
         let runtime = Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(failed)?;
-        let (running, ended) = mpsc::channel();
+            .map_err(start_failed)?;
         let handle = runtime.handle().clone();
-        let closing = client.clone();
-        let ending = end.clone();
+
+        // Nothing is sent on the channel: dropping the sender reports the end of the shutdown.
+        let (running, ended) = mpsc::channel();
+        let end = CancellationToken::new();
+        let thread_client = client.clone();
+        let thread_end = end.clone();
         let thread = thread::Builder::new()
             .name("callboard".into())
             .spawn(move || {
-                runtime.block_on(ending.cancelled());
-                runtime.block_on(closing.shutdown());
+                // The client's tasks run while the thread waits here.
+                runtime.block_on(thread_end.cancelled());
+                runtime.block_on(thread_client.shutdown());
                 drop(running);
-            });
+            })
+            .map_err(start_failed)?;
+
         Ok(Self {
             client,
             handle,
-            thread: thread.map_err(failed)?.thread().id(),
+            thread: thread.thread().id(),
             end,
             ended: Mutex::new(ended),
         })
@@ -74,16 +80,19 @@ impl Runtime {
             thread.id() != self.thread,
             "a blocking client cannot be used in its own checks and decoders"
         );
+
+        // Checked before this runtime is entered, which would make it the current one.
         let is_nested = Handle::try_current().is_ok();
         let _entered = self.handle.enter();
         let waker = Waker::from(Arc::new(Unpark(thread)));
+
         // The budget of a surrounding task is never renewed while this blocks it.
         let mut future = pin!(tokio::task::coop::unconstrained(future));
         loop {
             match future.as_mut().poll(&mut Context::from_waker(&waker)) {
                 Poll::Ready(output) => return output,
                 // `yield_now` leaves its wakeup to the scheduler of this thread, which is blocked.
-                Poll::Pending if is_nested => thread::park_timeout(Duration::from_millis(5)),
+                Poll::Pending if is_nested => thread::park_timeout(NESTED_POLL_INTERVAL),
                 Poll::Pending => thread::park(),
             }
         }
@@ -104,6 +113,13 @@ impl Drop for Runtime {
         self.end.cancel();
         // After the timeout, the shutdown continues in the background.
         let _ = self.ended.get_mut().recv_timeout(SHUTDOWN_WAIT);
+    }
+}
+
+fn start_failed(error: std::io::Error) -> Error {
+    Error::Config {
+        setting: "runtime",
+        reason: format!("could not be started: {error}"),
     }
 }
 

@@ -112,6 +112,7 @@ impl tower_service::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
+        // The future must not borrow the connector.
         let Self {
             shared,
             removed_grace,
@@ -123,17 +124,17 @@ impl tower_service::Service<Uri> for Connector {
                 reason: format!("{host:?} is not a service; expected NAME or NAME.service.consul"),
             })?;
             let balancer = shared.directory.balancer(service)?;
+
             let connector = call::Connector::with(
                 balancer,
                 shared.settings.clone(),
                 Arc::clone(&shared.budget),
             );
-            Ok(HttpStream(TokioIo::new(
-                connector
-                    .removed_grace(removed_grace)
-                    .connect(&PickRequest::any())
-                    .await?,
-            )))
+            let stream = connector
+                .removed_grace(removed_grace)
+                .connect(&PickRequest::any())
+                .await?;
+            Ok(HttpStream(TokioIo::new(stream)))
         })
     }
 }

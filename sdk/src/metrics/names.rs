@@ -45,6 +45,7 @@ pub fn describe() {
         "attempts that timed out or were cancelled before their response"
     );
     describe_counter!(TRIES_FAILED, "attempts without a response");
+
     describe_counter!(CALLS, "calls started");
     describe_counter!(CALLS_FAILED, "calls without a response");
     describe_counter!(
@@ -60,6 +61,7 @@ pub fn describe() {
         Unit::Seconds,
         "time until a call had its response headers or failed"
     );
+
     describe_gauge!(IN_FLIGHT, "calls in flight");
     describe_gauge!(ENDPOINTS, "endpoints of a service by state");
     describe_gauge!(

@@ -83,20 +83,24 @@ impl Reporter {
             let policy = balancer.policy().name();
             gauge!(SNAPSHOT_AGE, "service" => Arc::clone(&service), "policy" => policy)
                 .set(balancer.age().as_secs_f64());
+
+            // Balancers of one watch share its endpoints, which must be counted once.
             let watch = Arc::as_ptr(snapshot.ejections()).addr();
             if watches.insert(watch) {
                 *in_flight.entry(service).or_default() += self.report_watch(watch, &snapshot);
             }
         }
         self.services.retain(|watch, _| watches.contains(watch));
+
+        // Set last, because the two watches of a service in the mesh share this gauge.
         for (service, calls) in in_flight {
             gauge!(IN_FLIGHT, "service" => service).set(calls);
         }
     }
 
-    /// Returns the number of calls in flight.
+    /// Reports the endpoints of one watch. Returns the number of calls in flight.
     fn report_watch(&mut self, watch: usize, snapshot: &Snapshot) -> f64 {
-        let service = Arc::clone(snapshot.service());
+        let name = snapshot.service();
         let healthy = snapshot.eligible_len() as usize;
         let states = [
             ("healthy", healthy),
@@ -104,92 +108,104 @@ impl Reporter {
             ("aside", snapshot.ejected_len()),
         ];
         for (state, count) in states {
-            gauge!(ENDPOINTS, "service" => Arc::clone(&service), "state" => state)
-                .set(count as f64);
+            gauge!(ENDPOINTS, "service" => Arc::clone(name), "state" => state).set(count as f64);
         }
-        let listed: HashSet<EndpointKey> = snapshot
-            .members()
-            .iter()
-            .map(|member| member.stats().key())
-            .collect();
-        let of_service = self.services.entry(watch).or_default();
-        of_service.state = Arc::downgrade(snapshot.ejections());
-        let ejections = counter!(EJECTIONS, "service" => Arc::clone(&service));
-        add(
-            &ejections,
-            &mut of_service.ejections,
-            snapshot.ejections().ejections(),
-        );
-        let reported = &mut of_service.endpoints;
-        for member in snapshot.members() {
-            reported
-                .entry(member.stats().key())
-                .or_insert_with(|| Reported::new(member.stats()));
-        }
-        let picks = counter!(PICKS, "service" => Arc::clone(&service));
-        let abandoned = counter!(ABANDONED, "service" => Arc::clone(&service));
-        let failures = counter!(OUTCOMES_FAILED, "service" => Arc::clone(&service));
-        let unanswered = counter!(UNANSWERED, "service" => Arc::clone(&service));
-        let mut in_flight = 0;
-        reported.retain(|key, reported| {
-            // Read first, so that a call which ends now is reported next time.
-            let now_in_flight = reported.stats.in_flight();
-            add(&picks, &mut reported.picks, reported.stats.calls());
-            add(
-                &abandoned,
-                &mut reported.abandoned,
-                reported.stats.abandoned(),
-            );
-            add(&failures, &mut reported.failures, reported.stats.failures());
-            add(
-                &unanswered,
-                &mut reported.unanswered,
-                reported.stats.unanswered(),
-            );
-            in_flight += now_in_flight;
-            now_in_flight > 0 || listed.contains(key)
-        });
-        in_flight as f64
-    }
-}
 
-impl Reporter {
+        let service = self.services.entry(watch).or_default();
+        service.state = Arc::downgrade(snapshot.ejections());
+        let ejections = counter!(EJECTIONS, "service" => Arc::clone(name));
+        let ejections_total = snapshot.ejections().ejections();
+        add(&ejections, &mut service.ejections, ejections_total);
+
+        service.report_endpoints(snapshot)
+    }
+
     /// Reports the calls since the last report to the recorder of this thread. Counters that were
     /// passed once are remembered and reported each time, while another owner uses them.
     pub fn report_calls(&mut self, calls: impl IntoIterator<Item = ServiceCallStats>) {
-        for given in calls {
-            if !self
+        for source in calls {
+            let is_tracked = self
                 .calls
                 .iter()
-                .any(|(known, _)| Arc::ptr_eq(&known.stats, &given.stats))
-            {
-                self.calls.push((given, CallCounts::default()));
+                .any(|(tracked, _)| Arc::ptr_eq(&tracked.stats, &source.stats));
+            if !is_tracked {
+                self.calls.push((source, CallCounts::default()));
             }
         }
-        self.calls.retain_mut(|(of, reported)| {
-            // Read first, so that later calls are reported next time.
-            let used = Arc::strong_count(&of.stats) > 1;
-            let now = of.stats.counts();
-            for (name, more) in [
-                (CALLS, now.calls - reported.calls),
-                (HEDGES, now.hedges - reported.hedges),
-                (HEDGES_WON, now.hedges_won - reported.hedges_won),
-            ] {
-                counter!(name, "service" => Arc::clone(&of.service), "policy" => of.policy).increment(more);
-            }
-            for reason in Reason::ALL {
-                let more = now.failed(reason) - reported.failed(reason);
-                let service = Arc::clone(&of.service);
-                counter!(CALLS_FAILED, "service" => service, "policy" => of.policy, "reason" => reason.as_str())
-                    .increment(more);
-            }
-            for (position, class) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().enumerate() {
-                counter!(RESPONSES, "service" => Arc::clone(&of.service), "policy" => of.policy, "class" => class)
-                    .increment(now.responses()[position] - reported.responses()[position]);
-            }
-            *reported = now;
-            used
+
+        self.calls.retain_mut(|(source, reported)| {
+            // Read before the counts, so that later calls are reported next time.
+            let is_in_use = Arc::strong_count(&source.stats) > 1;
+            let current = source.stats.counts();
+            add_call_counts(source, reported, &current);
+            *reported = current;
+            is_in_use
         });
+    }
+}
+
+/// Adds the growth from `before` to `now` to the counters of a service and its policy.
+fn add_call_counts(source: &ServiceCallStats, before: &CallCounts, now: &CallCounts) {
+    let service = || Arc::clone(&source.service);
+    let policy = source.policy;
+
+    for (name, growth) in [
+        (CALLS, now.calls - before.calls),
+        (HEDGES, now.hedges - before.hedges),
+        (HEDGES_WON, now.hedges_won - before.hedges_won),
+    ] {
+        counter!(name, "service" => service(), "policy" => policy).increment(growth);
+    }
+
+    for reason in Reason::ALL {
+        let growth = now.failed(reason) - before.failed(reason);
+        let reason = reason.as_str();
+        counter!(CALLS_FAILED, "service" => service(), "policy" => policy, "reason" => reason)
+            .increment(growth);
+    }
+
+    for (position, class) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().enumerate() {
+        let growth = now.responses()[position] - before.responses()[position];
+        counter!(RESPONSES, "service" => service(), "policy" => policy, "class" => class)
+            .increment(growth);
+    }
+}
+
+impl Service {
+    /// Adds the growth of each endpoint's statistics to the counters of the service. Returns the
+    /// number of calls in flight.
+    fn report_endpoints(&mut self, snapshot: &Snapshot) -> f64 {
+        let mut listed = HashSet::with_capacity(snapshot.members().len());
+        for member in snapshot.members() {
+            let key = member.stats().key();
+            listed.insert(key);
+            self.endpoints
+                .entry(key)
+                .or_insert_with(|| Reported::new(member.stats()));
+        }
+
+        let name = snapshot.service();
+        let picks = counter!(PICKS, "service" => Arc::clone(name));
+        let abandoned = counter!(ABANDONED, "service" => Arc::clone(name));
+        let failures = counter!(OUTCOMES_FAILED, "service" => Arc::clone(name));
+        let unanswered = counter!(UNANSWERED, "service" => Arc::clone(name));
+
+        let mut total_in_flight = 0;
+        self.endpoints.retain(|key, reported| {
+            // Read first, so that a call which ends now is reported next time.
+            let stats = &reported.stats;
+            let in_flight = stats.in_flight();
+            total_in_flight += in_flight;
+
+            add(&picks, &mut reported.picks, stats.calls());
+            add(&abandoned, &mut reported.abandoned, stats.abandoned());
+            add(&failures, &mut reported.failures, stats.failures());
+            add(&unanswered, &mut reported.unanswered, stats.unanswered());
+
+            // An endpoint that has left is kept until its last call has ended.
+            in_flight > 0 || listed.contains(key)
+        });
+        total_in_flight as f64
     }
 }
 
@@ -205,6 +221,7 @@ impl Reported {
     }
 }
 
+/// Adds the growth of a total to a counter, and remembers the total for the next report.
 fn add(counter: &Counter, before: &mut u64, now: u64) {
     counter.increment(now.saturating_sub(*before));
     *before = now;
@@ -218,12 +235,14 @@ impl Client {
         let mut reporter = Reporter::new();
         let mut ticks = tokio::time::interval(every.max(Duration::from_millis(10)));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         let mut balancers = Vec::new();
         while self.until_shutdown(ticks.tick()).await.is_some() {
             balancers = self.balancers();
             reporter.report(&balancers);
             reporter.report_calls(self.calls());
         }
+
         // Report the last calls; the client has dropped its balancers by now.
         reporter.report(&balancers);
         reporter.report_calls(self.calls());

@@ -1,4 +1,4 @@
-//! The middleware: a front of the SDK's call path whose attempts are sent by reqwest.
+//! The middleware. It runs a request through the SDK's retry loop, and reqwest sends the attempts.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -112,42 +112,14 @@ impl Balance {
     /// [`crate::Error::Config`] for settings of connections, which are reqwest's: TLS, HTTP/2 and
     /// their number.
     pub fn settings(self, settings: HttpSettings) -> std::result::Result<Self, crate::Error> {
-        let pool = &settings.pool;
-        let breaker = settings.breaker;
-        let default = HttpSettings::default();
-        let of_connections = [
-            (
-                "pool.dialer",
-                "TLS or another dialer",
-                !matches!(pool.dialer, Dialer::Tcp),
-            ),
-            (
-                "pool.protocol",
-                "a choice of the protocol",
-                pool.protocol != Protocol::Http1,
-            ),
-            (
-                "pool.idle_max",
-                "a limit on connections",
-                pool.idle_max != default.pool.idle_max,
-            ),
-            (
-                "pool.connections_max",
-                "a limit on connections",
-                pool.connections_max != default.pool.connections_max,
-            ),
-            (
-                "breaker",
-                "a limit on connections",
-                breaker.connections_max.min(breaker.pending_max) != u32::MAX,
-            ),
-        ];
-        if let Some((setting, what, _)) = of_connections.into_iter().find(|(.., is_set)| *is_set) {
+        if let Some((setting, what)) = unsupported_setting(&settings) {
             let reason = format!(
                 "reqwest::Balance does not support {what}, because reqwest opens the connections"
             );
             return Err(crate::Error::Config { setting, reason });
         }
+
+        // The upstreams hold limits that are built from the settings, so they start anew.
         Ok(Self {
             settings,
             upstreams: Arc::default(),
@@ -187,17 +159,14 @@ impl Balance {
         }
     }
 
+    /// Balances a request for a service over its endpoints. Passes any other request on unchanged.
     async fn call(
         &self,
         mut request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
     ) -> Result<Response> {
-        let host = request
-            .url()
-            .host_str()
-            .filter(|_| request.url().scheme() == "http");
-        let Some(service) = host.and_then(Directory::service_of) else {
+        let Some(service) = service_of(request.url()) else {
             return next.run(request, extensions).await;
         };
         let balancer = self
@@ -205,16 +174,23 @@ impl Balance {
             .balancer(service)
             .map_err(Error::middleware)?;
         let destination = Destination::new(balancer, Arc::clone(&self.budget));
+
+        // Checked first, because `take_parts` adds a missing `Host`.
         let omits_host = self.address_as_host && !request.headers().contains_key(HOST);
         let (mut head, body) = take_parts(&mut request, extensions)?;
+
+        // reqwest's timeout limits the whole call, unless the request has an earlier deadline.
         let timeout = request.timeout().copied().map(Deadline::after);
         if let Some(deadline) = timeout.into_iter().chain(head.extensions.remove()).min() {
             head.extensions.insert(deadline);
         }
+
+        // Only a service that is called without a proxy needs a direct way to its endpoints.
         let proxies = self
             .proxies
             .as_deref()
             .filter(|proxies| !proxies.apply_to(&head.uri));
+
         let limits = TimeLimits::new(&self.settings, Some(&head));
         let rules = destination.begin(&limits).await;
         let subject = Subject::Request(&mut head);
@@ -226,6 +202,8 @@ impl Balance {
             subject,
             PickRequest::any(),
         );
+
+        // The rules may have led the call to another service, so the plan names the balancer.
         let upstream = self.upstream(plan.target.balancer);
         let sender = Sender {
             template: request,
@@ -234,6 +212,7 @@ impl Balance {
             proxies,
             omits_host,
         };
+
         let mut request = Box::new(http::Request::from_parts(head, body));
         let failed = |error| into_error(error, timeout);
         let mut retry_loop = upstream
@@ -243,6 +222,7 @@ impl Balance {
         Ok(response.map(Body::wrap).into())
     }
 
+    /// Returns the state that the calls to a balancer's service share.
     fn upstream(&self, balancer: &Balancer) -> Arc<Upstream<()>> {
         let new = || Arc::new(Upstream::new(&self.settings, ()));
         let snapshot = balancer.snapshot();
@@ -250,12 +230,10 @@ impl Balance {
         if snapshot.members().is_empty() {
             return new();
         }
-        Arc::clone(
-            self.upstreams
-                .lock()
-                .entry(Arc::clone(snapshot.service()))
-                .or_insert_with(new),
-        )
+
+        let mut upstreams = self.upstreams.lock();
+        let name = Arc::clone(snapshot.service());
+        Arc::clone(upstreams.entry(name).or_insert_with(new))
     }
 }
 
@@ -285,6 +263,35 @@ impl Middleware for Balance {
     }
 }
 
+/// Returns the first setting that concerns connections: its name, and what it asks for.
+fn unsupported_setting(settings: &HttpSettings) -> Option<(&'static str, &'static str)> {
+    const CONNECTION_LIMIT: &str = "a limit on connections";
+    let HttpSettings { pool, breaker, .. } = settings;
+    let default = HttpSettings::default().pool;
+
+    if !matches!(pool.dialer, Dialer::Tcp) {
+        Some(("pool.dialer", "TLS or another dialer"))
+    } else if pool.protocol != Protocol::Http1 {
+        Some(("pool.protocol", "a choice of the protocol"))
+    } else if pool.idle_max != default.idle_max {
+        Some(("pool.idle_max", CONNECTION_LIMIT))
+    } else if pool.connections_max != default.connections_max {
+        Some(("pool.connections_max", CONNECTION_LIMIT))
+    } else if breaker.connections_max != u32::MAX || breaker.pending_max != u32::MAX {
+        Some(("breaker", CONNECTION_LIMIT))
+    } else {
+        None
+    }
+}
+
+/// Returns the service that a URL names. Only `http://` URLs are balanced.
+fn service_of(url: &Url) -> Option<&str> {
+    if url.scheme() != "http" {
+        return None;
+    }
+    Directory::service_of(url.host_str()?)
+}
+
 /// Returns `host[:port]` as in the URL.
 fn authority(url: &Url) -> std::result::Result<HeaderValue, http::header::InvalidHeaderValue> {
     let host = url.host_str().unwrap_or_default();
@@ -309,9 +316,11 @@ fn take_parts(request: &mut Request, extensions: &Extensions) -> Result<(Parts, 
         .entry(HOST)
         .or_insert(authority(request.url()).map_err(Error::middleware)?);
     head.extensions = extensions.clone();
+
     let Some(body) = request.body_mut().take() else {
         return Ok((head, ReplayBody::empty()));
     };
+    // A streamed body has no bytes yet.
     let length = body.as_bytes().map(<[u8]>::len);
     let mut body = ReplayBody::new(body);
     if let Some(length) = length {
@@ -322,10 +331,13 @@ fn take_parts(request: &mut Request, extensions: &Extensions) -> Result<(Parts, 
 
 /// Converts the error of a call. `timeout` is the one that the request had in reqwest's terms.
 fn into_error(mut error: Box<CallError>, timeout: Option<Deadline>) -> Error {
+    // If the last attempt failed in a later middleware, the caller gets that error unchanged.
     let of_middleware = error.attempts.pop_if(|attempt| attempt.cause.is::<Error>());
     if let Some(Ok(error)) = of_middleware.map(|attempt| attempt.cause.downcast()) {
         return *error;
     }
+
+    // The same holds for a timeout of reqwest's client, so that `is_timeout` keeps working.
     let of_client = error.attempts.pop_if(|attempt| {
         attempt
             .cause
@@ -335,6 +347,8 @@ fn into_error(mut error: Box<CallError>, timeout: Option<Deadline>) -> Error {
     if let Some(Ok(error)) = of_client.map(|attempt| attempt.cause.downcast()) {
         return Error::Reqwest(*error);
     }
+
+    // `call` has turned the request's timeout into a deadline, but the caller expects a timeout.
     if error.reason == Reason::Deadline && timeout.is_some_and(|timeout| timeout.left().is_none()) {
         error.reason = Reason::Timeout;
         return Error::Reqwest(timed_out(error.into()));

@@ -1,5 +1,5 @@
-//! Tells whether reqwest has begun to send a request. Its errors do not: after a redirect they are
-//! those of another one.
+//! Tells whether reqwest has begun to send a request. Its errors cannot tell, because after a
+//! redirect they concern another request.
 //!
 //! A connection must look at the body before it writes the head, which announces that body. So a
 //! request whose body was dropped unseen has reached no server.
@@ -46,14 +46,20 @@ impl Progress {
             .wait_for(|stage| *stage >= wanted)
             .await
             .map(|stage| *stage);
-        reached.unwrap_or_else(|_| self.stage())
+        reached.unwrap_or_else(|_body_dropped| self.stage())
     }
 }
 
 impl<B> Observed<B> {
+    /// Advances to a stage; never goes back.
     fn reach(&self, next: Stage) {
-        self.stage
-            .send_if_modified(|stage| std::mem::replace(stage, next.max(*stage)) < next);
+        self.stage.send_if_modified(|stage| {
+            let is_later = next > *stage;
+            if is_later {
+                *stage = next;
+            }
+            is_later
+        });
     }
 }
 

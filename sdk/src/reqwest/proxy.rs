@@ -26,23 +26,22 @@ impl Proxies {
 
     /// Returns the client that reaches an endpoint without a proxy; none if every client does.
     pub(super) fn bypass(&self, endpoint: &Url) -> Result<Option<&Client>, crate::Error> {
-        if !endpoint
-            .as_str()
-            .parse()
-            .is_ok_and(|uri| self.apply_to(&uri))
-        {
+        let uri = endpoint.as_str().parse();
+        let is_proxied = uri.is_ok_and(|uri| self.apply_to(&uri));
+        if !is_proxied {
             return Ok(None);
         }
-        self.direct
-            .as_ref()
-            .map(Some)
-            .ok_or_else(|| crate::Error::Config {
+
+        match &self.direct {
+            Some(client) => Ok(Some(client)),
+            None => Err(crate::Error::Config {
                 setting: "no_proxy",
                 reason: format!(
                     "names the service but not its address {}, which reqwest would call through \
                      the proxy; add the address or its network, or set Balance::direct_client",
                     endpoint.host_str().unwrap_or_default()
                 ),
-            })
+            }),
+        }
     }
 }

@@ -88,10 +88,13 @@ async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
         Subject::Opaque(None),
         PickRequest::any(),
     );
-    addresses(plan.target.balancer)
-        .await
-        .inspect(|_| plan.answered(None))
-        .inspect_err(|_| plan.failed(Reason::NoEndpoint))
+
+    let result = addresses(plan.target.balancer).await;
+    match &result {
+        Ok(_) => plan.answered(None),
+        Err(_) => plan.failed(Reason::NoEndpoint),
+    }
+    result
 }
 
 /// Picks repeatedly, each time without the endpoints that were picked before.
@@ -109,6 +112,7 @@ async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
             }
         };
         picked.push(member.stats().key());
+
         let endpoint = member.endpoint();
         match endpoint.socket() {
             Some(socket) => found.push(socket),
@@ -119,6 +123,8 @@ async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
             },
         }
     }
+
+    // Running out of endpoints is an error only if no address was found.
     match failure {
         Some(failure) if found.is_empty() => Err(failure),
         _ => Ok(found),

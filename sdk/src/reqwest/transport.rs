@@ -49,6 +49,7 @@ impl Transport<Body> for Sender<'_> {
         Protocol::Http1
     }
 
+    /// Opens nothing: reqwest connects when it sends the request.
     async fn connect(
         &self,
         _: Option<&Arc<str>>,
@@ -68,6 +69,7 @@ impl Transport<Body> for Sender<'_> {
         })
     }
 
+    /// Sends one attempt to the endpoint of `lease`.
     async fn send(
         &self,
         lease: &mut Lease,
@@ -77,6 +79,8 @@ impl Transport<Body> for Sender<'_> {
         let (head, body) = request.into_parts();
         lease.url.set_path(head.uri.path());
         lease.url.set_query(head.uri.query());
+
+        // The template has the method and the options that the caller has set in reqwest.
         let mut request = self
             .template
             .try_clone()
@@ -86,11 +90,20 @@ impl Transport<Body> for Sender<'_> {
         if self.omits_host {
             request.headers_mut().remove(HOST);
         }
-        *request.body_mut() = (!body.is_end_stream())
-            .then(|| body.bytes().map_or_else(|| Body::wrap(body), Body::from));
+
+        // A body in memory is passed as bytes, because only then the request can be copied.
+        *request.body_mut() = if body.is_end_stream() {
+            None
+        } else if let Some(bytes) = body.bytes() {
+            Some(Body::from(bytes))
+        } else {
+            Some(Body::wrap(body))
+        };
+
         let response = self.exchange(lease, request, upload).await?;
         let url = response.url().clone();
         let mut response = http::Response::<Body>::from(response);
+
         // After a redirect, a refusal or a load report concerns another request.
         if url != lease.url {
             load::end_hop(&mut response);
@@ -98,6 +111,7 @@ impl Transport<Body> for Sender<'_> {
                 warn_of_host(&url);
             }
         }
+
         // reqwest keeps the URL in an extension that only this builder can write.
         if let Ok(marked) = http::Response::builder().url(url).body(()) {
             response
@@ -109,8 +123,10 @@ impl Transport<Body> for Sender<'_> {
 }
 
 impl Sender<'_> {
-    /// Sends a request with an observed body. Neither reqwest nor a middleware can copy such a
-    /// body, so a plain copy takes its place where they need to.
+    /// Sends a request, and observes its body to learn whether a failed request has been sent.
+    ///
+    /// Neither reqwest nor a middleware can copy an observed body. Where one of them needs a copy,
+    /// the request is sent again with its plain body.
     async fn exchange(
         &self,
         lease: &Lease,
@@ -120,11 +136,14 @@ impl Sender<'_> {
         let copy = request.try_clone();
         let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
         *request.body_mut() = Some(Body::wrap(body));
+
         let result = tokio::select! {
             result = self.execute(request) => Ok(result),
-            Some(after) = stalled(&mut progress, lease.connect_timeout) => Err(after),
+            Some(timeout) = stalled(&mut progress, lease.connect_timeout) => Err(timeout),
         };
+
         match result {
+            // reqwest returns a redirect for which it would have to send the body again.
             Ok(Ok(response)) => match copy.and_then(|copy| redirected(copy, &response)) {
                 Some(next) => self
                     .execute(next)
@@ -132,6 +151,8 @@ impl Sender<'_> {
                     .map_err(|error| failure(error, Stage::Sending, upload)),
                 None => Ok(response),
             },
+
+            // A middleware that failed before reqwest saw the body may have refused a stream.
             Ok(Err(error @ Error::Middleware(_))) => {
                 match copy.filter(|_| progress.stage() == Stage::Middleware) {
                     Some(copy) => self
@@ -141,35 +162,25 @@ impl Sender<'_> {
                     None => Err(failure(error, progress.stage(), upload)),
                 }
             }
+
+            // The stage is final only when the body is being sent or has been dropped.
             Ok(Err(error)) => Err(failure(error, progress.until(Stage::Sending).await, upload)),
-            Err(after) => {
-                // The connection may have opened just as the request was cancelled.
-                let is_sent = progress.until(Stage::Sending).await == Stage::Sending;
-                let fault = if is_sent {
-                    Fault::Timeout
-                } else {
-                    Fault::Unreachable
-                };
-                let cause = ConnectError::Timeout {
-                    authority: lease.url.authority().to_owned(),
-                    after,
-                }
-                .into();
-                Err(SendFailure {
-                    fault,
-                    cause,
-                    request: None,
-                })
+            Err(timeout) => {
+                let stage = progress.until(Stage::Sending).await;
+                Err(connect_timeout_failure(lease, timeout, stage))
             }
         }
     }
 
+    /// Sends a request through the remaining middlewares, or with the direct client if the
+    /// application's client would use a proxy for the endpoint.
     async fn execute(&self, request: Request) -> Result<Response, Error> {
         if let Some(proxies) = self.proxies
             && let Some(direct) = proxies.bypass(request.url()).map_err(Error::middleware)?
         {
             return Ok(direct.execute(request).await?);
         }
+
         // A copy, because the attempts of a hedged call run at the same time.
         let mut extensions = self.extensions.lock().clone();
         let result = self.next.clone().run(request, &mut extensions).await;
@@ -188,28 +199,34 @@ async fn stalled(progress: &mut Progress, timeout: Option<Duration>) -> Option<D
         .then_some(timeout)
 }
 
-/// Follows a redirect that needs the body again, within the endpoint. Another host would get the
-/// client's default headers.
+/// Returns the request for a redirect that needs the body again and stays within the endpoint.
+/// A redirect to another host is not followed, because it would get the client's default headers.
 fn redirected(mut request: Request, response: &Response) -> Option<Request> {
     let keeps_body = match response.status().as_u16() {
         301 | 302 => request.method() != Method::POST,
         status => matches!(status, 307 | 308),
     };
-    if !keeps_body || request.body().is_none() || response.url() != request.url() {
+    let was_redirected = response.url() != request.url();
+    if !keeps_body || request.body().is_none() || was_redirected {
         return None;
     }
-    let location = request
-        .url()
-        .join(response.headers().get(LOCATION)?.to_str().ok()?)
-        .ok()?;
+
+    let location = response.headers().get(LOCATION)?.to_str().ok()?;
+    let location = request.url().join(location).ok()?;
+
+    // The server may name itself by the `Host` that it received, which is the service.
     let names_service = location.scheme() == "http"
         && request
             .headers()
             .get(HOST)
             .is_some_and(|host| host == location.authority());
+    if !names_service && location.origin() != request.url().origin() {
+        return None;
+    }
+
     request.url_mut().set_path(location.path());
     request.url_mut().set_query(location.query());
-    (names_service || location.origin() == request.url().origin()).then_some(request)
+    Some(request)
 }
 
 fn warn_of_host(url: &Url) {
@@ -224,8 +241,28 @@ fn warn_of_host(url: &Url) {
     });
 }
 
+/// Builds the failure of an attempt that was cancelled because it got no connection in time.
+fn connect_timeout_failure(lease: &Lease, after: Duration, stage: Stage) -> SendFailure<Body> {
+    // The connection may have opened just as the request was cancelled.
+    let fault = if stage == Stage::Sending {
+        Fault::Timeout
+    } else {
+        Fault::Unreachable
+    };
+
+    let authority = lease.url.authority().to_owned();
+    SendFailure {
+        fault,
+        cause: ConnectError::Timeout { authority, after }.into(),
+        request: None,
+    }
+}
+
+/// Decides whose fault an error is. `stage` is how far the request has come.
 fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFailure<Body> {
-    let is_of_redirect = error.is_redirect() || stage == Stage::Sending && error.is_connect();
+    // A connection that fails after the request was sent is the one to a redirect's target.
+    let is_of_redirect = error.is_redirect() || (stage == Stage::Sending && error.is_connect());
+    // Redirects, invalid requests and middlewares do not count against the endpoint.
     let error = match error {
         Error::Reqwest(error) if !(error.is_builder() || is_of_redirect) => error,
         other => {
@@ -236,12 +273,17 @@ fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFai
             };
         }
     };
-    let fault = match () {
-        () if upload.is_some_and(Upload::has_failed) => Fault::Caller,
-        () if stage == Stage::Connecting => Fault::Unreachable,
-        () if error.is_timeout() => Fault::Timeout,
-        () => Fault::Connection,
+
+    let fault = if upload.is_some_and(Upload::has_failed) {
+        Fault::Caller
+    } else if stage == Stage::Connecting {
+        Fault::Unreachable
+    } else if error.is_timeout() {
+        Fault::Timeout
+    } else {
+        Fault::Connection
     };
+
     // The attempt names the endpoint, and a URL may contain secrets.
     SendFailure {
         fault,

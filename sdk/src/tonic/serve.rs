@@ -57,9 +57,11 @@ where
         + 'static,
     B: http_body::Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
 {
+    // The layers of `Serve` wrap an axum router, so the routes become one and are converted back.
     let router = routes
         .into_axum_router()
         .layer(MapRequestLayer::new(add_connect_info));
+
     Serve::new(listener, router, |acceptor, router, stop| {
         let routes = Routes::from(router).prepare();
         let stop = stop.cancelled_owned();
@@ -68,13 +70,12 @@ where
                 .serve_with_incoming_shutdown(routes, incoming(listener), stop)
                 .boxed(),
             #[cfg(feature = "tls")]
-            Acceptor::Mesh(listener) => server
-                .serve_with_incoming_shutdown(
-                    super::mesh::enforced(routes),
-                    incoming(listener),
-                    stop,
-                )
-                .boxed(),
+            Acceptor::Mesh(listener) => {
+                let routes = super::mesh::enforced(routes);
+                server
+                    .serve_with_incoming_shutdown(routes, incoming(listener), stop)
+                    .boxed()
+            }
         }
         .err_into()
     })

@@ -224,14 +224,10 @@ where
 {
     /// Returns the service of an endpoint, and builds it if necessary.
     async fn service_of(&mut self, snapshot: &Snapshot, member: &Member) -> Result<S, Cause> {
-        if let Some(made) = self
-            .made
-            .lock()
-            .get(snapshot.service())
-            .and_then(|made| made.get(&member.stats().key()))
-        {
-            return Ok(made.clone());
+        if let Some(service) = self.cached(snapshot, member) {
+            return Ok(service);
         }
+
         poll_fn(|cx| self.maker.poll_ready(cx))
             .await
             .map_err(Into::into)?;
@@ -240,23 +236,31 @@ where
             .call(Arc::new(member.endpoint().clone()))
             .await
             .map_err(Into::into)?;
-        let mut made = self.made.lock();
-        let made = made.entry(Arc::clone(snapshot.service())).or_default();
-        if made.len() >= snapshot.members().len() {
-            // Services of endpoints that left are dropped here, so there are never more than
-            // endpoints.
-            made.retain(|key, _| {
-                snapshot
-                    .members()
-                    .iter()
-                    .any(|member| member.stats().key() == *key)
-            });
-        }
-        made.insert(member.stats().key(), service.clone());
+        self.cache(snapshot, member, &service);
         Ok(service)
     }
 
-    /// Returns the service of an endpoint when it is ready.
+    #[inline]
+    fn cached(&self, snapshot: &Snapshot, member: &Member) -> Option<S> {
+        let made = self.made.lock();
+        let by_endpoint = made.get(snapshot.service())?;
+        by_endpoint.get(&member.stats().key()).cloned()
+    }
+
+    fn cache(&self, snapshot: &Snapshot, member: &Member, service: &S) {
+        let mut made = self.made.lock();
+        let by_endpoint = made.entry(Arc::clone(snapshot.service())).or_default();
+
+        // Services of endpoints that left are dropped here, so there are never more than endpoints.
+        let members = snapshot.members();
+        if by_endpoint.len() >= members.len() {
+            by_endpoint.retain(|key, _| members.iter().any(|member| member.stats().key() == *key));
+        }
+        by_endpoint.insert(member.stats().key(), service.clone());
+    }
+
+    /// Returns the service of an endpoint when it is ready. An error includes the outcome to record
+    /// for the endpoint.
     async fn ready<R>(
         mut self,
         snapshot: Arc<Snapshot>,
@@ -266,10 +270,12 @@ where
     where
         S: Service<R, Error: Into<Cause>>,
     {
+        // Without a limit no timer is needed, and so no tokio runtime.
         let limit = (timeout < Duration::MAX).then(|| Deadline::after(timeout));
         let made = Deadline::within(limit, self.service_of(&snapshot, &member)).await;
         let made = made.unwrap_or_else(|| Err(format!("no connection within {timeout:?}").into()));
         let mut service = made.map_err(|cause| (Outcome::ConnectFailed, cause))?;
+
         if let Err(error) = poll_fn(|cx| service.poll_ready(cx)).await {
             // By tower's contract a service that failed to become ready must be discarded.
             if let Some(made) = self.made.lock().get_mut(snapshot.service()) {
@@ -300,6 +306,8 @@ where
         Poll::Ready(Ok(()))
     }
 
+    /// Sends a request to the service of a picked endpoint, and to others as far as retries are
+    /// allowed.
     fn call(&mut self, request: R) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
@@ -308,6 +316,8 @@ where
                 settings,
                 ..
             } = this.layer.clone();
+
+            // Only an HTTP request has a head, from which its deadline and its route are read.
             let (request, limits) =
                 C::with_head(request, |head| TimeLimits::new(&settings, head.as_deref()));
             let rules = destination.begin(&limits).await;
@@ -323,6 +333,8 @@ where
                 )
             });
             let deadline = plan.limits.deadline;
+
+            // What is a connection for other transports is a ready service here.
             let mut ready = move |target: CallTarget<'_>, member| {
                 this.clone()
                     .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
@@ -331,26 +343,31 @@ where
             let mut next = log.pick();
             loop {
                 let (mut service, attempt) = log.connect(next, &mut ready).await?;
+
+                // Copied before the headers of this attempt are added. Without a copy, a request
+                // that a service has received cannot be retried.
                 let copy = C::copy(&request);
                 let (sent, _) = C::with_head(request, |head| {
                     head.map(|head| attempt.describe(&head.method, &mut head.headers, deadline))
                 });
                 let calling = service.call(sent).instrument(attempt.span.0.clone());
+
                 (request, next) = match Deadline::within(deadline, calling).await {
                     Some(Ok(mut response)) => {
-                        attempt
-                            .span
-                            .answered(K::head(&mut response).map(|(status, _)| status));
-                        let again = copy.and_then(|copy| {
-                            Some((
-                                copy,
-                                retry::<K, _>(&plan, &mut log, &attempt, &mut response)?,
-                            ))
-                        });
-                        let Some((copy, picked)) = again else {
+                        let status = K::head(&mut response).map(|(status, _)| status);
+                        attempt.span.answered(status);
+
+                        let picked = if copy.is_some() {
+                            pick_for_retry::<K, _>(&plan, &mut log, &attempt, &mut response)
+                        } else {
+                            None
+                        };
+                        let (Some(copy), Some(picked)) = (copy, picked) else {
                             plan.answered(K::head(&mut response));
                             return Ok(K::keep(response, attempt.picked));
                         };
+
+                        // The response is discarded, but its outcome counts for its endpoint.
                         match K::undelivered(&response) {
                             Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
                             None => drop(K::keep(response, attempt.picked)),
@@ -359,16 +376,17 @@ where
                     }
                     Some(Err(error)) => {
                         log.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
-                        let copy = copy.filter(|_| plan.repeatable && plan.retry.on_broken);
-                        (copy.ok_or_else(|| log.take_error())?, log.pick_again())
+
+                        // The request may have had its effect, so it must be safe to repeat.
+                        let may_retry = plan.repeatable && plan.retry.on_broken;
+                        match copy {
+                            Some(copy) if may_retry => (copy, log.pick_again()),
+                            _ => return Err(log.take_error().into()),
+                        }
                     }
                     None => {
-                        log.fail(
-                            attempt,
-                            Outcome::Failed,
-                            Reason::Deadline,
-                            "no response in time".into(),
-                        );
+                        let cause = "no response in time".into();
+                        log.fail(attempt, Outcome::Failed, Reason::Deadline, cause);
                         return Err(log.take_error().into());
                     }
                 };
@@ -378,20 +396,24 @@ where
 }
 
 /// Picks the next endpoint, if a response allows a retry.
-fn retry<K: Keep<R>, R>(
+fn pick_for_retry<K: Keep<R>, R>(
     plan: &CallPlan<'_>,
     log: &mut AttemptLog<'_>,
     attempt: &OpenAttempt,
     response: &mut R,
 ) -> Option<PickGuard> {
-    let (reason, cause) = match K::undelivered(response).filter(|_| plan.retry.on_connect) {
-        Some(undelivered) => (Reason::Connect, undelivered.to_string()),
-        None => {
-            let (status, _) = K::head(response)
-                .filter(|(status, headers)| plan.follows_response(*status, headers))?;
+    let (reason, cause) = match K::undelivered(response) {
+        // The application has not seen the request, as after a failed connection.
+        Some(undelivered) if plan.retry.on_connect => (Reason::Connect, undelivered.to_string()),
+        _ => {
+            let (status, headers) = K::head(response)?;
+            if !plan.follows_response(status, headers) {
+                return None;
+            }
             (Reason::Status, format!("status {}", status.as_u16()))
         }
     };
+
     log.note(attempt, reason, cause.into());
     log.pick_again()
 }

@@ -77,19 +77,22 @@ impl<S, F: FnMut(&Endpoint) -> S> Discovery<F> {
 }
 
 impl<F> Discovery<F> {
+    /// Queues the differences between the known endpoints and those of a snapshot.
     fn compare(&mut self, snapshot: &Snapshot) {
-        let now: HashSet<EndpointKey> = snapshot
+        let current: HashSet<EndpointKey> = snapshot
             .eligible()
             .map(|(_, member)| member.stats().key())
             .collect();
-        let left = self.known.difference(&now).map(|key| Report::Removed(*key));
-        self.pending.extend(left);
-        let came = snapshot
-            .eligible()
-            .filter(|(_, member)| !self.known.contains(&member.stats().key()));
-        self.pending
-            .extend(came.map(|(_, member)| Report::Added(Arc::clone(member))));
-        self.known = now;
+
+        for key in self.known.difference(&current) {
+            self.pending.push_back(Report::Removed(*key));
+        }
+        for (_, member) in snapshot.eligible() {
+            if !self.known.contains(&member.stats().key()) {
+                self.pending.push_back(Report::Added(Arc::clone(member)));
+            }
+        }
+        self.known = current;
     }
 }
 
@@ -114,6 +117,7 @@ impl<S, F: FnMut(&Endpoint) -> S + Unpin> Stream for Discovery<F> {
                 Some(Report::Removed(key)) => return Poll::Ready(Some(Ok(Change::Remove(key)))),
                 None => {}
             }
+
             let (watch, changed) = ready!(this.next.as_mut().poll(cx));
             this.next = Box::pin(self::changed(watch));
             match changed {

@@ -112,9 +112,11 @@ where
         let mut guard = self.layer.in_flight.enter();
         let layer = self.layer.clone();
         let closable = request.version() <= Version::HTTP_11;
+
         let pending = self.inner.call(request);
         Box::pin(async move {
             let mut response = pending.await.inspect_err(|_| guard.fail())?;
+
             // Checked at the response, because a long request may have started before the instance
             // began to leave.
             if closable && layer.is_leaving() && !response.status().is_informational() {

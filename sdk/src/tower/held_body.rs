@@ -1,4 +1,4 @@
-//! A body that holds a guard while it is read, such as a call's place at its endpoint or a counted
+//! A body that holds a guard while it is read, such as the pick of an endpoint or a counted
 //! request.
 //!
 //! The guard is dropped at the end of the body, at its error, or with the body. Used by the layers.
@@ -83,24 +83,23 @@ impl<B: Body, G: Hold> HeldBody<B, G> {
     /// then.
     #[cfg(feature = "tower")]
     pub(crate) fn classify(response: http::Response<B>, mut guard: G) -> http::Response<Self> {
-        let without_body = || {
-            ResponseClassifier::Grpc
-                .end(None)
-                .filter(|_| response.body().is_end_stream())
+        // The status of a gRPC call is in its trailers, which cannot follow a body that has ended.
+        let outcome = match ResponseClassifier::Http.head(&response) {
+            None if response.body().is_end_stream() => ResponseClassifier::Grpc.end(None),
+            outcome => outcome,
         };
-        let outcome = ResponseClassifier::Http
-            .head(&response)
-            .or_else(without_body);
         match outcome {
             Some(outcome) => guard.ended(outcome),
             None => guard.began(),
         }
+
         response.map(|body| Self {
             awaits_status: outcome.is_none(),
             ..Self::new(body, guard)
         })
     }
 
+    /// Drops the guard at the end of the body, and gives it the outcome if the head had none.
     fn end(&mut self, trailers: Option<&HeaderMap>) {
         self.judged = None;
         let outcome = ResponseClassifier::Grpc
@@ -125,6 +124,7 @@ impl<B: Body + Unpin, G: Hold + Unpin> Body for HeldBody<B, G> {
         if let Some(judged) = &mut this.judged {
             judged.observe(&frame, this.body.is_end_stream());
         }
+
         match &frame {
             Poll::Ready(Some(Err(_))) => {
                 this.judged = None;
