@@ -354,7 +354,7 @@ impl<'a> AttemptLog<'a> {
             .plan
             .failed_attempt(&open.picked, open.begun, reason, cause);
 
-        // Spans and metrics call an attempt failed only if it has no response.
+        // Spans and metrics do not report a retryable status as a failed attempt.
         if reason != Reason::Status {
             open.span.failed(reason);
             telemetry::attempt_failed(self.target.balancer, &attempt);

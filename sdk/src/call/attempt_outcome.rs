@@ -2,7 +2,7 @@
 //!
 //! A request that was not delivered may be retried whatever its method. One that may have been
 //! delivered is retried only if it is repeatable and [`crate::call::RetryPolicy`] says so.
-//! Every attempt that does not end the call with its response is recorded in the [`AttemptLog`].
+//! A result that is not the response of the call is recorded in the [`AttemptLog`].
 
 use std::sync::Arc;
 

@@ -105,7 +105,8 @@ fn is_good<B, C: Connection>(result: &AttemptResult<B, C>, log: &AttemptLog<'_>)
 }
 
 /// Returns the later result, unless only the earlier one is a response. The retry loop records the
-/// result that is returned, so the other one is recorded here.
+/// result that is returned. The other one is recorded here, unless it is a response of an
+/// application.
 fn keep_one<B, C: Connection>(
     earlier: AttemptResult<B, C>,
     later: AttemptResult<B, C>,

@@ -257,7 +257,7 @@ impl<'a> CallPlan<'a> {
     pub(crate) fn failed(&self, reason: Reason) {
         self.destination.stats.failed(reason);
 
-        // Other failures are logged by the guard of their endpoint. These two have none.
+        // The guard of a picked endpoint logs its failures. No guard sees these two.
         let failure = match reason {
             Reason::NoEndpoint => Some(Failure::NoEndpoint),
             Reason::Overloaded => Some(Failure::Overloaded),

@@ -71,8 +71,8 @@ impl TimeLimits {
     }
 }
 
-/// Returns the response timeout of a request that has no time limit of its own. A timeout that the
-/// user chose always applies. The default is only a safety net, and gives way to better knowledge.
+/// Returns the response timeout of a request that has no time limit of its own. The default is only
+/// a safety net, and gives way to better knowledge. Any other value stays.
 fn general_response_timeout(
     settings: &HttpSettings,
     head: Option<&Parts>,

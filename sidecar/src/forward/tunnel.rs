@@ -61,7 +61,7 @@ pub(crate) async fn join(
         }
         None => {
             tunnel.log(tunnel.close_reason());
-            // An idle tunnel has no data in flight, so it gets an orderly close.
+            // An idle tunnel gets an orderly close.
             if matches!(tunnel.close_reason(), CloseReason::Idle(_)) {
                 return;
             }
