@@ -155,8 +155,8 @@ pub(crate) mod balance {
         Balancer, EndpointFilter, EndpointSet, NoEndpoint, PickContext, PickCounter, PickGuard,
         PickRequest, ProbeTargets, ZoneSpillover,
     };
-    use crate::catalog::Member;
     use crate::endpoint::EndpointLoad;
+    use crate::snapshot::Member;
 
     #[deprecated(since = "0.3.1", note = "renamed to `PickRequest`")]
     pub type Ask<'a> = PickRequest<'a>;
@@ -262,8 +262,8 @@ pub(crate) mod balance {
 pub(crate) mod catalog {
     use std::sync::Arc;
 
-    use crate::catalog::Snapshot;
     use crate::endpoint::{EjectionState, EndpointLoad, ProbePool};
+    use crate::snapshot::Snapshot;
 
     impl Snapshot {
         /// Returns the ejection state of the service.

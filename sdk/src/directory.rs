@@ -5,11 +5,12 @@
 use std::collections::HashMap;
 
 use crate::balance::{Balancer, BalancerSettings, Policy};
-use crate::catalog::{Catalog, Snapshot};
 use crate::client::Client;
 use crate::error::Error;
 use crate::name::host::is_single_label;
 use crate::name::{DOMAIN, Selector, parse_host};
+use crate::snapshot::Snapshot;
+use crate::watch::fixed_catalog::Catalog;
 
 /// The suffix of service names in the registry's DNS.
 const SUFFIX: &str = ".service.consul";

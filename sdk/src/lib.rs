@@ -47,7 +47,6 @@ pub mod axum;
 pub mod balance;
 pub mod blocking;
 pub mod call;
-pub mod catalog;
 #[cfg(feature = "check")]
 pub mod check;
 pub mod client;
@@ -78,6 +77,7 @@ pub mod reqwest;
 mod retry;
 pub mod route;
 pub mod signal;
+mod snapshot;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[doc(hidden)]
@@ -90,6 +90,18 @@ pub mod watch;
 /// The wait between attempts after failures.
 pub mod backoff {
     pub use crate::retry::Backoff;
+}
+
+/// The application's copy of the registry: one immutable [`Snapshot`](catalog::Snapshot) per
+/// service, and what changed between two.
+///
+/// [`Catalog::fixed`](catalog::Catalog::fixed) replaces a registry in tests and where the endpoints
+/// are known beforehand.
+pub mod catalog {
+    pub use crate::snapshot::{Change, Member, Members, Snapshot};
+    pub use crate::watch::fixed_catalog::Catalog;
+    #[doc(hidden)]
+    pub use crate::watch::last_good_file::{LastGood, Store, StoreError};
 }
 
 /// TCP connections to the endpoints of a service, for every protocol that is not HTTP.

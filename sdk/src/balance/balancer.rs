@@ -24,8 +24,8 @@ use super::settings::BalancerSettings;
 use super::source::SnapshotSource;
 use super::subset::{Ordinal, Subset};
 use super::thread_index::thread_index;
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::Clock;
+use crate::snapshot::{Member, Snapshot};
 
 /// The number of counters: one for each of the first threads, and a last one shared by all other
 /// threads.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::endpoint_set::EndpointSet;
 use super::settings::BalancerSettings;
 use super::subset::{Ordinal, ServerPlace, Subset};
-use crate::catalog::{Member, Snapshot};
+use crate::snapshot::{Member, Snapshot};
 
 /// A position in the snapshot with its endpoint.
 type Row<'a> = (u32, &'a Arc<Member>);

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::{EndpointLoad, EndpointStats};
+use crate::snapshot::{Member, Snapshot};
 
 /// Holds the endpoints that one picker chooses among.
 #[derive(Clone, Debug)]

@@ -11,8 +11,8 @@ use super::endpoint_set::EndpointSet;
 use super::hash;
 use super::request::PickRequest;
 use super::slow_start::SlowStartState;
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::EndpointLoad;
+use crate::snapshot::{Member, Snapshot};
 
 /// Makes the slow-start draw independent of other uses of a turn.
 const SLOW_START_SALT: u64 = 0x05EE_D0F5;

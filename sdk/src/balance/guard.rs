@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::catalog::Member;
 use crate::endpoint::{CallLabel, Class, Endpoint, EndpointKey, EndpointStats, Failure, Outcome};
+use crate::snapshot::Member;
 
 /// Counts one call at an endpoint. Keep it until the call is over, its body included.
 #[derive(Debug)]
@@ -285,8 +285,8 @@ impl std::error::Error for NoEndpoint {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Snapshot;
     use crate::endpoint::{Clock, Ejection};
+    use crate::snapshot::Snapshot;
 
     /// A clock, its catalog's one endpoint, and a timed guard on it.
     fn timed() -> (Clock, Arc<Member>, PickGuard) {

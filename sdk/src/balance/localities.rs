@@ -25,7 +25,7 @@ use super::policy::Policy;
 use super::request::PickRequest;
 use super::settings::BalancerSettings;
 use super::zone::{self, ZoneSpillover};
-use crate::catalog::{Member, Snapshot};
+use crate::snapshot::{Member, Snapshot};
 
 /// The maximum age of a load report that counts for its zone.
 const REPORT_AGE_MAX_MS: u32 = 10_000;

@@ -13,7 +13,7 @@ use super::picker::{PickContext, Picker};
 use super::policy::Policy;
 use super::request::PickRequest;
 use super::slow_start::{SlowStart, SlowStartState};
-use crate::catalog::Member;
+use crate::snapshot::Member;
 
 /// The maximum number of picks to find an endpoint whose trial request no other call has claimed.
 const CLAIMS_MAX: usize = 4;

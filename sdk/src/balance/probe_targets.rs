@@ -9,8 +9,8 @@ use super::balancer::Balancer;
 use super::endpoint_set::EndpointSet;
 use super::guard::PickGuard;
 use super::policy::{Draw, Policy, is_probed};
-use crate::catalog::Snapshot;
 use crate::endpoint::Load;
+use crate::snapshot::Snapshot;
 
 /// Draws endpoints to probe, by weight, among those that a balancer picks from; for one snapshot.
 pub struct ProbeTargets {

@@ -219,8 +219,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::catalog::Snapshot;
     use crate::endpoint::{Ejection, Endpoint};
+    use crate::snapshot::Snapshot;
 
     const EPOCH: u64 = Clock::MANUAL_EPOCH;
 

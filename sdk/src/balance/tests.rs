@@ -10,8 +10,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::{Clock, Ejection, Endpoint, Health, Outcome};
+use crate::snapshot::{Member, Snapshot};
 
 pub(super) fn policies() -> Vec<Policy> {
     vec![

@@ -12,7 +12,7 @@ use super::balancer::{Balancer, Current, Newest, Shared};
 use super::candidates::candidates;
 use super::localities::Localities;
 use super::subset::Ordinal;
-use crate::catalog::Snapshot;
+use crate::snapshot::Snapshot;
 
 impl Balancer {
     /// Publishes a newer snapshot, builds its picker on the calling thread, and confirms it. On

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::runtime::Runtime;
 use crate::balance::{Balancer, BalancerSettings};
-use crate::catalog::Snapshot;
 use crate::error::Error;
+use crate::snapshot::Snapshot;
 
 /// Watches one service. It also has the methods of [`crate::watch::Watch`] that do not wait.
 ///

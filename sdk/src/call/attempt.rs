@@ -20,11 +20,11 @@ use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host
 use super::plan::{CallPlan, CallTarget};
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
-use crate::catalog::Member;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load::{self, Undelivered};
 use crate::net::{Bounds, ConnectError, Protocol, ReplayBody, RequestBody, Upload, UploadStalled};
+use crate::snapshot::Member;
 
 /// Called with the endpoint of each attempt when it begins.
 pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);

@@ -18,10 +18,10 @@ use super::span::CallSpan;
 use super::target_weight::usable;
 use super::telemetry;
 use crate::balance::PickGuard;
-use crate::catalog::Member;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, CallError, Cause, Reason};
 use crate::retry::{ATTEMPT, may_try_another};
+use crate::snapshot::Member;
 
 /// The attempts of one call. For nearly all calls its lists stay empty, and so need no allocation.
 pub(crate) struct AttemptLog<'a> {

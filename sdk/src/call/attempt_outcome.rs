@@ -15,9 +15,9 @@ use super::limiter::Permit;
 use super::normalize_request::BoxedRequest;
 use super::telemetry;
 use super::transport::Connection;
-use crate::catalog::Member;
 use crate::error::Reason;
 use crate::load::{self, BOUND_HEADER, LOAD_HEADER, Undelivered};
+use crate::snapshot::Member;
 
 /// How an attempt ended. An outcome after which the call may go on carries the request to send.
 pub(super) enum AttemptOutcome<B, C: Connection> {

@@ -10,10 +10,10 @@ use super::rules_watch::{RulesState, ServiceRules};
 use super::stats::CallStats;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
-use crate::catalog::Snapshot;
 use crate::error::{Error, chain};
 use crate::net::Dialer;
 use crate::retry::RetryBudget;
+use crate::snapshot::Snapshot;
 
 /// The client that a balancer came from. It has the rules and the counters for the calls over that
 /// balancer.

@@ -13,10 +13,10 @@ use super::capacity_refusals::CapacityRefusals;
 use super::normalize_request::BoxedRequest;
 use super::transport::{Connection, Transport};
 use crate::balance::PickGuard;
-use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::load::BOUND_HEADER;
 use crate::net::RequestBody;
+use crate::snapshot::Member;
 
 /// The second request of a hedged attempt, and how long it is held back.
 pub(super) struct Hedge<B> {

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::destination::Destination;
 use super::removal::Removal;
-use crate::catalog::Member;
+use crate::snapshot::Member;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 

@@ -17,10 +17,10 @@ use super::judged_body::JudgedBody;
 use super::limiter::Permit;
 use super::transport::Connection;
 use crate::balance::PickGuard;
-use crate::catalog::Member;
 use crate::endpoint::{Endpoint, EndpointKey};
 use crate::error::Error;
 use crate::net::{PooledConnection, RequestBody, Upload};
+use crate::snapshot::Member;
 
 /// The operation that errors name.
 const READING: &str = "reading the body of a response";

@@ -30,11 +30,11 @@ use super::plan::CallPlan;
 use super::response_body::CallBody;
 use super::transport::Transport;
 use crate::balance::PickGuard;
-use crate::catalog::Member;
 use crate::error::CallError;
 use crate::load::{self, BOUND_HEADER};
 use crate::net::{RequestBody, has_header};
 use crate::retry::Advice;
+use crate::snapshot::Member;
 
 /// If a server asks for a longer pause, its response is returned instead of a retry.
 const PAUSE_MAX: Duration = Duration::from_secs(10);

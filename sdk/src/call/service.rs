@@ -31,7 +31,6 @@ use super::time_limits::TimeLimits;
 use super::transport::{SendFailure, Transport};
 use super::upstream::Upstream;
 use crate::balance::{Balancer, PickRequest};
-use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
 use crate::net::{
@@ -39,6 +38,7 @@ use crate::net::{
     RequestBody, Upload,
 };
 use crate::retry::RetryBudget;
+use crate::snapshot::Member;
 
 /// Calls one service over HTTP. Clones share the connection pool, the balancer and the retry
 /// budget. Build one per runtime, because a connection lives on the runtime that opened it.

@@ -8,8 +8,8 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::balance::Balancer;
-use crate::catalog::Snapshot;
 use crate::endpoint::{Class, EndpointStats, Evidence, Weight};
+use crate::snapshot::Snapshot;
 
 /// The number of endpoints by which a target is judged.
 const SAMPLE_SIZE: usize = 16;

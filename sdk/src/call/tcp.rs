@@ -25,11 +25,11 @@ use super::resolved_rules::TargetView;
 use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
-use crate::catalog::Member;
 use crate::endpoint::{Endpoint, Outcome};
 use crate::error::{CallError, Cause};
 use crate::net::{ConnectError, Dialer, Stream, open};
 use crate::retry::RetryBudget;
+use crate::snapshot::Member;
 
 /// Settings of a [`Connector`].
 #[derive(Debug, Clone)]

@@ -11,12 +11,12 @@ use hyper::body::Incoming;
 
 use super::fault::Fault;
 use super::normalize_request::BoxedRequest;
-use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::Cause;
 use crate::net::{
     Bounds, ConnectError, PooledConnection, Protocol, RequestBody, Upload, hyper_error,
 };
+use crate::snapshot::Member;
 
 /// Sends requests with bodies of type `B` to endpoints. It never retries.
 pub(crate) trait Transport<B>: Sync {

@@ -14,7 +14,6 @@ use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{
     CallTotals, Declarations, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules,
 };
-use crate::catalog::Snapshot;
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::name::Selector;
@@ -22,6 +21,7 @@ use crate::net::{RequestBody, Tasks};
 use crate::registry::{Api, Presence, RegistryHandle};
 use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
+use crate::snapshot::Snapshot;
 use crate::watch::{Listing, Watch, WatchHandle, WatchView};
 
 /// The minimum time for which a service stays watched after its last handle is dropped.

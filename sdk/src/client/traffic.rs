@@ -19,10 +19,10 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use crate::call::CallTotals;
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::{EjectionState, EndpointKey};
 use crate::error::Error;
 use crate::registry::{Api, Idempotency, decode, encode};
+use crate::snapshot::{Member, Snapshot};
 
 /// The caller name of a client that has no name and registers nothing.
 const UNNAMED: &str = "unnamed";

@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 use super::base::Base;
 use crate::balance::Balancer;
 use crate::call::{CallStats, ServiceCallStats};
-use crate::catalog::Snapshot;
 use crate::error::Error;
 use crate::net::Dialer;
 use crate::peers::ClientGroup;
+use crate::snapshot::Snapshot;
 use crate::watch::last_good_file::Store;
 use crate::watch::{
     FallbackSource, Listing, Probing, ServiceLoop, ServiceState, WatchHandle, mesh_endpoints,
@@ -292,7 +292,8 @@ fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
         config.clock.clone(),
     );
     let shared = Arc::new(
-        ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout),
+        ServiceState::new(snapshot, config.zone.clone())
+            .with_first_snapshot_timeout(config.discover_timeout),
     );
 
     let end = registry.shutdown().child_token();

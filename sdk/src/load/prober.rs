@@ -21,8 +21,8 @@ use tracing::debug;
 use super::packet::{PACKET_LEN, Packet};
 use super::schedule::{ProbeBudget, Schedule};
 use crate::balance::{Balancer, Policy, ProbeTargets};
-use crate::catalog::Member;
 use crate::endpoint::{Load, ProbePool};
+use crate::snapshot::Member;
 
 /// Maximum number of pending probes. The lowest bits of a nonce are the index of the probe's slot.
 const OUTSTANDING_MAX: usize = 64;

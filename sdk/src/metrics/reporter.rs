@@ -16,10 +16,10 @@ use super::names::{
 };
 use crate::balance::Balancer;
 use crate::call::{CallCounts, ServiceCallStats};
-use crate::catalog::Snapshot;
 use crate::client::Client;
 use crate::endpoint::{EjectionState, EndpointKey, EndpointStats};
 use crate::error::Reason;
+use crate::snapshot::Snapshot;
 
 /// Reports on balancers: called by [`Client::report_metrics`], or by the program.
 ///

@@ -10,8 +10,8 @@ use std::time::Duration;
 use callboard_proto::api::agent::ServiceRequest;
 use tokio::sync::watch;
 
-use crate::catalog::Snapshot;
 use crate::endpoint::{Endpoint, Health};
+use crate::snapshot::Snapshot;
 use crate::watch::ServiceState;
 
 /// Finds the client's watch of the registered service, if there is one at the moment.

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::api_request::{ApiResponse, Idempotency, path};
-use super::line_stream::Followed;
+use super::line_stream::QueryResponse;
 use super::transport::Transport;
 use crate::error::Error;
 
@@ -147,7 +147,7 @@ impl Api {
         &self,
         path: &str,
         options: &ReadOptions,
-    ) -> Result<Followed, Error> {
+    ) -> Result<QueryResponse, Error> {
         let wait = options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
         // A server without streams responds when the wait is over.
         let timeout = self.blocking_timeout(wait);
@@ -159,7 +159,9 @@ impl Api {
         {
             return Ok(followed);
         }
-        self.read_raw(path, options).await.map(Followed::Whole)
+        self.read_raw(path, options)
+            .await
+            .map(QueryResponse::Complete)
     }
 
     /// Sends an idempotent write and ignores the response body.

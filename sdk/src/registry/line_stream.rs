@@ -14,11 +14,11 @@ use crate::error::Error;
 use crate::net::PooledConnection;
 
 /// The response to a request to which a server may respond with a stream.
-pub(crate) enum Followed {
+pub(crate) enum QueryResponse {
     /// The server sent one complete response.
-    Whole(ApiResponse),
+    Complete(ApiResponse),
     /// Lines follow.
-    Lines(LineStream),
+    Stream(LineStream),
 }
 
 /// The lines of a response, as they arrive.

@@ -37,7 +37,7 @@ pub(crate) use api_request::Idempotency;
 pub(crate) use handle::{Owner, RegistryHandle, RegistrySettings};
 pub(crate) use kv::kv_path;
 pub use kv::{KvPut, KvRemove};
-pub(crate) use line_stream::{Followed, LineStream};
+pub(crate) use line_stream::{LineStream, QueryResponse};
 pub(crate) use presence::{HeldPresence, Presence, PresenceId};
 pub use streamed_response::StreamedResponse;
 pub use transport::{Transport, TransportSettings};

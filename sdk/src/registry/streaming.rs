@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::api_request::{ApiRequest, ApiResponse, Idempotency, RequestKind};
 use super::http2_detection::{ServerProtocol, StreamSlot};
-use super::line_stream::{Followed, LineStream};
+use super::line_stream::{LineStream, QueryResponse};
 use super::round_trip::{self, is_change_stream};
 use super::servers::{Refresh, Server};
 use super::streamed_response::StreamedResponse;
@@ -25,7 +25,7 @@ impl Transport {
     ///
     /// Returns none if there is no usable response. The caller then sends the query by
     /// [`Self::wait`], which tries the other servers too and reports the error.
-    pub(crate) async fn follow(&self, target: &str, timeout: Duration) -> Option<Followed> {
+    pub(crate) async fn follow(&self, target: &str, timeout: Duration) -> Option<QueryResponse> {
         self.log_in().await.ok()?;
         self.resolve(Refresh::Periodic).await;
         let server = self.preferred()?;
@@ -55,7 +55,7 @@ impl Transport {
         if is_change_stream(response.headers()) {
             self.record_response(&server, &request, response.status(), response.headers());
             let stream = LineStream::new(response, Arc::clone(&server), &request, connection, slot);
-            return Some(Followed::Lines(stream));
+            return Some(QueryResponse::Stream(stream));
         }
 
         // A server without change streams responds as to any blocking query.
@@ -75,12 +75,12 @@ impl Transport {
             return self.give_up_stream(&server, error).await;
         }
         self.record_response(&server, &request, response.status, &response.headers);
-        Some(Followed::Whole(response))
+        Some(QueryResponse::Complete(response))
     }
 
     /// Records that a server failed to open a change stream. Returns none, as the result of
     /// [`Self::follow`].
-    async fn give_up_stream(&self, server: &Server, error: String) -> Option<Followed> {
+    async fn give_up_stream(&self, server: &Server, error: String) -> Option<QueryResponse> {
         debug!(server = %server, error, "no change stream; sending a blocking query");
         self.servers.failed(server);
         server.forget_detected().await;
@@ -104,7 +104,7 @@ impl Transport {
 
     /// Records that the server of a stream has no leader. Returns whether there is another server
     /// to follow.
-    pub(crate) fn leave(&self, stream: &LineStream) -> bool {
+    pub(crate) fn record_leaderless(&self, stream: &LineStream) -> bool {
         self.servers.leaderless(&stream.server)
     }
 

@@ -16,10 +16,10 @@ use reqwest_middleware::{Error, Next};
 use super::progress::{Progress, Stage, observe};
 use super::proxy::Proxies;
 use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport};
-use crate::catalog::Member;
 use crate::error::Cause;
 use crate::load;
 use crate::net::{Bounds, ConnectError, Protocol, Upload};
+use crate::snapshot::Member;
 
 /// Sends the attempts of one request.
 pub(super) struct Sender<'a> {

@@ -26,11 +26,11 @@ use crate::call::{
     AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt, Subject,
     TimeLimits,
 };
-use crate::catalog::{Member, Snapshot};
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::{Cause, Error, Reason};
 use crate::retry::RetryBudget;
+use crate::snapshot::{Member, Snapshot};
 
 /// The default time for making the service of an endpoint, which may include a handshake and a
 /// login.

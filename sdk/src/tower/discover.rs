@@ -14,9 +14,9 @@ use std::task::{Context, Poll, ready};
 use futures_core::Stream;
 use tower::discover::Change;
 
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::{Endpoint, EndpointKey};
 use crate::error::Error;
+use crate::snapshot::{Member, Snapshot};
 use crate::watch::Watch;
 
 /// Reports new and removed endpoints, and builds a service for each new one. Ends when the client

@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::handle::{Watch, WatchHandle};
 use super::service_state::{Origin, ServiceState};
 use crate::balance::{Balancer, BalancerSettings};
-use crate::catalog::Snapshot;
 use crate::endpoint::Endpoint;
+use crate::snapshot::Snapshot;
 
 /// The endpoints of services, as set by the program. Clones share the same catalog.
 ///

@@ -8,10 +8,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::service_state::{Origin, ServiceState, WithheldUpdate};
 use crate::balance::{Balancer, BalancerSettings};
-use crate::catalog::Snapshot;
 use crate::error::Error;
 use crate::load::{ProbeBudget, Prober, ProberSettings};
 use crate::net::Tasks;
+use crate::snapshot::Snapshot;
 
 /// Ends the tasks of a watch when it is dropped.
 pub(crate) struct WatchHandle {

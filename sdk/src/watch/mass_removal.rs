@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::catalog::{Member, Snapshot};
 use crate::endpoint::Endpoint;
+use crate::snapshot::{Member, Snapshot};
 
 /// The first and the longest wait between two checks of a withheld update.
 const RECHECK_FIRST: Duration = Duration::from_secs(1);

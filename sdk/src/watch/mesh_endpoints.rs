@@ -12,9 +12,9 @@ use std::time::Duration;
 use super::handle::WatchHandle;
 use super::service_loop::publish;
 use super::service_state::{Origin, ServiceState};
-use crate::catalog::Snapshot;
 use crate::endpoint::{Endpoint, Proxied};
 use crate::net::Tasks;
+use crate::snapshot::Snapshot;
 
 /// How long the first snapshot waits for the second watch, whose cache file may be missing.
 const BOTH_WAIT: Duration = Duration::from_millis(250);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::mass_removal::{DialCounts, MassRemovalSettings};
-use crate::catalog::Member;
 use crate::endpoint::Endpoint;
 use crate::net::Dialer;
+use crate::snapshot::Member;
 
 pub(super) struct RemovalCheck {
     /// None where endpoints cannot be dialed.
@@ -94,7 +94,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::catalog::Snapshot;
+    use crate::snapshot::Snapshot;
 
     fn at(port: u16) -> Endpoint {
         Endpoint::new("web-1", "127.0.0.1", port)

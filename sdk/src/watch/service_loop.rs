@@ -30,11 +30,11 @@ use super::query_loop::{no_leader, query_settings, read_options};
 use super::removal_check::RemovalCheck;
 use super::rows::{endpoints, only_misses_heartbeats};
 use super::service_state::{Origin, ServiceState};
-use crate::catalog::{Change, Member, Snapshot};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, chain};
 use crate::net::{Dialer, Tasks};
-use crate::registry::{ApiResponse, Followed, RegistryHandle, read_meta, response_meta};
+use crate::registry::{ApiResponse, QueryResponse, RegistryHandle, read_meta, response_meta};
+use crate::snapshot::{Change, Member, Snapshot};
 use crate::token_bucket::TokenBucket;
 
 /// How long subscribers, and the next query, wait for the pickers of a new snapshot.
@@ -423,7 +423,8 @@ impl ServiceLoop {
             // A server without a leader learns of no changes. Its stream is closed if there is
             // another server to follow.
             let transport = &self.registry.api().transport;
-            let stays_open = change.meta.known_leader || !transport.leave(&stream.lines);
+            let stays_open =
+                change.meta.known_leader || !transport.record_leaderless(&stream.lines);
             if stays_open {
                 self.changes = Some(stream);
             }
@@ -451,9 +452,9 @@ impl ServiceLoop {
     async fn open_stream(&mut self, query: &BlockingQuery, doing: &str) -> Result<Rows, Error> {
         let api = self.registry.api();
         let lines = match api.follow(&self.path(), &self.options(query)).await? {
-            Followed::Lines(lines) => lines,
+            QueryResponse::Stream(lines) => lines,
             // A server without change streams has treated the request as a blocking query.
-            Followed::Whole(response) => return self.decode(response),
+            QueryResponse::Complete(response) => return self.decode(response),
         };
 
         let meta = read_meta(doing, |name| lines.header(name))?;

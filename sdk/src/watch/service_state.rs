@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::balance::{Balancer, BalancerSettings, Ordinal, SnapshotSource};
-use crate::catalog::Snapshot;
 use crate::error::{Cause, Error, chain};
+use crate::snapshot::Snapshot;
 
 /// Where the published snapshot came from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -145,7 +145,7 @@ impl ServiceState {
     }
 
     /// Sets how long calls wait for the first snapshot.
-    pub(crate) fn with_patience(self, first_snapshot_timeout: Duration) -> Self {
+    pub(crate) fn with_first_snapshot_timeout(self, first_snapshot_timeout: Duration) -> Self {
         Self {
             first_snapshot_timeout,
             ..self

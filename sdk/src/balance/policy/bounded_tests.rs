@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::balance::{Balancer, PickGuard, Policy};
-use crate::catalog::Snapshot;
 use crate::endpoint::{Clock, Ejection, Endpoint, Load};
+use crate::snapshot::Snapshot;
 
 fn balancer(policy: Policy, rows: impl IntoIterator<Item = Endpoint>) -> (Clock, Balancer) {
     let clock = Clock::manual();

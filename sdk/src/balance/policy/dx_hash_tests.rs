@@ -6,8 +6,8 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::catalog::Snapshot;
 use crate::endpoint::Endpoint;
+use crate::snapshot::Snapshot;
 
 /// Slots and weights; ids count backwards, since neither ids nor positions may matter.
 fn set(rows: &BTreeMap<u32, u32>) -> EndpointSet {

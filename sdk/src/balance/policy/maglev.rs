@@ -151,8 +151,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::catalog::Snapshot;
     use crate::endpoint::Endpoint;
+    use crate::snapshot::Snapshot;
 
     fn maglev(weights: &[u32]) -> Maglev {
         let row = |(n, weight): (usize, &u32)| {

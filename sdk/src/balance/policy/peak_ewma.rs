@@ -122,8 +122,8 @@ mod tests {
     use std::time::Duration;
 
     use crate::balance::{Balancer, PickGuard, PickRequest, Policy};
-    use crate::catalog::Snapshot;
     use crate::endpoint::{Clock, Ejection, Endpoint, Outcome};
+    use crate::snapshot::Snapshot;
 
     fn balancer(weights: &[u32]) -> (Clock, Balancer) {
         let clock = Clock::manual();

@@ -120,8 +120,8 @@ mod tests {
 
     use super::*;
     use crate::balance::{Balancer, Policy, hash};
-    use crate::catalog::Snapshot;
     use crate::endpoint::{Clock, Ejection, Endpoint, Load, Outcome};
+    use crate::snapshot::Snapshot;
 
     /// `probed` endpoints that respond to probes, then `unprobed` ones that do not.
     fn balancer(probed: usize, unprobed: usize) -> (Balancer, Clock) {

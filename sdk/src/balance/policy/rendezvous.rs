@@ -90,7 +90,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::catalog::Snapshot;
+    use crate::snapshot::Snapshot;
 
     fn rendezvous(weights: &[u32]) -> Rendezvous {
         let rows = weights.iter().enumerate().map(|(n, weight)| {

@@ -7,8 +7,8 @@ use super::super::hash;
 use super::envoy_ring::{envoy_ring, ring_by_id};
 use super::ketama::ketama;
 use super::ring::Ring;
-use crate::catalog::Snapshot;
 use crate::endpoint::Endpoint;
+use crate::snapshot::Snapshot;
 
 /// Ids sort in the order of the list, because nginx uses the order of its configuration file.
 fn set(authorities: &[&str], weight: impl Fn(usize) -> u32) -> EndpointSet {

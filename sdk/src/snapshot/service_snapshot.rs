@@ -483,5 +483,5 @@ fn sorted_without_duplicates(rows: impl IntoIterator<Item = Endpoint>) -> Vec<En
 }
 
 #[cfg(test)]
-#[path = "snapshot_tests.rs"]
+#[path = "service_snapshot_tests.rs"]
 mod tests;

@@ -1,7 +1,7 @@
 //! Endpoints by position, in chunks that successive snapshots share.
 //!
 //! A chunk holds the members at 64 positions. Only a chunk in which something changed is copied.
-//! Used by `snapshot` alone.
+//! Used by `service_snapshot` alone.
 
 use std::sync::Arc;
 
