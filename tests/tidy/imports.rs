@@ -51,14 +51,14 @@ impl Package {
     /// The paths that a module uses, without the re-exports of its child modules.
     fn used(&self, number: usize) -> impl Iterator<Item = &Vec<String>> {
         let module = &self.modules[number];
-        let introduces = !module.children.is_empty();
-        let imported = module
-            .imports
-            .iter()
-            .filter(move |import| import.name.is_some());
-        let imported = imported
-            .filter(move |import| !(import.public && introduces))
-            .map(|import| &import.path);
+        let has_children = !module.children.is_empty();
+
+        let imported = module.imports.iter().filter_map(move |import| {
+            let is_glob = import.name.is_none();
+            let is_from_outside = import.path.first().is_some_and(|first| first == "crate");
+            let is_reexport_of_child = import.public && has_children && !is_from_outside;
+            (!is_glob && !is_reexport_of_child).then_some(&import.path)
+        });
         imported.chain(&module.paths)
     }
 

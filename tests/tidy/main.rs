@@ -1,11 +1,13 @@
-//! Checks of the sources: which module may import which, import cycles, the form of every source
-//! file, links between pages, and the page of limits. `cargo deny` checks the dependencies.
+//! Checks of the sources: which package and directory may import which, import cycles, the form of
+//! every source file, links between pages, and the page of limits. `cargo deny` checks the
+//! dependencies.
 
 mod cycles;
 mod directions;
 mod imports;
-mod length;
+mod layers;
 mod limits;
 mod links;
 mod modules;
 mod sources;
+mod tuples;

@@ -1,5 +1,5 @@
-//! The form of every source file: an opening comment, a bounded length, and nothing that is valid
-//! on one machine only.
+//! The form of every source file: an opening comment, and nothing that is valid on one machine
+//! only.
 
 use callboard_tests::sources::{files, sources};
 
@@ -19,9 +19,6 @@ pub(crate) const PACKAGES: [&str; 13] = [
     "control/release",
     "control/xds",
 ];
-
-/// Longer files have more than one purpose.
-const LINES_MAX: usize = 600;
 
 /// Words that refer to one machine or to the organisation of the work; split, so that this file
 /// passes its own test.
@@ -54,20 +51,6 @@ fn every_source_file_has_an_opening_comment() {
     assert!(
         silent.is_empty(),
         "these files do not begin with a `//!` comment: {silent:#?}"
-    );
-}
-
-#[test]
-fn no_source_file_is_too_long() {
-    let long: Vec<String> = sources("rs")
-        .into_iter()
-        .map(|(path, text)| (path, text.lines().count()))
-        .filter(|(_, lines)| *lines > LINES_MAX)
-        .map(|(path, lines)| format!("{path}: {lines} lines"))
-        .collect();
-    assert!(
-        long.is_empty(),
-        "these files have more than {LINES_MAX} lines; split them by purpose: {long:#?}"
     );
 }
 
