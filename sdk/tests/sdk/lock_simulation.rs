@@ -229,8 +229,8 @@ fn tokens_increase_and_only_one_contender_holds_the_lock() {
             .build()
             .unwrap();
         let seen = runtime.block_on(run(seed));
-        holds = holds + seen.0;
-        losses = losses + seen.1;
+        holds += seen.0;
+        losses += seen.1;
     }
     println!("figure: {holds} holds, {losses} of them lost under faults");
     assert!(

@@ -189,7 +189,7 @@ async fn a_holder_learns_immediately_that_the_registry_ended_its_lock() {
     })
     .await;
     check(&[Lost::Taken], 300, &|registry, _| {
-        registry.change(|state| state.remove_key(KEY))
+        registry.change(|state| state.remove_key(KEY));
     })
     .await;
     // The index is now far below the awaited one, so the next renewal discovers the loss.

@@ -125,9 +125,9 @@ fn shares_are_even() {
     for policy in policies() {
         let balancer = balancer(&policy, (0..SIZE).map(row));
         let mut counts = [0u64; SIZE];
-        owners(&balancer)
-            .into_iter()
-            .for_each(|owner| counts[usize::from(owner)] += 1);
+        for owner in owners(&balancer).into_iter() {
+            counts[usize::from(owner)] += 1;
+        }
         let mean = KEYS as f64 / SIZE as f64;
         let most = counts.into_iter().max().unwrap_or(0) as f64 / mean;
         // The scatter of random shares is 1 % of 10,000 keys each, 3.2 % of 1,000.

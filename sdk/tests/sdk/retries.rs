@@ -607,7 +607,9 @@ async fn calls_above_the_concurrency_limit_are_refused() {
         error.to_string().contains("limit of 2 concurrent calls"),
         "{error}"
     );
-    held.iter().for_each(|call| call.abort());
+    for call in held.iter() {
+        call.abort();
+    }
     for call in held {
         assert!(call.await.unwrap_err().is_cancelled());
     }
@@ -662,6 +664,8 @@ async fn an_endpoint_at_its_limit_is_skipped_without_ejection() {
             0,
             "skipping an endpoint costs no retry budget"
         );
-        held.iter().for_each(|call| call.abort());
+        for call in held.iter() {
+            call.abort();
+        }
     }
 }

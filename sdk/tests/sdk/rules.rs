@@ -73,7 +73,7 @@ impl World {
                 .services
                 .entry(service.to_owned())
                 .or_default()
-                .push(row)
+                .push(row);
         });
     }
 
@@ -83,7 +83,7 @@ impl World {
                 .services
                 .get_mut(service)
                 .unwrap()
-                .retain(|row| row["Service"]["ID"] != id)
+                .retain(|row| row["Service"]["ID"] != id);
         });
     }
 

@@ -31,7 +31,7 @@ fn redirect(request: http::Request<hyper::body::Incoming>) -> Response<Frames> {
         Some(location) => {
             response = response
                 .status(&request.uri().path()[1..])
-                .header("location", location)
+                .header("location", location);
         }
         None => {
             for (name, value) in request.headers() {

@@ -216,7 +216,7 @@ fn the_verdict_of_the_registry_counts_until_an_own_call_is_good() {
         caller.fleet.set_fault(0, Some(Fault::Fails));
         caller.registry.change(|state| {
             state.alter("web-1000", |row| {
-                row.checks[0].id = CheckId::parse(CALLERS_VERDICT).unwrap()
+                row.checks[0].id = CheckId::parse(CALLERS_VERDICT).unwrap();
             })
         });
         sleep(Duration::from_secs(5)).await;

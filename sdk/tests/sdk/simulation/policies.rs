@@ -117,7 +117,9 @@ fn compare(scenario: Scenario) -> BTreeMap<&'static str, (f64, f64)> {
 fn prequal_is_close_to_ideal_and_never_worse_than_two_choices() {
     println!("p99 in ms, {REQUESTS} requests or {PER_CLIENT} per client, seed {SEED}");
     print!("{:<44}", "scenario");
-    choosers().iter().for_each(|(name, _)| print!("{name:>10}"));
+    for (name, _) in choosers().iter() {
+        print!("{name:>10}");
+    }
     println!("{:>8} {:>12}", "ratio", "probes/call");
     let mut missed = Vec::new();
     for scenario in SCENARIOS {
