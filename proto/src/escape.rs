@@ -45,7 +45,7 @@ fn escaped_byte(
 ) -> Result<usize, &'static str> {
     let code = code(text, offset, length, radix)?;
     // Three octal digits can exceed a byte; that is the only possible failure.
-    bytes.push(u8::try_from(code).map_err(|_| UNKNOWN)?);
+    bytes.push(u8::try_from(code).map_err(|_above_255| UNKNOWN)?);
     Ok(offset + length)
 }
 

@@ -106,8 +106,8 @@ impl Template {
         use Grant::{Read, Write};
         use Resource::{Acl, Agent, Identity, Mesh, Node, Query, Service};
 
-        // Templates that discover services read all nodes, too: an instance is shown only to a
-        // caller that may read both its service and its node.
+        // The templates for a service, DNS and a gateway read all nodes, too: an instance is shown
+        // only to a caller that may read both its service and its node.
         RuleSet::of(match self {
             Template::ApiGateway => vec![
                 on_all(Mesh, Read),

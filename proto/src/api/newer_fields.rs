@@ -200,7 +200,7 @@ fn take_scalar<T: std::str::FromStr + Default>(
 
     // The text and its field say more than the parser's error.
     text.parse()
-        .map_err(|_| PortsError::InvalidValue { field, text })
+        .map_err(|_unparsable| PortsError::InvalidValue { field, text })
 }
 
 /// Returns the first key that is a spelling of `name`.

@@ -98,7 +98,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, QueryError> {
     // The position of the invalid byte is of no use to the client.
     let decoded = percent_decode_str(&spaced)
         .decode_utf8()
-        .map_err(|_| QueryError::NotUtf8)?;
+        .map_err(|_not_utf8| QueryError::NotUtf8)?;
     Ok(Cow::Owned(decoded.into_owned()))
 }
 
@@ -204,7 +204,7 @@ impl ReadOptions {
         let mut max_stale = None;
         if let Some(text) = params.filled("max_stale") {
             let parsed = GoDuration::parse(text)
-                .map_err(|_| QueryError::MaxStale(text.chars().take(64).collect()))?;
+                .map_err(|_not_a_duration| QueryError::MaxStale(text.chars().take(64).collect()))?;
             max_stale = Some(parsed.to_std());
         }
         let consistency = consistency(params)?;
@@ -212,12 +212,15 @@ impl ReadOptions {
         let index = match params.filled("index") {
             // Spring Cloud Consul sends -1 in its first request.
             None | Some("-1") => None,
-            Some(text) => Some(text.parse::<Index>().map_err(|_| QueryError::Index)?),
+            Some(text) => Some(
+                text.parse::<Index>()
+                    .map_err(|_not_a_number| QueryError::Index)?,
+            ),
         };
         let wait = match params.filled("wait") {
             None => None,
             Some(text) => GoDuration::parse(text)
-                .map_err(|_| QueryError::Wait)?
+                .map_err(|_not_a_duration| QueryError::Wait)?
                 .positive(),
         };
 

@@ -128,7 +128,7 @@ impl SessionRequest {
         let node = match self.node.as_str() {
             "" => own_node.clone(),
             name => NodeName::parse(name)
-                .map_err(|_| InvalidRequest("Missing node registration".to_owned()))?,
+                .map_err(|_invalid_name| InvalidRequest("Missing node registration".to_owned()))?,
         };
 
         // Without either field the session depends on the node's health; an empty list opts out.
@@ -193,8 +193,9 @@ fn valid_check_ids(field: &str, ids: Vec<String>) -> Result<Vec<CheckId>, Invali
     let mut checks = Vec::with_capacity(ids.len());
     for id in ids {
         // No check can have an invalid id, so the error is that for an unknown check.
-        let id = CheckId::parse(&id)
-            .map_err(|_| InvalidRequest(format!("Missing check '{}' registration", clip(&id))))?;
+        let id = CheckId::parse(&id).map_err(|_invalid_id| {
+            InvalidRequest(format!("Missing check '{}' registration", clip(&id)))
+        })?;
         if !checks.contains(&id) {
             checks.push(id);
         }

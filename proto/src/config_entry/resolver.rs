@@ -154,7 +154,7 @@ pub struct FailoverPolicy {
 }
 
 impl ServiceResolver {
-    /// Checks every rule that does not depend on other entries.
+    /// Checks the subsets, the redirect, the failover, the timeouts and the load balancer.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("");
 

@@ -240,6 +240,7 @@ impl<'t> Lexer<'t> {
         }
 
         // The cause has an offset in the unescaped bytes, which is not a position in the text.
-        String::from_utf8(bytes).map_err(|_| self.expected(begin, "a string of valid UTF-8"))
+        String::from_utf8(bytes)
+            .map_err(|_not_utf8| self.expected(begin, "a string of valid UTF-8"))
     }
 }

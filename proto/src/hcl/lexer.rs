@@ -156,7 +156,7 @@ impl<'t> Lexer<'t> {
         }
 
         // The cause has an offset in the unescaped bytes, which is not a position in the text.
-        String::from_utf8(out).map_err(|_| self.expected(begin, "a string of valid UTF-8"))
+        String::from_utf8(out).map_err(|_not_utf8| self.expected(begin, "a string of valid UTF-8"))
     }
 
     /// Reads `<<NAME`, lines, and `NAME` on a line of its own. With `<<-NAME`, the indentation of

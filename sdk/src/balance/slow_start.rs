@@ -150,7 +150,7 @@ impl SlowStartState {
             return true;
         }
 
-        // A key always draws the same number for an endpoint, so it stays once it is accepted.
+        // A key always draws the same number for an endpoint, so it stays while the chance rises.
         let chance = share / full_share / self.offers;
         let draw = (hash::mix(salt ^ endpoint.identity_hash) >> 32) as u32;
         f64::from(draw) < chance * (1u64 << 32) as f64

@@ -126,7 +126,8 @@ impl Lock {
         }
     }
 
-    /// Tries to acquire the lock with a new session. None when the session is lost meanwhile.
+    /// Tries to acquire the lock with a new session. None when the session is lost meanwhile, or
+    /// when a single try finds the lock taken.
     async fn attempt(&self, mode: Mode) -> Result<Option<Locked>, Error> {
         contend::with_session(&self.registry, &self.settings, |session| {
             self.contend(session, mode)

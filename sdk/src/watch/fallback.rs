@@ -182,8 +182,8 @@ impl FallbackSource {
         Some(found)
     }
 
-    /// Waits for the cache file, and returns its endpoints. None if the file is missing, damaged
-    /// or empty, so that the next source is tried.
+    /// Waits for the cache file, and returns its endpoints. None lets the next source be tried: the
+    /// file is missing or damaged, or it lists no endpoint and `accepts_empty` is not set.
     async fn read_file(&self, read: FileRead) -> Option<FallbackEndpoints> {
         let file = match read.await.ok()? {
             Ok(file) => file?,

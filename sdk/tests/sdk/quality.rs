@@ -125,7 +125,7 @@ fn shares_are_even() {
     for policy in policies() {
         let balancer = balancer(&policy, (0..SIZE).map(row));
         let mut counts = [0u64; SIZE];
-        for owner in owners(&balancer).into_iter() {
+        for owner in owners(&balancer) {
             counts[usize::from(owner)] += 1;
         }
         let mean = KEYS as f64 / SIZE as f64;

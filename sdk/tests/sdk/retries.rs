@@ -607,7 +607,7 @@ async fn calls_above_the_concurrency_limit_are_refused() {
         error.to_string().contains("limit of 2 concurrent calls"),
         "{error}"
     );
-    for call in held.iter() {
+    for call in &held {
         call.abort();
     }
     for call in held {
@@ -664,7 +664,7 @@ async fn an_endpoint_at_its_limit_is_skipped_without_ejection() {
             0,
             "skipping an endpoint costs no retry budget"
         );
-        for call in held.iter() {
+        for call in &held {
             call.abort();
         }
     }

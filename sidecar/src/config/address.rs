@@ -76,7 +76,9 @@ impl FromStr for ListenAddress {
         // The cause says only that the syntax is invalid.
         text.parse()
             .map(ListenAddress::Tcp)
-            .map_err(|_| format!("{text:?} is not an address to listen on, such as 127.0.0.1:9101"))
+            .map_err(|_not_an_address| {
+                format!("{text:?} is not an address to listen on, such as 127.0.0.1:9101")
+            })
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn normalize(
         // RFC 9112 section 3.2.2: the authority of the target overrides the Host header.
         let host = HeaderValue::from_str(authority.as_str())
             // The cause says no more than that the value is invalid.
-            .map_err(|_| InvalidTarget::AuthorityAsHeader)?;
+            .map_err(|_invalid_value| InvalidTarget::AuthorityAsHeader)?;
         request.headers_mut().insert(HOST, host);
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = Uri::from(path.unwrap_or_else(|| PathAndQuery::from_static("/")));

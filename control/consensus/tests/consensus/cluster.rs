@@ -67,7 +67,7 @@ impl Transport for End {
             let node = self.wires.find(self.from, to.id)?;
             let answer = tokio::time::timeout(within, node.answer(rpc, &body)).await;
             answer
-                .map_err(|_| Unreachable("too slow".into()))?
+                .map_err(|_elapsed| Unreachable("too slow".into()))?
                 .map_err(text)
         })
     }

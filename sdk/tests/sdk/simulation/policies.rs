@@ -117,7 +117,7 @@ fn compare(scenario: Scenario) -> BTreeMap<&'static str, (f64, f64)> {
 fn prequal_is_close_to_ideal_and_never_worse_than_two_choices() {
     println!("p99 in ms, {REQUESTS} requests or {PER_CLIENT} per client, seed {SEED}");
     print!("{:<44}", "scenario");
-    for (name, _) in choosers().iter() {
+    for (name, _) in choosers() {
         print!("{name:>10}");
     }
     println!("{:>8} {:>12}", "ratio", "probes/call");
