@@ -274,7 +274,9 @@ fn login_needs_a_valid_jwt_and_a_binding_rule_that_matches() {
     let public =
         String::from_utf8(openssl(&["rsa", "-in", &file("key"), "-pubout"])).expect("PEM is text");
     let config = serde_json::json!({
-        "JWTValidationPubKeys": [public], "BoundIssuer": "issuer", "ClaimMappings": {"team": "team"},
+        "JWTValidationPubKeys": [public],
+        "BoundIssuer": "issuer",
+        "ClaimMappings": {"team": "team"},
     });
     std::fs::write(file("config"), config.to_string()).expect("the file can be written");
     let made = manage(
@@ -355,7 +357,13 @@ fn jwt(openssl: &dyn Fn(&[&str]) -> Vec<u8>, file: &dyn Fn(&str) -> String, team
         .duration_since(std::time::UNIX_EPOCH)
         .expect("after 1970")
         .as_secs();
-    let claims = serde_json::json!({"iss": "issuer", "sub": "me", "team": team, "iat": now, "exp": now + 600});
+    let claims = serde_json::json!({
+        "iss": "issuer",
+        "sub": "me",
+        "team": team,
+        "iat": now,
+        "exp": now + 600,
+    });
     let signed = format!(
         "{}.{}",
         encode(br#"{"alg":"RS256","typ":"JWT"}"#),

@@ -99,7 +99,11 @@ fn a_watch_reads_with_its_own_token() {
     let [permitted, denied] = ["permitted", "denied"].map(|name| folder.path().join(name));
     let mut with_token = appending(&permitted);
     with_token["token"] = MANAGEMENT.into();
-    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
+    let acl = json!({
+        "enabled": true,
+        "default_policy": "deny",
+        "tokens": {"initial_management": MANAGEMENT},
+    });
     let node = start(
         folder.path(),
         &json!({"acl": acl, "watches": [with_token, appending(&denied)]}),

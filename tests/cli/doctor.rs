@@ -95,7 +95,12 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     register(&node, &service("closed", closed_port()));
     register(
         &node,
-        &json!({"Name": "failing", "Address": "127.0.0.1", "Port": open, "Check": {"TTL": "1h", "Name": "disk"}}),
+        &json!({
+            "Name": "failing",
+            "Address": "127.0.0.1",
+            "Port": open,
+            "Check": {"TTL": "1h", "Name": "disk"},
+        }),
     );
     for id in ["twin-1", "twin-2"] {
         register(
@@ -116,7 +121,12 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     remote["Service"]["Service"] = "local".into();
     let _ = node.http.put_json("/v1/catalog/register", &remote).ok();
     register(&node, &service("ruled", open));
-    let rule = json!({"Kind": "service-resolver", "Name": "ruled", "DefaultSubset": "a", "Subsets": {"a": {"Filter": "Node.Meta.rack == a"}}});
+    let rule = json!({
+        "Kind": "service-resolver",
+        "Name": "ruled",
+        "DefaultSubset": "a",
+        "Subsets": {"a": {"Filter": "Node.Meta.rack == a"}},
+    });
     let _ = node.http.put_json("/v1/config", &rule).ok();
 
     let member = |name: &str, status: u8, release: &str| {
@@ -132,11 +142,40 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     };
     let peers = json!(["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]);
     let lost = json!({"ID": "lost", "Service": "lost"});
-    let health = json!({"Healthy": false, "FailureTolerance": 0, "Servers": [
-        {"ID": "1", "Name": "n1", "Address": "a", "SerfStatus": "alive", "Version": "1", "Leader": true, "LastContact": "0s",
-            "LastTerm": 1, "LastIndex": 900, "Healthy": true, "Voter": true, "StableSince": "2026-01-01T00:00:00Z"},
-        {"ID": "2", "Name": "n2", "Address": "b", "SerfStatus": "alive", "Version": "1", "Leader": false, "LastContact": "9s",
-            "LastTerm": 1, "LastIndex": 100, "Healthy": false, "Voter": true, "StableSince": "2026-01-01T00:00:00Z"}]});
+    let health = json!({
+        "Healthy": false,
+        "FailureTolerance": 0,
+        "Servers": [
+            {
+                "ID": "1",
+                "Name": "n1",
+                "Address": "a",
+                "SerfStatus": "alive",
+                "Version": "1",
+                "Leader": true,
+                "LastContact": "0s",
+                "LastTerm": 1,
+                "LastIndex": 900,
+                "Healthy": true,
+                "Voter": true,
+                "StableSince": "2026-01-01T00:00:00Z",
+            },
+            {
+                "ID": "2",
+                "Name": "n2",
+                "Address": "b",
+                "SerfStatus": "alive",
+                "Version": "1",
+                "Leader": false,
+                "LastContact": "9s",
+                "LastTerm": 1,
+                "LastIndex": 100,
+                "Healthy": false,
+                "Voter": true,
+                "StableSince": "2026-01-01T00:00:00Z",
+            },
+        ],
+    });
     let faults: Vec<Fault> = vec![
         (
             &["web"],

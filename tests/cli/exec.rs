@@ -364,8 +364,12 @@ fn invalid_jobs_are_logged_and_not_run() {
     let keys = || node.http.get("/v1/kv/p?keys").ok().json();
     // The digest in the event belongs to another job.
     fire(
-        &json!({"Prefix": "p", "Session": session, "Digest": "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0="})
-            .to_string(),
+        &json!({
+            "Prefix": "p",
+            "Session": session,
+            "Digest": "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=",
+        })
+        .to_string(),
     );
     until_logged("the job does not match its announced digest");
     assert_eq!(

@@ -146,9 +146,12 @@ fn the_figures_of_an_earlier_release_are_judged_and_consul_has_none() {
     let facade = Facade::of(node.http);
     let at_facade = |line: &str| finish(&mut command_at(&facade.address.to_string(), line));
     let earlier = json!({
-        "Services": [{"Service": "db", "Processes": 1, "Rate": 10.0, "ErrorShare": 0.6, "Ejected": 0}],
+        "Services": [
+            {"Service": "db", "Processes": 1, "Rate": 10.0, "ErrorShare": 0.6, "Ejected": 0},
+        ],
         "Endpoints": [{"ID": "db-1", "Node": "a", "Rate": 6.0, "ErrorShare": 1.0, "Ejections": []}],
-        "Edges": [], "Incomplete": false,
+        "Edges": [],
+        "Incomplete": false,
     });
     facade.alter(&[("/v1/traffic", "", earlier)]);
     check(

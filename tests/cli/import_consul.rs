@@ -86,7 +86,12 @@ fn import_keeps_all_rights_and_lists_what_it_cannot_copy() {
         let check = json!({"CheckID": id, "Name": id, "Status": status});
         from.put_json(
             "/v1/catalog/register",
-            &json!({"Node": name, "Address": "127.0.0.9", "Service": {"Service": "db"}, "Check": check}),
+            &json!({
+                "Node": name,
+                "Address": "127.0.0.9",
+                "Service": {"Service": "db"},
+                "Check": check,
+            }),
         );
     }
     for key in ["a/1", "held"] {

@@ -21,9 +21,25 @@ fn write_test_data(node: &Node) {
         .http
         .put(&format!("/v1/kv/app/held?acquire={session}"), "me")
         .ok();
-    let row = json!({"Node": "db-host", "Address": "10.0.0.9", "NodeMeta": {"rack": "r1"},
-        "Service": {"ID": "db-1", "Service": "db", "Port": 5432, "Tags": ["primary"], "Meta": {"v": "1"}},
-        "Check": {"Node": "db-host", "CheckID": "db", "Name": "db", "Status": "passing", "ServiceID": "db-1"}});
+    let row = json!({
+        "Node": "db-host",
+        "Address": "10.0.0.9",
+        "NodeMeta": {"rack": "r1"},
+        "Service": {
+            "ID": "db-1",
+            "Service": "db",
+            "Port": 5432,
+            "Tags": ["primary"],
+            "Meta": {"v": "1"},
+        },
+        "Check": {
+            "Node": "db-host",
+            "CheckID": "db",
+            "Name": "db",
+            "Status": "passing",
+            "ServiceID": "db-1",
+        },
+    });
     node.http.put_json("/v1/catalog/register", &row);
     node.http.put_json(
         "/v1/config",

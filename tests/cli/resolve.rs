@@ -77,7 +77,15 @@ fn calls_are_divided_by_the_rules_of_the_registry() {
     register(&node, "c", "web", version("2"));
     register(&node, "old", "legacy", json!({}));
     check(&node, "web", &[("a", 20, ""), ("b", 60, ""), ("c", 20, "")]);
-    let down = json!({"Check": {"CheckID": "up", "Name": "alive", "Status": "critical", "ServiceID": "a", "Output": "refused\nmore"}});
+    let down = json!({
+        "Check": {
+            "CheckID": "up",
+            "Name": "alive",
+            "Status": "critical",
+            "ServiceID": "a",
+            "Output": "refused\nmore",
+        },
+    });
     register(&node, "a", "web", down);
     check(
         &node,
@@ -100,10 +108,16 @@ fn calls_are_divided_by_the_rules_of_the_registry() {
     );
     write(
         &node,
-        json!({"Kind": "service-resolver", "Name": "web", "Subsets": {
-        "v1": {"Filter": "Service.Meta.version == 1"}, "v2": {"Filter": "Service.Meta.version == 2"},
-        "v3": {"Filter": "Service.Meta.version == 3"}},
-        "Failover": {"v3": {"Service": "legacy"}}}),
+        json!({
+            "Kind": "service-resolver",
+            "Name": "web",
+            "Subsets": {
+                "v1": {"Filter": "Service.Meta.version == 1"},
+                "v2": {"Filter": "Service.Meta.version == 2"},
+                "v3": {"Filter": "Service.Meta.version == 3"},
+            },
+            "Failover": {"v3": {"Service": "legacy"}},
+        }),
     );
     write(
         &node,
@@ -112,9 +126,17 @@ fn calls_are_divided_by_the_rules_of_the_registry() {
     );
     write(
         &node,
-        json!({"Kind": "service-router", "Name": "web", "Routes": [
-        {"Match": {"HTTP": {"PathPrefix": "/new"}}, "Destination": {"ServiceSubset": "v2"}},
-        {"Match": {"HTTP": {"Header": [{"Name": "x-beta", "Present": true}]}}, "Destination": {"ServiceSubset": "v3"}}]}),
+        json!({
+            "Kind": "service-router",
+            "Name": "web",
+            "Routes": [
+                {"Match": {"HTTP": {"PathPrefix": "/new"}}, "Destination": {"ServiceSubset": "v2"}},
+                {
+                    "Match": {"HTTP": {"Header": [{"Name": "x-beta", "Present": true}]}},
+                    "Destination": {"ServiceSubset": "v3"},
+                },
+            ],
+        }),
     );
     let other_route = "the rules do not lead this call to legacy";
     let refused = "critical: alive: refused";
@@ -192,7 +214,9 @@ fn the_own_zone_and_healthy_instances_come_first() {
     );
     register(&node, "c", "web", json!({}));
     for id in ["a", "c"] {
-        let check = json!({"Check": {"CheckID": "up", "Name": "up", "Status": "critical", "ServiceID": id}});
+        let check = json!({
+            "Check": {"CheckID": "up", "Name": "up", "Status": "critical", "ServiceID": id},
+        });
         register(&node, id, "web", check);
     }
     check(

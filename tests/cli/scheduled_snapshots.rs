@@ -12,7 +12,9 @@ use serde_json::json;
 use crate::datacenters::{check, until_printed};
 
 fn start(name: &str, directory: &Path, interval: &str) -> Member {
-    let settings = json!({"snapshots": {"directory": directory.join("saved"), "interval": interval, "retain": 2}});
+    let settings = json!({
+        "snapshots": {"directory": directory.join("saved"), "interval": interval, "retain": 2},
+    });
     let server = Member::configured(
         name,
         directory,

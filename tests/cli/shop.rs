@@ -19,13 +19,26 @@ pub(crate) struct Shop {
 
 impl Shop {
     pub(crate) fn open() -> Shop {
-        let acl = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}}});
+        let acl = json!({
+            "acl": {
+                "enabled": true,
+                "default_policy": "deny",
+                "tokens": {"initial_management": MANAGEMENT},
+            },
+        });
         let mut node = Node::dev_with(&["-hcl", &acl.to_string()]);
         node.http = node.http.with_token(MANAGEMENT);
         let http = &node.http;
         for (id, port) in [("web-1", 8081), ("web-2", 8082)] {
             let check = json!({"TTL": "1h", "Status": "passing"});
-            let web = json!({"Name": "web", "ID": id, "Port": port, "Tags": ["v1"], "Meta": {"zone": "a"}, "Check": check});
+            let web = json!({
+                "Name": "web",
+                "ID": id,
+                "Port": port,
+                "Tags": ["v1"],
+                "Meta": {"zone": "a"},
+                "Check": check,
+            });
             http.put_json("/v1/agent/service/register", &web);
         }
         let _ = http

@@ -18,11 +18,34 @@ fn services_callers_and_ejections_are_listed() {
             .stdout
             .starts_with("No calls were reported")
     );
-    let summary = json!({"Caller": "web", "Process": "p", "PeriodMs": 5000, "Services": [
-        {"Service": "cart", "Calls": 1000, "Durations": [0, 0, 0, 1000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]},
-        {"Service": "db", "Calls": 50, "Errors": 3, "Unanswered": 2,
-            "Endpoints": [{"ID": "db-1", "Node": "a", "Calls": 5, "Errors": 3, "Unanswered": 2, "Ejected": "connect"}]},
-    ]});
+    let summary = json!({
+        "Caller": "web",
+        "Process": "p",
+        "PeriodMs": 5000,
+        "Services": [
+            {
+                "Service": "cart",
+                "Calls": 1000,
+                "Durations": [0, 0, 0, 1000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+            },
+            {
+                "Service": "db",
+                "Calls": 50,
+                "Errors": 3,
+                "Unanswered": 2,
+                "Endpoints": [
+                    {
+                        "ID": "db-1",
+                        "Node": "a",
+                        "Calls": 5,
+                        "Errors": 3,
+                        "Unanswered": 2,
+                        "Ejected": "connect",
+                    },
+                ],
+            },
+        ],
+    });
     let rows = |line: &str| -> Vec<String> {
         let _ = node.http.put_json("/v1/traffic", &summary).ok();
         run(&node, line)

@@ -55,7 +55,11 @@ fn an_agent_without_servers_gives_nothing_that_is_refuted_or_too_old() {
     assert_eq!(read(&valid, "changed?raw", "").text(), "new");
     let dns = Dns::new(agent.dns.expect("the agent serves DNS"));
     for (node, port) in [("a", 1), ("b", 2)] {
-        let row = json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web", "Port": port, "Tags": ["v1"]}});
+        let row = json!({
+            "Node": node,
+            "Address": "10.0.0.1",
+            "Service": {"Service": "web", "Port": port, "Tags": ["v1"]},
+        });
         let _ = root.put_json("/v1/catalog/register", &row).ok();
     }
     assert_eq!(dns.services("v1.web.service.consul").len(), 2);

@@ -21,8 +21,12 @@ fn start(folder: &Path, acl: &Value) -> (Node, Member) {
     certificates(folder);
     let ca_file = folder.join("consul-agent-ca.pem");
     let server = json!({
-        "ca_file": ca_file, "cert_file": folder.join("dc1-server-consul-0.pem"), "encrypt": KEY, "acl": acl,
-        "key_file": folder.join("dc1-server-consul-0-key.pem"), "verify_incoming": true,
+        "ca_file": ca_file,
+        "cert_file": folder.join("dc1-server-consul-0.pem"),
+        "encrypt": KEY,
+        "acl": acl,
+        "key_file": folder.join("dc1-server-consul-0-key.pem"),
+        "verify_incoming": true,
         "auto_encrypt": {"allow_tls": true},
     });
     let server = Node::dev_with(&["-hcl", &server.to_string()]);
@@ -31,8 +35,12 @@ fn start(folder: &Path, acl: &Value) -> (Node, Member) {
         (own.status == 200).then(|| format!("127.0.0.1:{}", own.json()["Member"]["Port"]))
     });
     let agent = json!({
-        "ca_file": ca_file, "verify_server_hostname": true, "encrypt": KEY, "auto_encrypt": {"tls": true},
-        "retry_join": [gossip], "ports": {"https": 0},
+        "ca_file": ca_file,
+        "verify_server_hostname": true,
+        "encrypt": KEY,
+        "auto_encrypt": {"tls": true},
+        "retry_join": [gossip],
+        "ports": {"https": 0},
     });
     (
         server,
@@ -120,7 +128,11 @@ fn an_issued_certificate_opens_only_what_an_agent_needs() {
 #[test]
 fn a_certificate_needs_the_permission_to_write_the_node() {
     let folder = tempfile::tempdir().unwrap();
-    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root", "default": "root"}});
+    let acl = json!({
+        "enabled": true,
+        "default_policy": "deny",
+        "tokens": {"initial_management": "root", "default": "root"},
+    });
     let (_server, agent) = start(folder.path(), &acl);
     wait::until_true("a refusal", LONG, || {
         agent

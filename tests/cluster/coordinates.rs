@@ -13,7 +13,11 @@ use serde_json::{Value, json};
 /// A coordinate update that places a node on a line.
 fn update(node: &str, seconds: f64) -> Value {
     let vec = [seconds, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
-    json!({"Node": node, "Segment": "", "Coord": {"Vec": vec, "Error": 0.5, "Adjustment": 0, "Height": 1e-5}})
+    json!({
+        "Node": node,
+        "Segment": "",
+        "Coord": {"Vec": vec, "Error": 0.5, "Adjustment": 0, "Height": 1e-5},
+    })
 }
 
 fn set_coordinate(http: Http, node: &str, seconds: f64) {
@@ -93,14 +97,26 @@ fn in_a_row() -> Node {
         ("d", None),
     ] {
         let last = n.as_bytes()[0];
-        let check = json!({"CheckID": format!("check-{n}"), "Name": "c", "Status": "passing", "ServiceID": "web"});
+        let check = json!({
+            "CheckID": format!("check-{n}"),
+            "Name": "c",
+            "Status": "passing",
+            "ServiceID": "web",
+        });
         let _ = node
             .http
             .put_json(
                 "/v1/catalog/register",
                 &json!({
-                    "Node": n, "Address": format!("10.1.0.{last}"), "Check": check,
-                    "Service": {"Service": "web", "ID": "web", "Port": 80, "Connect": {"Native": true}},
+                    "Node": n,
+                    "Address": format!("10.1.0.{last}"),
+                    "Check": check,
+                    "Service": {
+                        "Service": "web",
+                        "ID": "web",
+                        "Port": 80,
+                        "Connect": {"Native": true},
+                    },
                 }),
             )
             .ok();

@@ -95,13 +95,22 @@ struct Site {
 impl Site {
     fn start(dir: &Path) -> Site {
         let backends = ["0", "1", "2"].map(Backend::start);
-        let acl = json!({"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}});
+        let acl = json!({
+            "enabled": true,
+            "default_policy": "allow",
+            "tokens": {"initial_management": MANAGEMENT},
+        });
         let flags = ["-server", "-bootstrap", "-dns-port", "0"];
         let mut server =
             Member::configured("server", dir, &flags, &json!({"acl": acl}).to_string());
         wait_for_leader(&server);
         let services = [0, 1, 2].map(|n| {
-            json!({"name": "file", "id": format!("file-{n}"), "address": "127.0.0.1", "port": backends[n].address.port()})
+            json!({
+                "name": "file",
+                "id": format!("file-{n}"),
+                "address": "127.0.0.1",
+                "port": backends[n].address.port(),
+            })
         });
         let acl = json!({"enabled": true, "default_policy": "allow"});
         let gossip = format!(
@@ -132,7 +141,12 @@ impl Site {
         for (n, backend) in self.backends.iter().enumerate() {
             let address = "127.0.0.1";
             let port = backend.address.port();
-            let service = json!({"Name": "agent", "ID": format!("agent-{n}"), "Address": address, "Port": port});
+            let service = json!({
+                "Name": "agent",
+                "ID": format!("agent-{n}"),
+                "Address": address,
+                "Port": port,
+            });
             self.agent.http.put_json(
                 "/v1/agent/service/register?replace-existing-checks",
                 &service,

@@ -31,10 +31,14 @@ fn router(patterns: usize) -> Value {
 /// A valid body, for the routes that do more with it than to decode it.
 fn valid_body(method: &str, path: &str) -> Option<Value> {
     let checks = |name: &str| {
-        many(
-            60,
-            |at| json!({"CheckID": format!("{name}{at}"), "Name": "c", "TTL": "1h", "Notes": "n".repeat(4000)}),
-        )
+        many(60, |at| {
+            json!({
+                "CheckID": format!("{name}{at}"),
+                "Name": "c",
+                "TTL": "1h",
+                "Notes": "n".repeat(4000),
+            })
+        })
     };
     let permissions = many(
         100,
@@ -54,12 +58,17 @@ fn valid_body(method: &str, path: &str) -> Option<Value> {
         ("PUT", "/v1/catalog/register") => {
             json!({"Node": "large", "Address": "large", "Checks": checks("b")})
         }
-        ("PUT", "/v1/txn") => many(
-            64,
-            |at| json!({"KV": {"Verb": "set", "Key": format!("k{at}"), "Value": "AAAA".repeat(2000)}}),
-        ),
+        ("PUT", "/v1/txn") => many(64, |at| {
+            json!({
+                "KV": {"Verb": "set", "Key": format!("k{at}"), "Value": "AAAA".repeat(2000)},
+            })
+        }),
         ("POST", "/v1/query") => {
-            json!({"Name": "q", "Service": {"Service": "web"}, "Template": {"Type": "name_prefix_match", "Regexp": r"\w{4}"}})
+            json!({
+                "Name": "q",
+                "Service": {"Service": "web"},
+                "Template": {"Type": "name_prefix_match", "Regexp": r"\w{4}"},
+            })
         }
         _ => return None,
     })

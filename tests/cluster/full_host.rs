@@ -38,7 +38,10 @@ fn limit_files(agent: &Member, bytes: Option<u64>) {
 }
 
 fn register(agent: &Member, name: &str) -> bool {
-    let service = json!({"Name": name, "Check": {"TTL": "1h", "Status": "passing", "Notes": "n".repeat(8000)}});
+    let service = json!({
+        "Name": name,
+        "Check": {"TTL": "1h", "Status": "passing", "Notes": "n".repeat(8000)},
+    });
     let reply = agent
         .http
         .put("/v1/agent/service/register", service.to_string());

@@ -104,7 +104,12 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     let address = backend.address.to_string();
     let mut servers = servers(dir.path());
     let defined = |n: usize| {
-        let check = json!({"id": format!("defined-{n}-tcp"), "name": "tcp", "tcp": address, "interval": "1s"});
+        let check = json!({
+            "id": format!("defined-{n}-tcp"),
+            "name": "tcp",
+            "tcp": address,
+            "interval": "1s",
+        });
         json!({"name": format!("defined-{n}"), "port": 80, "check": check})
     };
     let settings = json!({"services": (1..=5).map(defined).collect::<Vec<_>>()}).to_string();
@@ -115,7 +120,12 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     wait_for_leader(&other);
     let empty = servers[0].http.get("/v1/snapshot").ok().body;
     let register = |agent: &Member, id: &str| {
-        let check = json!({"CheckID": format!("{id}-tcp"), "Name": "tcp", "TCP": address, "Interval": "1s"});
+        let check = json!({
+            "CheckID": format!("{id}-tcp"),
+            "Name": "tcp",
+            "TCP": address,
+            "Interval": "1s",
+        });
         let service = json!({"ID": id, "Name": "web", "Port": 8080, "Check": check});
         agent.put("/v1/agent/service/register", service.to_string().as_bytes());
     };

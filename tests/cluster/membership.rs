@@ -349,8 +349,10 @@ fn nodes_with_tls_refuse_a_node_without_a_certificate() {
     let file = |name: &str| dir.path().join(name).display().to_string();
     let settings = |role: &str| {
         let internal_rpc = serde_json::json!({
-            "ca_file": file("consul-agent-ca.pem"), "cert_file": file(&format!("dc1-{role}-consul-0.pem")),
-            "key_file": file(&format!("dc1-{role}-consul-0-key.pem")), "verify_server_hostname": true,
+            "ca_file": file("consul-agent-ca.pem"),
+            "cert_file": file(&format!("dc1-{role}-consul-0.pem")),
+            "key_file": file(&format!("dc1-{role}-consul-0-key.pem")),
+            "verify_server_hostname": true,
         });
         serde_json::json!({"tls": {"internal_rpc": internal_rpc}}).to_string()
     };

@@ -11,7 +11,11 @@ use serde_json::{Value, json};
 
 /// Starts a cluster with access control, one server per program.
 pub(crate) fn cluster(programs: [&Path; 3], dir: &Path) -> Vec<Member> {
-    let acl = json!({"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}});
+    let acl = json!({
+        "enabled": true,
+        "default_policy": "allow",
+        "tokens": {"initial_management": MANAGEMENT},
+    });
     let settings = json!({"acl": acl}).to_string();
     std::fs::create_dir_all(dir).expect("creating a directory succeeds");
     let servers: Vec<Member> = ["s1", "s2", "s3"]

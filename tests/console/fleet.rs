@@ -25,7 +25,10 @@ fn run_at<const N: usize>(names: [&str; N], script: &str, acl: &Value, variables
     let servers = (N - 1).to_string();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let settings = json!({
-        "ui_config": {"enabled": true}, "connect": {"enabled": true}, "autopilot": {"cleanup_dead_servers": false}, "acl": acl,
+        "ui_config": {"enabled": true},
+        "connect": {"enabled": true},
+        "autopilot": {"cleanup_dead_servers": false},
+        "acl": acl,
         "ports": {"serf_wan": -1},
     });
     let mut members = names.map(|name| {
@@ -138,7 +141,12 @@ fn long_servers() {
 fn long_access_control() {
     // The harness joins the members without a token, before there is a leader.
     let recovery = "9a1c6a52-7d0e-4b7b-8a55-3f2f6c1d0e44";
-    let tokens = json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "agent_recovery": recovery, "default": recovery});
+    let tokens = json!({
+        "initial_management": MANAGEMENT,
+        "agent": MANAGEMENT,
+        "agent_recovery": recovery,
+        "default": recovery,
+    });
     run_in_fleet(
         "access.mjs",
         &json!({"enabled": true, "default_policy": "deny", "tokens": tokens}),

@@ -118,11 +118,20 @@ fn settings(modules: &Path) -> serde_json::Value {
     let module = |name: &str| [modules.join(name)];
     serde_json::json!({
         "compilerOptions": {
-            "allowJs": true, "checkJs": true, "noEmit": true, "strict": true, "skipLibCheck": true, "types": [],
-            "target": "es2023", "module": "esnext", "moduleResolution": "bundler",
+            "allowJs": true,
+            "checkJs": true,
+            "noEmit": true,
+            "strict": true,
+            "skipLibCheck": true,
+            "types": [],
+            "target": "es2023",
+            "module": "esnext",
+            "moduleResolution": "bundler",
             "lib": ["es2023", "dom", "dom.iterable"],
             "paths": {
-                "preact": module("preact"), "preact/hooks": module("preact/hooks"), "htm": module("htm"),
+                "preact": module("preact"),
+                "preact/hooks": module("preact/hooks"),
+                "htm": module("htm"),
                 "@preact/signals": module("@preact/signals"),
             },
         },

@@ -101,7 +101,16 @@ fn of_a_server_that_only_gossip_reaches_and_whose_certificate_has_expired() {
         "dc1-server-consul-0-key.pem",
     ]
     .map(|it| dir.path().join(it));
-    let settings = json!({"tls": {"internal_rpc": {"ca_file": ca, "cert_file": cert, "key_file": key, "verify_incoming": true}}});
+    let settings = json!({
+        "tls": {
+            "internal_rpc": {
+                "ca_file": ca,
+                "cert_file": cert,
+                "key_file": key,
+                "verify_incoming": true,
+            },
+        },
+    });
     let leader = bootstrapped("s1", dir.path());
     let expired = Member::configured("s2", dir.path(), &["-server"], &settings.to_string());
     expired.join(&leader);

@@ -295,7 +295,12 @@ async fn reachable_instances_are_kept_when_the_registry_lost_its_data() {
         for (number, backend) in backends.iter().enumerate() {
             http.put_json(
                 "/v1/agent/service/register",
-                &json!({"ID": format!("web-{number}"), "Name": "web", "Address": "127.0.0.1", "Port": backend.address.port()}),
+                &json!({
+                    "ID": format!("web-{number}"),
+                    "Name": "web",
+                    "Address": "127.0.0.1",
+                    "Port": backend.address.port(),
+                }),
             );
         }
     };
@@ -381,7 +386,11 @@ fn a_deregistration_applies_at_once_while_a_restore_is_doubted() {
         let watch = client.watch("web").expect("web can be watched");
         let register_all = || {
             for number in 0..instances {
-                let service = json!({"ID": format!("web-{number}"), "Service": "web", "Port": backend.address.port()});
+                let service = json!({
+                    "ID": format!("web-{number}"),
+                    "Service": "web",
+                    "Port": backend.address.port(),
+                });
                 node.http.put_json(
                     "/v1/catalog/register",
                     &json!({"Node": "host", "Address": "127.0.0.1", "Service": service}),

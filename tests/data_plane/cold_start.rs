@@ -35,7 +35,12 @@ fn without_the_registry_a_client_starts_from_its_cache_file() {
     let server = format!("http://{}", node.http.address);
     node.http.put_json(
         "/v1/agent/service/register",
-        &json!({"ID": "web-1", "Name": "web", "Address": "127.0.0.1", "Port": backend.address.port()}),
+        &json!({
+            "ID": "web-1",
+            "Name": "web",
+            "Address": "127.0.0.1",
+            "Port": backend.address.port(),
+        }),
     );
     let (said, _) = first_call(&server, folder.path());
     assert!(said.starts_with("200 OK by Registry"), "{said}");
@@ -72,7 +77,14 @@ fn without_the_registry_a_client_starts_from_its_cache_file() {
 #[tokio::test]
 async fn the_dns_fallback_reads_the_dns_of_a_control_node() {
     let node = Node::dev();
-    let web = |id: &str, port: u16| json!({"ID": id, "Name": "web", "Address": "127.0.0.1", "Port": port});
+    let web = |id: &str, port: u16| {
+        json!({
+            "ID": id,
+            "Name": "web",
+            "Address": "127.0.0.1",
+            "Port": port,
+        })
+    };
     node.http
         .put_json("/v1/agent/service/register", &web("web-1", 1001));
     node.http

@@ -37,7 +37,9 @@ fn spans_reach_only_a_trusted_collector() {
     ] {
         let collector = TcpListener::bind("127.0.0.1:0").unwrap();
         let config = json!({
-            "control": [format!("http://{}", node.http.address)], "upstreams": ["web=127.0.0.1:0"], "trace_sample": 100,
+            "control": [format!("http://{}", node.http.address)],
+            "upstreams": ["web=127.0.0.1:0"],
+            "trace_sample": 100,
             "access_log": {"otlp": format!("https://{}", collector.local_addr().unwrap())},
         });
         std::fs::write(file("sidecar.json"), config.to_string()).unwrap();

@@ -14,7 +14,12 @@ use serde_json::{Value, json};
 use crate::sidecar::LIMIT;
 
 fn entry(level: &Value) -> Value {
-    json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http", "RateLimits": {"InstanceLevel": level}})
+    json!({
+        "Kind": "service-defaults",
+        "Name": "web",
+        "Protocol": "http",
+        "RateLimits": {"InstanceLevel": level},
+    })
 }
 
 fn start(command: &mut Command) -> (Process, Http) {

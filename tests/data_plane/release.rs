@@ -40,7 +40,12 @@ fn release(at: Http, token: &str, line: &str) -> Command {
 
 fn deploy(at: Http, id: &str, version: &str) -> Backend {
     let backend = Backend::start(version);
-    let service = json!({"Service": "web", "ID": id, "Port": backend.address.port(), "Meta": {"version": version}});
+    let service = json!({
+        "Service": "web",
+        "ID": id,
+        "Port": backend.address.port(),
+        "Meta": {"version": version},
+    });
     at.put_json(
         "/v1/catalog/register",
         &json!({"Node": id, "Address": "127.0.0.1", "Service": service}),
@@ -99,9 +104,16 @@ impl Site {
     fn start(size: usize) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let start = |name: &str, flags: &[&str]| {
-            let tokens = json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "agent_recovery": RECOVERY});
+            let tokens = json!({
+                "initial_management": MANAGEMENT,
+                "agent": MANAGEMENT,
+                "agent_recovery": RECOVERY,
+            });
             let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
-            let settings = json!({"acl": acl, "audit_log": {"path": folder.path().join(format!("{name}.audit"))}});
+            let settings = json!({
+                "acl": acl,
+                "audit_log": {"path": folder.path().join(format!("{name}.audit"))},
+            });
             let mut member = Member::configured(name, folder.path(), flags, &settings.to_string());
             member.http = member.http.with_token(RECOVERY);
             member

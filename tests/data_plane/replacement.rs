@@ -255,7 +255,10 @@ fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
                 // A new root, and so new certificates for both services.
                 renewals += 2;
                 let bits = if renewals % 4 == 0 { 256 } else { 384 };
-                let settings = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": bits}});
+                let settings = json!({
+                    "Provider": "consul",
+                    "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": bits},
+                });
                 let _ = node
                     .http
                     .put("/v1/connect/ca/configuration", settings.to_string())

@@ -114,11 +114,23 @@ impl Services {
         for (number, target) in (1..).zip(&targets) {
             node.http.put_json(
                 "/v1/agent/service/register",
-                &json!({"ID": format!("app-{number}"), "Name": "app", "Address": "127.0.0.1", "Port": target.address.port(),
-                    "Tags": ["scrape", "v1"], "Meta": {"zone": format!("z{number}")}}),
+                &json!({
+                    "ID": format!("app-{number}"),
+                    "Name": "app",
+                    "Address": "127.0.0.1",
+                    "Port": target.address.port(),
+                    "Tags": ["scrape", "v1"],
+                    "Meta": {"zone": format!("z{number}")},
+                }),
             );
         }
-        let silent = json!({"ID": "silent", "Name": "silent", "Address": "127.0.0.1", "Port": 1, "Tags": ["v1"]});
+        let silent = json!({
+            "ID": "silent",
+            "Name": "silent",
+            "Address": "127.0.0.1",
+            "Port": 1,
+            "Tags": ["v1"],
+        });
         node.http.put_json("/v1/agent/service/register", &silent);
         Self { node, targets }
     }

@@ -75,7 +75,13 @@ impl Greeter {
     /// Registers the instance, with a check that the test sets. `more` are further fields.
     pub(crate) fn register(&self, http: &Http, service: &str, more: &Value) {
         let check = json!({"CheckID": self.name, "TTL": "1h", "Status": "passing"});
-        let mut row = json!({"Name": service, "ID": self.name, "Address": "127.0.0.1", "Port": self.port, "Check": check});
+        let mut row = json!({
+            "Name": service,
+            "ID": self.name,
+            "Address": "127.0.0.1",
+            "Port": self.port,
+            "Check": check,
+        });
         row["Connect"] = json!({"Native": true});
         self.shared.tls.get_or_init(|| acceptor(http, service));
         for (key, value) in more.as_object().into_iter().flatten() {

@@ -159,7 +159,10 @@ fn follows_instances_and_rules(http: &Http, calls: &mut Calls, ring: Ring) -> [G
         http.put_json("/v1/config", &entry);
     };
     entry("service-defaults", json!({"Protocol": "grpc"}));
-    let by_user = json!({"Policy": "ring_hash", "HashPolicies": [{"Field": "header", "FieldValue": "x-user"}]});
+    let by_user = json!({
+        "Policy": "ring_hash",
+        "HashPolicies": [{"Field": "header", "FieldValue": "x-user"}],
+    });
     entry("service-resolver", json!({"LoadBalancer": by_user}));
     let ports = [&a, &b, &c, &d].map(|one| (one.name, one.port));
     wait::until_true("each user to reach the same instance", LIMIT, || {
@@ -205,7 +208,10 @@ fn follows_instances_and_rules(http: &Http, calls: &mut Calls, ring: Ring) -> [G
     });
     calls.allow_early_routes();
     for share in 10..60 {
-        let split = json!([{"Weight": share, "ServiceSubset": "a"}, {"Weight": 100 - share, "ServiceSubset": "b"}]);
+        let split = json!([
+            {"Weight": share, "ServiceSubset": "a"},
+            {"Weight": 100 - share, "ServiceSubset": "b"},
+        ]);
         calls.during(|| entry("service-splitter", json!({"Splits": split})));
         calls.once("");
     }
@@ -288,7 +294,12 @@ fn passes(mut client: Client, ring: Ring, start: impl FnOnce(&Http) -> Calls) {
     let limits = json!({"MaxConcurrentRequests": 100});
     let check = json!({"Interval": "1s", "MaxFailures": 2, "MaxEjectionPercent": 50});
     let ejection = json!({"Defaults": {"PassiveHealthCheck": check, "Limits": limits}});
-    let defaults = json!({"Kind": "service-defaults", "Name": "greeter", "Protocol": "grpc", "UpstreamConfig": ejection});
+    let defaults = json!({
+        "Kind": "service-defaults",
+        "Name": "greeter",
+        "Protocol": "grpc",
+        "UpstreamConfig": ejection,
+    });
     node.http.put_json("/v1/config", &defaults);
     // It begins to count failures with the next change of the instances.
     let next = Greeter::start("f");
@@ -383,7 +394,9 @@ pub(crate) fn envoy_for_greeter(program: &Path, http: &Http) -> (Process, Http) 
         &json!({"Kind": "service-defaults", "Name": "greeter", "Protocol": "grpc"}),
     );
     let upstream = Http::new(([127, 0, 0, 1], free_port()).into());
-    let proxy = json!({"Upstreams": [{"DestinationName": "greeter", "LocalBindPort": upstream.address.port()}]});
+    let proxy = json!({
+        "Upstreams": [{"DestinationName": "greeter", "LocalBindPort": upstream.address.port()}],
+    });
     let sidecar = json!({"SidecarService": {"Port": free_port(), "Proxy": proxy}});
     http.put_json(
         "/v1/agent/service/register",
@@ -427,7 +440,12 @@ fn envoy_follows_the_rules_that_grpc_ignores() {
     }
     let (_envoy, upstream) = envoy_for_greeter(&program, &node.http);
     let subsets = json!({"a": {"Filter": "Service.ID == a"}, "b": {"Filter": "Service.ID == b"}});
-    let mut resolver = json!({"Kind": "service-resolver", "Name": "greeter", "Subsets": subsets, "DefaultSubset": "a"});
+    let mut resolver = json!({
+        "Kind": "service-resolver",
+        "Name": "greeter",
+        "Subsets": subsets,
+        "DefaultSubset": "a",
+    });
     node.http.put_json("/v1/config", &resolver);
     let routes = [
         (json!({"Methods": ["PUT"]}), json!({"ServiceSubset": "b"})),
@@ -470,7 +488,10 @@ fn envoy_follows_the_rules_that_grpc_ignores() {
     assert_eq!(upstream.get("/silent").status, 504);
 
     resolver["DefaultSubset"] = "".into();
-    let by_query = json!({"Policy": "maglev", "HashPolicies": [{"Field": "query_parameter", "FieldValue": "k"}]});
+    let by_query = json!({
+        "Policy": "maglev",
+        "HashPolicies": [{"Field": "query_parameter", "FieldValue": "k"}],
+    });
     for (balancer, called) in [(json!({"Policy": "least_request"}), 2), (by_query, 1)] {
         resolver["LoadBalancer"] = balancer;
         node.http.put_json("/v1/config", &resolver);
@@ -480,7 +501,12 @@ fn envoy_follows_the_rules_that_grpc_ignores() {
         });
     }
     let limit = json!({"Defaults": {"Limits": {"MaxConcurrentRequests": 1}}});
-    let defaults = json!({"Kind": "service-defaults", "Name": "greeter", "Protocol": "grpc", "UpstreamConfig": limit});
+    let defaults = json!({
+        "Kind": "service-defaults",
+        "Name": "greeter",
+        "Protocol": "grpc",
+        "UpstreamConfig": limit,
+    });
     node.http.put_json("/v1/config", &defaults);
     wait::until_true("a call above the limit to be refused", LIMIT, || {
         let calls = [(); 3].map(|()| std::thread::spawn(move || upstream.get("/silent").status));

@@ -171,7 +171,11 @@ fn envoy_and_the_sdk_select_the_same_server_for_a_key() {
 fn envoy(program: &Path, folder: &Path, port: u16, caches: &Caches) -> Process {
     let cluster = |name: &str, weighted: bool| {
         let endpoints: Vec<Value> = caches.0.iter().zip(WEIGHTS).map(|(cache, weight)| json!({
-            "endpoint": {"address": {"socket_address": {"address": "127.0.0.1", "port_value": cache.address.port()}}},
+            "endpoint": {
+                "address": {
+                    "socket_address": {"address": "127.0.0.1", "port_value": cache.address.port()},
+                },
+            },
             "load_balancing_weight": if weighted { weight } else { 1 },
         })).collect();
         let mut cluster = json!({
@@ -206,25 +210,44 @@ fn envoy(program: &Path, folder: &Path, port: u16, caches: &Caches) -> Process {
         ("maglev", true),
         ("maglev", false),
     ];
-    let settings = json!({"static_resources": {
-        "clusters": each.map(|(name, weighted)| cluster(name, weighted)),
-        "listeners": [{
-            "address": {"socket_address": {"address": "127.0.0.1", "port_value": port}},
-            "filter_chains": [{"filters": [{
-                "name": "envoy.filters.network.http_connection_manager",
-                "typed_config": {
-                    "@type": manager,
-                    "stat_prefix": "caches",
-                    "route_config": {"virtual_hosts": [{
-                        "name": "caches",
-                        "domains": ["*"],
-                        "routes": each.map(|(name, weighted)| route(name, weighted)),
-                    }]},
-                    "http_filters": [{"name": "envoy.filters.http.router", "typed_config": {"@type": router}}],
+    let settings = json!({
+        "static_resources": {
+            "clusters": each.map(|(name, weighted)| cluster(name, weighted)),
+            "listeners": [
+                {
+                    "address": {"socket_address": {"address": "127.0.0.1", "port_value": port}},
+                    "filter_chains": [
+                        {
+                            "filters": [
+                                {
+                                    "name": "envoy.filters.network.http_connection_manager",
+                                    "typed_config": {
+                                        "@type": manager,
+                                        "stat_prefix": "caches",
+                                        "route_config": {
+                                            "virtual_hosts": [
+                                                {
+                                                    "name": "caches",
+                                                    "domains": ["*"],
+                                                    "routes": each.map(|(name, weighted)| route(name, weighted)),
+                                                },
+                                            ],
+                                        },
+                                        "http_filters": [
+                                            {
+                                                "name": "envoy.filters.http.router",
+                                                "typed_config": {"@type": router},
+                                            },
+                                        ],
+                                    },
+                                },
+                            ],
+                        },
+                    ],
                 },
-            }]}],
-        }],
-    }});
+            ],
+        },
+    });
     let path = folder.join("envoy.json");
     std::fs::write(&path, settings.to_string()).expect("writing the file succeeds");
     let mut envoy = Command::new(program);

@@ -39,8 +39,12 @@ fn every_method_of_node_consul_is_compatible() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let guarded = methods::guarded(folder.path());
     let guest = Guest::start(folder.path());
-    let settings = json!({"http": node.http.address.port(), "acl": guarded.http.address.port(), "token": methods::TOKEN,
-        "joined": guest.gossip});
+    let settings = json!({
+        "http": node.http.address.port(),
+        "acl": guarded.http.address.port(),
+        "token": methods::TOKEN,
+        "joined": guest.gossip,
+    });
     let paths = description::paths(&node.http, None);
     let said = run("node_methods.mjs", &[&settings.to_string()]);
     let mut client = Client::new("npm package consul, every method").version(&version());

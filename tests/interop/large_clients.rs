@@ -113,8 +113,17 @@ fn long_the_java_client_works_over_tls_and_through_an_outage() {
     let path = |name: &str| folder.path().join(name);
     let settings = json!({
         "ports": {"https": free_port()},
-        "tls": {"https": {"cert_file": path("dc1-server-consul-0.pem"), "key_file": path("dc1-server-consul-0-key.pem")}},
-        "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}},
+        "tls": {
+            "https": {
+                "cert_file": path("dc1-server-consul-0.pem"),
+                "key_file": path("dc1-server-consul-0-key.pem"),
+            },
+        },
+        "acl": {
+            "enabled": true,
+            "default_policy": "deny",
+            "tokens": {"initial_management": MANAGEMENT},
+        },
     });
     let node = Node::durable_with(&path("data"), &["-hcl", &settings.to_string()]);
     let mut java = Command::new("java");

@@ -38,7 +38,13 @@ fn promote(node: &Node, service: &str, ports: [u16; 2], primary: u16) {
         } else {
             "replica"
         };
-        let instance = json!({"ID": format!("{service}-{port}"), "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
+        let instance = json!({
+            "ID": format!("{service}-{port}"),
+            "Name": service,
+            "Address": "127.0.0.1",
+            "Port": port,
+            "Tags": [tag],
+        });
         node.http.put_json("/v1/agent/service/register", &instance);
     }
 }

@@ -40,8 +40,13 @@ fn every_method_of_py_consul_is_compatible() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let guarded = guarded(folder.path());
     let guest = Guest::start(folder.path());
-    let settings = json!({"http": node.http.address.port(), "acl": guarded.http.address.port(), "token": TOKEN,
-        "joined": guest.gossip, "joined_pid": guest.process.pid()});
+    let settings = json!({
+        "http": node.http.address.port(),
+        "acl": guarded.http.address.port(),
+        "token": TOKEN,
+        "joined": guest.gossip,
+        "joined_pid": guest.process.pid(),
+    });
     every_method(PY_CONSUL, "py_consul.py", &settings);
 }
 

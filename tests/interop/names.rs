@@ -121,7 +121,12 @@ fn haproxy_uses_ten_instances_on_one_address() {
         .collect();
     for (number, backend) in backends.iter().enumerate() {
         let port = backend.address.port();
-        let body = json!({"ID": format!("web-{number}"), "Name": "web", "Address": "127.0.0.1", "Port": port});
+        let body = json!({
+            "ID": format!("web-{number}"),
+            "Name": "web",
+            "Address": "127.0.0.1",
+            "Port": port,
+        });
         node.http.put_json("/v1/agent/service/register", &body);
     }
     let (proxy, mut haproxy) = Proxy::start(&program, folder.path(), &node);

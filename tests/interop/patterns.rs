@@ -153,9 +153,22 @@ fn fabio_rebuilds_once_per_change() {
     assert!(myself["Config"]["Datacenter"].is_string() && myself["Config"]["NodeName"].is_string());
     // Fabio registers itself with a TTL check and an HTTP check, and verifies its registration.
     let page = format!("http://{}/v1/status/leader", http.address);
-    let own = json!({"ID": "fabio-1", "Name": "fabio", "Port": 9998, "Address": "127.0.0.1", "Tags": [],
-        "Checks": [{"CheckID": "fabio-1-ttl", "TTL": "2m", "DeregisterCriticalServiceAfter": "1m"},
-            {"HTTP": page, "Interval": "1s", "Timeout": "3s", "DeregisterCriticalServiceAfter": "1m"}]});
+    let own = json!({
+        "ID": "fabio-1",
+        "Name": "fabio",
+        "Port": 9998,
+        "Address": "127.0.0.1",
+        "Tags": [],
+        "Checks": [
+            {"CheckID": "fabio-1-ttl", "TTL": "2m", "DeregisterCriticalServiceAfter": "1m"},
+            {
+                "HTTP": page,
+                "Interval": "1s",
+                "Timeout": "3s",
+                "DeregisterCriticalServiceAfter": "1m",
+            },
+        ],
+    });
     http.put_json("/v1/agent/service/register", &own);
     http.put_json(
         "/v1/agent/check/update/fabio-1-ttl",
@@ -185,7 +198,13 @@ fn fabio_rebuilds_once_per_change() {
             .all(|field| serf.get(field).is_some()),
         "{serf}"
     );
-    let web = json!({"ID": "web-1", "Name": "web", "Port": 80, "Tags": ["urlprefix-/web"], "Check": {"TTL": "10m"}});
+    let web = json!({
+        "ID": "web-1",
+        "Name": "web",
+        "Port": 80,
+        "Tags": ["urlprefix-/web"],
+        "Check": {"TTL": "10m"},
+    });
     http.put_json("/v1/agent/service/register", &web);
     let check = |answer: &Value, id: &str| -> Option<Value> {
         answer

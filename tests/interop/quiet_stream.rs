@@ -29,7 +29,12 @@ async fn long_silence_does_not_end_a_stream() {
     let node = Node::dev();
     let register = |name: &str, port: &str| {
         let port: u16 = port.trim().parse().unwrap();
-        let service = json!({"Name": name, "Address": "127.0.0.1", "Port": port, "Meta": {"protocol": "grpc"}});
+        let service = json!({
+            "Name": name,
+            "Address": "127.0.0.1",
+            "Port": port,
+            "Meta": {"protocol": "grpc"},
+        });
         node.http.put_json("/v1/agent/service/register", &service);
     };
     register("quiet", &server.line(Duration::from_secs(60)));

@@ -46,13 +46,23 @@ fn follows_the_catalog(watch: bool) {
             format!("traefik.http.services.app.loadbalancer.server.weight={weight}"),
         ];
         let check = json!({"TTL": "10m", "Status": "passing"});
-        let body = json!({"ID": format!("app-{number}"), "Name": "app", "Address": "127.0.0.1", "Check": check,
-            "Port": backends[number].address.port(), "Tags": tags});
+        let body = json!({
+            "ID": format!("app-{number}"),
+            "Name": "app",
+            "Address": "127.0.0.1",
+            "Check": check,
+            "Port": backends[number].address.port(),
+            "Tags": tags,
+        });
         http.put_json("/v1/agent/service/register", &body);
     };
     // Not exposed, because it lacks the tag.
-    let silent = json!({"Name": "silent", "Address": "127.0.0.1", "Port": backends[2].address.port(),
-        "Tags": ["traefik.http.routers.silent.rule=PathPrefix(`/silent`)"]});
+    let silent = json!({
+        "Name": "silent",
+        "Address": "127.0.0.1",
+        "Port": backends[2].address.port(),
+        "Tags": ["traefik.http.routers.silent.rule=PathPrefix(`/silent`)"],
+    });
     http.put_json("/v1/agent/service/register", &silent);
     // With a weight of 3, Traefik's order varies between rounds, so a count depends on where it
     // starts.

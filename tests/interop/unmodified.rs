@@ -32,7 +32,12 @@ impl Stage {
             .parse()
             .expect("the server prints its port");
         let node = Node::dev();
-        let service = json!({"Name": "shop", "Address": "127.0.0.1", "Port": port, "Meta": {"protocol": protocol}});
+        let service = json!({
+            "Name": "shop",
+            "Address": "127.0.0.1",
+            "Port": port,
+            "Meta": {"protocol": protocol},
+        });
         node.http.put_json("/v1/agent/service/register", &service);
         let (sidecar, port) = sidecar(&node, "shop");
         Self {

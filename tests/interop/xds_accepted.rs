@@ -199,8 +199,16 @@ fn unusable_parts_of_stored_entries_stop_no_client() {
     let program = tools::ENVOY.program();
     let routes = json!([
         {"Match": {"HTTP": {"PathRegex": "/a{1001}"}}},
-        {"Match": {"HTTP": {"PathExact": "/b"}}, "Destination": {"Service": "no\tname", "PrefixRewrite": "\n"}},
-        {"Destination": {"Service": "other", "RequestHeaders": {"Set": {"Host": "h", "x-user": "u"}}}},
+        {
+            "Match": {"HTTP": {"PathExact": "/b"}},
+            "Destination": {"Service": "no\tname", "PrefixRewrite": "\n"},
+        },
+        {
+            "Destination": {
+                "Service": "other",
+                "RequestHeaders": {"Set": {"Host": "h", "x-user": "u"}},
+            },
+        },
     ]);
     let settings = json!({"config_entries": {"bootstrap": [
         {"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}},

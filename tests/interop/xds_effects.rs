@@ -122,7 +122,12 @@ impl Stage {
     }
 
     fn register_port(&self, service: &str, port: u16) {
-        let row = json!({"Name": service, "Address": "127.0.0.1", "Port": port, "Connect": {"Native": true}});
+        let row = json!({
+            "Name": service,
+            "Address": "127.0.0.1",
+            "Port": port,
+            "Connect": {"Native": true},
+        });
         self.node.http.put_json("/v1/agent/service/register", &row);
     }
 }
@@ -323,7 +328,13 @@ fn envoy_retries_and_times_out() {
 fn envoy_follows_subsets_redirects_and_failover() {
     let stage = Stage::start();
     stage.instances[0].turn(&stage.node.http, "warn");
-    let failover = |to: Value| json!({"DefaultSubset": "none", "Subsets": {"none": {"Filter": "Service.ID == x"}}, "Failover": {"*": to}});
+    let failover = |to: Value| {
+        json!({
+            "DefaultSubset": "none",
+            "Subsets": {"none": {"Filter": "Service.ID == x"}},
+            "Failover": {"*": to},
+        })
+    };
     for (resolver, called) in [
         (
             json!({"DefaultSubset": "well", "Subsets": {"well": {"OnlyPassing": true}}}),
@@ -338,9 +349,9 @@ fn envoy_follows_subsets_redirects_and_failover() {
             "d",
         ),
         (
-            failover(
-                json!({"Targets": [{"Service": "absent"}, {"Service": "other", "ServiceSubset": "c"}]}),
-            ),
+            failover(json!({
+                "Targets": [{"Service": "absent"}, {"Service": "other", "ServiceSubset": "c"}],
+            })),
             "c",
         ),
     ] {
@@ -402,7 +413,12 @@ fn envoy_limits_and_ejects() {
     let stage = Stage::start();
     // With the defaults, one instance would stay, and the other would be ejected later and for 30
     // s.
-    let check = json!({"MaxFailures": 1, "MaxEjectionPercent": 100, "BaseEjectionTime": "1s", "Interval": "100ms"});
+    let check = json!({
+        "MaxFailures": 1,
+        "MaxEjectionPercent": 100,
+        "BaseEjectionTime": "1s",
+        "Interval": "100ms",
+    });
     stage.upstream_defaults(
         &json!({"PassiveHealthCheck": check, "Limits": {"MaxConcurrentRequests": 0}}),
     );

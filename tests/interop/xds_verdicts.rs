@@ -23,7 +23,12 @@ fn report(http: &Http, errors: u8) {
         let services = json!([{"Service": "greeter", "Endpoints": rows}]);
         http.put_json(
             "/v1/traffic",
-            &json!({"Caller": "shop", "Process": process.to_string(), "PeriodMs": 5000, "Services": services}),
+            &json!({
+                "Caller": "shop",
+                "Process": process.to_string(),
+                "PeriodMs": 5000,
+                "Services": services,
+            }),
         );
     }
 }

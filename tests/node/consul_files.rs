@@ -56,7 +56,13 @@ fn types_are_loose_in_files_and_commands() {
 fn empty_values_are_absent_and_a_tiny_duration_is_named() {
     let node = Node::dev();
     let tag = "t".repeat(5000);
-    let service = json!({"Name": "a", "Tags": [null, tag], "Meta": {"b": null}, "Check": {"TTL": null}, "Checks": [{"TTL": 60}]});
+    let service = json!({
+        "Name": "a",
+        "Tags": [null, tag],
+        "Meta": {"b": null},
+        "Check": {"TTL": null},
+        "Checks": [{"TTL": 60}],
+    });
     let _ = node
         .http
         .put_json("/v1/agent/service/register", &service)
@@ -105,8 +111,11 @@ fn checks_use_the_certificates_of_the_agent_if_it_says_so() {
     let file = |name: &str| folder.path().join(name);
     for (enabled, status) in [(true, "passing"), (false, "critical")] {
         let settings = json!({
-            "ca_file": file("consul-agent-ca.pem"), "cert_file": file("dc1-server-consul-0.pem"),
-            "key_file": file("dc1-server-consul-0-key.pem"), "verify_incoming": true, "ports": {"https": 0},
+            "ca_file": file("consul-agent-ca.pem"),
+            "cert_file": file("dc1-server-consul-0.pem"),
+            "key_file": file("dc1-server-consul-0-key.pem"),
+            "verify_incoming": true,
+            "ports": {"https": 0},
             "enable_agent_tls_for_checks": enabled,
         });
         let node = Node::dev_with(&["-hcl", &settings.to_string()]);
@@ -165,9 +174,19 @@ fn a_second_interface_may_be_absent_and_a_check_needs_only_an_id() {
 fn external_nodes_are_shown_as_by_consul() {
     let node = Node::dev();
     let id = "40e4a748-2192-161a-0510-9bf59fe950b5";
-    let check = json!({"Name": "c", "Status": "passing", "Definition": {"http": "mail.example", "tls_skip_verify": true}});
+    let check = json!({
+        "Name": "c",
+        "Status": "passing",
+        "Definition": {"http": "mail.example", "tls_skip_verify": true},
+    });
     for body in [
-        json!({"ID": id, "Node": "a", "Address": "mail.example", "Service": {"Service": "mail"}, "Check": check}),
+        json!({
+            "ID": id,
+            "Node": "a",
+            "Address": "mail.example",
+            "Service": {"Service": "mail"},
+            "Check": check,
+        }),
         json!({"Node": "b", "Address": "::ffff:10.0.0.4", "Service": {"Service": "mapped"}}),
     ] {
         _ = node.http.put_json("/v1/catalog/register", &body).ok();

@@ -13,8 +13,17 @@ fn a_sidecar_proxy_is_registered_and_deregistered_with_its_service() {
     let node = Node::dev();
     let http = node.http;
     let register = |id: &str| {
-        let body = json!({"ID": id, "Name": "web", "Port": 80, "Tags": ["v1"], "Connect": {"SidecarService":
-            {"Proxy": {"Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}]}}}});
+        let body = json!({
+            "ID": id,
+            "Name": "web",
+            "Port": 80,
+            "Tags": ["v1"],
+            "Connect": {
+                "SidecarService": {
+                    "Proxy": {"Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}]},
+                },
+            },
+        });
         http.put_json("/v1/agent/service/register", &body);
     };
     register("web1");
@@ -31,9 +40,16 @@ fn a_sidecar_proxy_is_registered_and_deregistered_with_its_service() {
         (&json!(21000), &json!(21001))
     );
     assert_eq!(proxy["Tags"], json!(["v1"]));
-    let expected = json!({"DestinationServiceName": "web", "DestinationServiceID": "web1", "Mode": "", "Expose": {},
-        "LocalServiceAddress": "127.0.0.1", "LocalServicePort": 80, "MeshGateway": {},
-        "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191, "MeshGateway": {}}]});
+    let expected = json!({
+        "DestinationServiceName": "web",
+        "DestinationServiceID": "web1",
+        "Mode": "",
+        "Expose": {},
+        "LocalServiceAddress": "127.0.0.1",
+        "LocalServicePort": 80,
+        "MeshGateway": {},
+        "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191, "MeshGateway": {}}],
+    });
     assert_eq!(proxy["Proxy"], expected);
     let found = http.get("/v1/health/connect/web").ok().json();
     assert_eq!(found.as_array().map(Vec::len), Some(2), "{found}");
@@ -153,7 +169,13 @@ fn concurrent_writes_to_the_intentions_of_a_service_are_all_kept() {
         .ok()
         .json();
     assert_eq!(filtered.as_array().map(Vec::len), Some(1), "{filtered}");
-    let made = json!({"SourceName": "*", "DestinationName": "web", "Action": "deny", "Description": "rest", "Meta": {"a": "b"}});
+    let made = json!({
+        "SourceName": "*",
+        "DestinationName": "web",
+        "Action": "deny",
+        "Description": "rest",
+        "Meta": {"a": "b"},
+    });
     let made = http
         .request(
             "POST",

@@ -145,7 +145,11 @@ fn scripts_do_not_get_the_token_of_their_agent() {
         settings,
     );
     wait_for_leader(&node);
-    let script = json!({"Name": "env", "Args": ["sh", "-c", "echo \"token: $CONSUL_HTTP_TOKEN.\""], "Interval": "1s"});
+    let script = json!({
+        "Name": "env",
+        "Args": ["sh", "-c", "echo \"token: $CONSUL_HTTP_TOKEN.\""],
+        "Interval": "1s",
+    });
     node.put("/v1/agent/check/register", script.to_string().as_bytes());
     let output = wait::until("the output of the script", LONG, || {
         let output = text(&node.get("/v1/agent/checks")?["env"]["Output"]);

@@ -226,7 +226,10 @@ impl Proxy {
 async fn a_rejection_is_listed_and_holds_back_nothing() {
     let port = free_port();
     let node = node(port);
-    let upstreams = json!([{"DestinationName": "first", "LocalBindPort": 1}, {"DestinationName": "second", "LocalBindPort": 2}]);
+    let upstreams = json!([
+        {"DestinationName": "first", "LocalBindPort": 1},
+        {"DestinationName": "second", "LocalBindPort": 2},
+    ]);
     let sidecar =
         json!({"SidecarService": {"Port": free_port(), "Proxy": {"Upstreams": upstreams}}});
     node.http.put_json(

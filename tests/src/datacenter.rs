@@ -128,8 +128,14 @@ pub fn tls(folder: &Path, datacenter: &str, role: &str) -> Value {
         run("tls ca create");
     }
     run(&format!("tls cert create -{role} -dc {datacenter}"));
-    json!({"internal_rpc": {
-        "ca_file": ca, "cert_file": folder.join(format!("{stem}.pem")), "key_file": folder.join(format!("{stem}-key.pem")),
-        "verify_incoming": true, "verify_outgoing": true, "verify_server_hostname": true,
-    }})
+    json!({
+        "internal_rpc": {
+            "ca_file": ca,
+            "cert_file": folder.join(format!("{stem}.pem")),
+            "key_file": folder.join(format!("{stem}-key.pem")),
+            "verify_incoming": true,
+            "verify_outgoing": true,
+            "verify_server_hostname": true,
+        },
+    })
 }

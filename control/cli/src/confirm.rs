@@ -60,7 +60,13 @@ const ANSWER_MAX: u64 = 256;
 #[derive(Debug, Args)]
 pub(crate) struct Consent {
     /// Do not ask for confirmation
-    #[arg(long, short = 'y', env = "CALLBOARD_YES", value_parser = FalseyValueParser::new(), hide_env_values = true)]
+    #[arg(
+        long,
+        short = 'y',
+        env = "CALLBOARD_YES",
+        value_parser = FalseyValueParser::new(),
+        hide_env_values = true
+    )]
     yes: bool,
 }
 

@@ -147,7 +147,12 @@ pub(crate) async fn run(debug: Debug) -> CommandResult {
             print_error(&failure);
         }
     }
-    let index = json!({"Began": began, "Duration": debug.duration, "Interval": debug.interval, "Lacks": missing});
+    let index = json!({
+        "Began": began,
+        "Duration": debug.duration,
+        "Interval": debug.interval,
+        "Lacks": missing,
+    });
     pieces.push(("index.json".to_owned(), index.to_string().into_bytes()));
     pack(&path, &folder, &pieces)?;
     print_line(format!("Saved debug archive: {}", path.display()))?;

@@ -258,13 +258,18 @@ fn bootstrap(
         "type": if is_name { "STRICT_DNS" } else { "STATIC" },
         "dns_lookup_family": "V4_PREFERRED",
         "connect_timeout": "5s",
-        "load_assignment": {"cluster_name": AGENT, "endpoints": [
-            {"lb_endpoints": [{"endpoint": {"address": socket(&agent.host, agent.port)}}]},
-        ]},
-        "typed_extension_protocol_options": {"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
-            "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
-            "explicit_http_config": {"http2_protocol_options": {}},
-        }},
+        "load_assignment": {
+            "cluster_name": AGENT,
+            "endpoints": [
+                {"lb_endpoints": [{"endpoint": {"address": socket(&agent.host, agent.port)}}]},
+            ],
+        },
+        "typed_extension_protocol_options": {
+            "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
+                "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
+                "explicit_http_config": {"http2_protocol_options": {}},
+            },
+        },
     });
     if agent.tls {
         cluster["transport_socket"] = tls.socket(&agent.host)?;
@@ -274,9 +279,14 @@ fn bootstrap(
         "::" => "::1",
         host => host,
     };
-    let own = json!({"name": ADMIN, "type": "STATIC", "load_assignment": {"cluster_name": ADMIN, "endpoints": [
-        {"lb_endpoints": [{"endpoint": {"address": socket(own_host, port)}}]},
-    ]}});
+    let own = json!({
+        "name": ADMIN,
+        "type": "STATIC",
+        "load_assignment": {
+            "cluster_name": ADMIN,
+            "endpoints": [{"lb_endpoints": [{"endpoint": {"address": socket(own_host, port)}}]}],
+        },
+    });
     let mut stream = json!({"envoy_grpc": {"cluster_name": AGENT}});
     if let Some(token) = token.filter(|token| !token.is_empty()) {
         stream["initial_metadata"] = json!([{"key": "x-consul-token", "value": token}]);

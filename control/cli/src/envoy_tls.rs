@@ -149,7 +149,10 @@ impl AgentTls {
     /// The transport socket for an agent at this host.
     pub(crate) fn socket(&self, host: &str) -> Result<Value, Failure> {
         // Older versions of Envoy offer at most TLS 1.2 by default.
-        let mut common = json!({"alpn_protocols": ["h2"], "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"}});
+        let mut common = json!({
+            "alpn_protocols": ["h2"],
+            "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+        });
         let name = self.options.server_name.as_deref().unwrap_or(host);
         let (san_type, san, sni) = match name.parse::<IpAddr>() {
             Ok(address) => ("IP_ADDRESS", address.to_string(), ""),
@@ -158,7 +161,9 @@ impl AgentTls {
         if self.options.verify {
             common["validation_context"] = json!({
                 "trusted_ca": self.trusted()?,
-                "match_typed_subject_alt_names": [{"san_type": san_type, "matcher": {"exact": san}}],
+                "match_typed_subject_alt_names": [
+                    {"san_type": san_type, "matcher": {"exact": san}},
+                ],
             });
         } else {
             print_note("HTTP_SSL_VERIFY is false: Envoy does not verify the agent");
@@ -175,13 +180,14 @@ impl AgentTls {
                 ));
             }
         }
-        Ok(
-            json!({"name": "envoy.transport_sockets.tls", "typed_config": {
+        Ok(json!({
+            "name": "envoy.transport_sockets.tls",
+            "typed_config": {
                 "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
                 "common_tls_context": common,
                 "sni": sni,
-            }}),
-        )
+            },
+        }))
     }
 
     /// The trusted CAs as a data source. Envoy reads only one file, so those of a directory are

@@ -130,7 +130,13 @@ impl ListFlag {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ShellFlag {
     /// Run the command with a shell; -shell=false runs it as a program with arguments
-    #[arg(long, num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value = "true",
+        default_missing_value = "true"
+    )]
     shell: String,
 }
 

@@ -99,5 +99,9 @@ fn server(address: &GrpcAddress, flags: &Bootstrap) -> Value {
         true if config == json!({}) => json!({"type": "tls"}),
         true => json!({"type": "tls", "config": config}),
     };
-    json!({"server_uri": address.authority(), "channel_creds": [credentials], "server_features": ["xds_v3"]})
+    json!({
+        "server_uri": address.authority(),
+        "channel_creds": [credentials],
+        "server_features": ["xds_v3"],
+    })
 }

@@ -132,7 +132,10 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     let taking = take(&client, &lock, settings);
     let result = tokio::select! {
         held = taking => held,
-        () = pause(timeout) => Err(Failure::new(Kind::TimedOut, format!("Lock acquisition failed: timed out after {timeout:?}"))),
+        () = pause(timeout) => {
+            let text = format!("Lock acquisition failed: timed out after {timeout:?}");
+            Err(Failure::new(Kind::TimedOut, text))
+        }
         _ = terminate.recv() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
         _ = interrupt.recv() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
     };

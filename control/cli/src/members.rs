@@ -146,14 +146,26 @@ mod tests {
 
     #[test]
     fn a_line_has_the_columns_that_scripts_parse() {
-        let tags = json!({"role": "consul", "build": "1.22.0:abc", "vsn": "2", "dc": "dc1", "segment": ""});
+        let tags = json!({
+            "role": "consul",
+            "build": "1.22.0:abc",
+            "vsn": "2",
+            "dc": "dc1",
+            "segment": "",
+        });
         let member =
             json!({"Name": "n1", "Addr": "127.0.0.1", "Port": 8301, "Status": 1, "Tags": tags});
         assert_eq!(
             line(&member, false).join(" "),
             "n1 127.0.0.1:8301 alive server 1.22.0 2 dc1 default <all>"
         );
-        let member = json!({"Name": "n2", "Addr": "::1", "Port": 1, "Status": 4, "Tags": {"role": "node", "vsn": "2"}});
+        let member = json!({
+            "Name": "n2",
+            "Addr": "::1",
+            "Port": 1,
+            "Status": 4,
+            "Tags": {"role": "node", "vsn": "2"},
+        });
         assert_eq!(
             line(&member, false).join(" "),
             "n2 [::1]:1 failed client < 0.3 2  default <default>"

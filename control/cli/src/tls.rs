@@ -59,7 +59,13 @@ pub(crate) struct CaCreate {
     #[arg(long = "common-name", default_value = "Callboard Agent CA")]
     common_name: String,
     /// Restrict the CA to the domain and localhost
-    #[arg(long = "name-constraint", default_value_t = false, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(
+        long = "name-constraint",
+        default_value_t = false,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
     name_constraint: bool,
     /// Allow this domain too, with -name-constraint; may be repeated
     #[arg(long = "additional-name-constraint")]

@@ -48,7 +48,7 @@ impl Cluster {
     /// When the data directory is in use, unreadable or unwritable; its content is unchanged.
     #[expect(
         clippy::too_many_lines,
-        reason = "it builds the parts of a cluster in their order, and each needs several earlier ones"
+        reason = "it builds the parts of a cluster in order, and each needs several earlier ones"
     )]
     pub fn start(
         options: ClusterOptions,

@@ -449,7 +449,14 @@ mod tests {
 
     #[test]
     fn empty_fields_are_removed() {
-        let row = json!({"ID": "a", "Tags": [], "Meta": {}, "Proxy": {"Expose": {}, "Mode": ""}, "Port": 0, "x": 1});
+        let row = json!({
+            "ID": "a",
+            "Tags": [],
+            "Meta": {},
+            "Proxy": {"Expose": {}, "Mode": ""},
+            "Port": 0,
+            "x": 1,
+        });
         assert_eq!(
             kept(&row, &["ID", "Tags", "Meta", "Proxy", "Port", "Nope"]),
             json!({"ID": "a", "Port": 0})

@@ -6,7 +6,10 @@ use http::StatusCode;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request got no response, or was refused.
-    #[error("{}", callboard_node::text::mask::mask(&callboard::error::chain(.0)).replace('\n', " "))]
+    #[error(
+        "{}",
+        callboard_node::text::mask::mask(&callboard::error::chain(.0)).replace('\n', " ")
+    )]
     Request(callboard::Error),
     /// The addresses or settings do not fit together.
     #[error("{0}")]

@@ -170,8 +170,13 @@ pub(super) async fn write_legacy(
         .collect();
     let by_id = |found: &Value| Target::of(&format!("{PATH}/"), &text(found, "ID"));
     for source in sources {
-        let mut body = json!({"SourceName": source["Name"], "DestinationName": destination, "SourceType": "consul",
-            "Action": source["Action"], "Description": text(source, "Description")});
+        let mut body = json!({
+            "SourceName": source["Name"],
+            "DestinationName": destination,
+            "SourceType": "consul",
+            "Action": source["Action"],
+            "Description": text(source, "Description"),
+        });
         match known.remove(&text(source, "Name")) {
             Some(found) => {
                 body["Meta"] = found["Meta"].clone();

@@ -39,7 +39,15 @@ impl KeyValue {
 
     /// The operation `set`, `lock` or `unlock`.
     pub(crate) fn operation(&self, verb: &str, key: &str, session: &str) -> Value {
-        json!({"KV": {"Verb": verb, "Key": key, "Flags": self.flags, "Value": self.value, "Session": session}})
+        json!({
+            "KV": {
+                "Verb": verb,
+                "Key": key,
+                "Flags": self.flags,
+                "Value": self.value,
+                "Session": session,
+            },
+        })
     }
 }
 

@@ -130,7 +130,11 @@ impl Kubernetes {
     /// # Errors
     /// When the API server does not respond, or refuses the question.
     pub async fn review(&self, token: &str) -> Result<Option<ServiceAccount>, Error> {
-        let question = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token.trim()}});
+        let question = json!({
+            "apiVersion": "authentication.k8s.io/v1",
+            "kind": "TokenReview",
+            "spec": {"token": token.trim()},
+        });
         let review = self
             .ask(
                 Method::POST,

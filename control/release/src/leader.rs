@@ -53,7 +53,10 @@ impl Releases {
     /// The services whose rules have a release.
     #[must_use]
     pub fn services(&self) -> Vec<String> {
-        let has_release = |entry: &&ConfigEntry| matches!(entry, ConfigEntry::Resolver(it) if Release::read(&it.meta).is_some());
+        let has_release = |entry: &&ConfigEntry| match entry {
+            ConfigEntry::Resolver(resolver) => Release::read(&resolver.meta).is_some(),
+            _ => false,
+        };
         let registry = self.cluster.registry();
         let resolvers = registry
             .configs(EntryKind::ServiceResolver)

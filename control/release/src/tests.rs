@@ -162,8 +162,12 @@ impl Web {
 
 #[test]
 fn a_good_release_keeps_the_failover_and_leaves_nothing_behind() {
-    let own = json!({"DefaultSubset": "all", "Subsets": {"all": {"Filter": "x not in Service.Tags"}},
-        "Failover": {"all": {"Datacenters": ["dc2"]}}, "Meta": {"team": "shop"}});
+    let own = json!({
+        "DefaultSubset": "all",
+        "Subsets": {"all": {"Filter": "x not in Service.Tags"}},
+        "Failover": {"all": {"Datacenters": ["dc2"]}},
+        "Meta": {"team": "shop"},
+    });
     for (resolver, failover) in [
         (None, "/release-old"),
         (Some(own), "/release-old dc2/ dc2/release-old"),

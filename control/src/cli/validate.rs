@@ -15,7 +15,13 @@ use crate::server::certificates::Certificates;
 #[derive(Debug, Args)]
 pub(super) struct Validate {
     /// Print nothing if the configuration is valid
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     quiet: Option<bool>,
     /// Format of all files: hcl, json or toml [default: by file extension]
     #[arg(long = "config-format", value_name = "FORMAT")]

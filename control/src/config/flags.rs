@@ -15,16 +15,34 @@ use super::merge::merge;
 #[command(rename_all = "kebab-case")]
 pub struct AgentFlags {
     /// Development mode: keep everything in memory, listen on loopback
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub dev: Option<bool>,
     /// Whether the binary was called as `consul`, which names the log file in a directory.
     #[arg(skip)]
     pub as_consul: bool,
     /// Run as a server, which can vote
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub server: Option<bool>,
     /// Bootstrap as a cluster of one
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub bootstrap: Option<bool>,
     /// Bootstrap once this many servers have joined, for example 3
     #[arg(long = "bootstrap-expect", value_name = "COUNT")]
@@ -79,7 +97,13 @@ pub struct AgentFlags {
     #[arg(long, value_name = "FRAGMENT")]
     pub hcl: Vec<String>,
     /// Reload when a configuration file changes
-    #[arg(long = "auto-reload-config", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long = "auto-reload-config",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub auto_reload_config: Option<bool>,
     /// File to write the process id to
     #[arg(long = "pid-file", value_name = "FILE")]
@@ -88,7 +112,13 @@ pub struct AgentFlags {
     #[arg(long = "log-level", env = "CALLBOARD_LOG_LEVEL", value_name = "LEVEL")]
     pub log_level: Option<String>,
     /// Write the log as JSON
-    #[arg(long = "log-json", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long = "log-json",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub log_json: Option<bool>,
     /// File to write the log to, in addition to standard error
     #[arg(long = "log-file", value_name = "FILE")]
@@ -179,16 +209,34 @@ pub struct AgentFlags {
     #[arg(long = "retry-max", value_name = "COUNT")]
     pub retry_max: Option<u64>,
     /// Rejoin the cluster after having left it
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub rejoin: Option<bool>,
     /// DNS server for other domains, for example 10.0.0.2:53; may be repeated
     #[arg(long, value_name = "ADDRESS")]
     pub recursor: Vec<String>,
     /// Allow checks to run scripts
-    #[arg(long = "enable-script-checks", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long = "enable-script-checks",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub enable_script_checks: Option<bool>,
     /// Allow checks in configuration files to run scripts
-    #[arg(long = "enable-local-script-checks", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long = "enable-local-script-checks",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub enable_local_script_checks: Option<bool>,
     /// Largest stored check output, in bytes [default: 4096]
     #[arg(
@@ -201,10 +249,22 @@ pub struct AgentFlags {
     #[arg(long, value_name = "KEY")]
     pub encrypt: Option<EncryptKey>,
     /// Keep the gossip keyring in memory only
-    #[arg(long = "disable-keyring-file", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long = "disable-keyring-file",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub disable_keyring_file: Option<bool>,
     /// Serve the web console (enabled by default)
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub ui: Option<bool>,
     /// Wait time of blocking queries that set none, for example 60s [default: 300s]
     #[arg(long = "default-query-time", value_name = "DURATION")]
@@ -213,7 +273,14 @@ pub struct AgentFlags {
     #[arg(long = "max-query-time", value_name = "DURATION")]
     pub max_query_time: Option<String>,
     /// Run as a server that never votes
-    #[arg(long = "read-replica", alias = "non-voting-server", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long = "read-replica",
+        alias = "non-voting-server",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     pub read_replica: Option<bool>,
     /// Network that may send requests other than GET, for example 10.0.0.0/8; may be repeated
     /// [default: all]
@@ -235,10 +302,22 @@ pub struct UnneededFlags {
     #[arg(long = "primary-gateway", hide = true)]
     primary_gateway: Vec<String>,
     /// Ignored: the node id is always random
-    #[arg(long = "disable-host-node-id", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true)]
+    #[arg(
+        long = "disable-host-node-id",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide = true
+    )]
     disable_host_node_id: Option<bool>,
     /// Also send the log to syslog
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL"
+    )]
     syslog: Option<bool>,
     /// Ignored: the console is built in
     #[arg(long = "ui-dir", hide = true)]
@@ -296,22 +375,44 @@ impl AgentFlags {
         }
         // Flags that were not given are null, which sets nothing.
         let mut tree = json!({
-            "server": self.server, "bootstrap": self.bootstrap, "bootstrap_expect": self.bootstrap_expect,
-            "node_name": self.node, "node_id": self.node_id, "node_meta": meta, "datacenter": self.datacenter,
-            "domain": self.domain, "alt_domain": self.alt_domain, "bind_addr": self.bind,
-            "advertise_addr": self.advertise, "advertise_addr_wan": self.advertise_wan,
-            "start_join_wan": self.join_wan, "retry_join_wan": self.retry_join_wan,
-            "retry_interval_wan": self.retry_interval_wan, "serf_wan": self.serf_wan_bind,
-            "serf_lan": self.serf_lan_bind, "client_addr": self.client, "data_dir": self.data_dir,
+            "server": self.server,
+            "bootstrap": self.bootstrap,
+            "bootstrap_expect": self.bootstrap_expect,
+            "node_name": self.node,
+            "node_id": self.node_id,
+            "node_meta": meta,
+            "datacenter": self.datacenter,
+            "domain": self.domain,
+            "alt_domain": self.alt_domain,
+            "bind_addr": self.bind,
+            "advertise_addr": self.advertise,
+            "advertise_addr_wan": self.advertise_wan,
+            "start_join_wan": self.join_wan,
+            "retry_join_wan": self.retry_join_wan,
+            "retry_interval_wan": self.retry_interval_wan,
+            "serf_wan": self.serf_wan_bind,
+            "serf_lan": self.serf_lan_bind,
+            "client_addr": self.client,
+            "data_dir": self.data_dir,
             "pid_file": self.pid_file,
             "ports": {
-                "http": self.http_port, "https": self.https_port, "dns": self.dns_port, "server": self.server_port,
-                "serf_lan": self.serf_lan_port, "serf_wan": self.serf_wan_port, "grpc": self.grpc_port,
+                "http": self.http_port,
+                "https": self.https_port,
+                "dns": self.dns_port,
+                "server": self.server_port,
+                "serf_lan": self.serf_lan_port,
+                "serf_wan": self.serf_wan_port,
+                "grpc": self.grpc_port,
                 "grpc_tls": self.grpc_tls_port,
             },
-            "start_join": self.join, "retry_join": self.retry_join, "retry_interval": self.retry_interval,
-            "retry_max": self.retry_max, "rejoin_after_leave": self.rejoin, "recursors": self.recursor,
-            "encrypt": self.encrypt.as_ref().map(|key| &key.0), "disable_keyring_file": self.disable_keyring_file,
+            "start_join": self.join,
+            "retry_join": self.retry_join,
+            "retry_interval": self.retry_interval,
+            "retry_max": self.retry_max,
+            "rejoin_after_leave": self.rejoin,
+            "recursors": self.recursor,
+            "encrypt": self.encrypt.as_ref().map(|key| &key.0),
+            "disable_keyring_file": self.disable_keyring_file,
             "read_replica": self.read_replica,
         });
         merge(&mut tree, self.tree_of_the_agent());
@@ -322,13 +423,19 @@ impl AgentFlags {
     /// Settings that concern only this process.
     fn tree_of_the_agent(&self) -> Value {
         json!({
-            "auto_reload_config": self.auto_reload_config, "log_level": self.log_level, "log_json": self.log_json,
-            "log_file": self.log_file, "log_rotate_bytes": self.log_rotate_bytes,
-            "log_rotate_duration": self.log_rotate_duration, "log_rotate_max_files": self.log_rotate_max_files,
+            "auto_reload_config": self.auto_reload_config,
+            "log_level": self.log_level,
+            "log_json": self.log_json,
+            "log_file": self.log_file,
+            "log_rotate_bytes": self.log_rotate_bytes,
+            "log_rotate_duration": self.log_rotate_duration,
+            "log_rotate_max_files": self.log_rotate_max_files,
             "enable_script_checks": self.enable_script_checks,
             "enable_local_script_checks": self.enable_local_script_checks,
-            "check_output_max_size": self.check_output_max_size, "ui_config": {"enabled": self.ui},
-            "default_query_time": self.default_query_time, "max_query_time": self.max_query_time,
+            "check_output_max_size": self.check_output_max_size,
+            "ui_config": {"enabled": self.ui},
+            "default_query_time": self.default_query_time,
+            "max_query_time": self.max_query_time,
             "http_config": {"allow_write_http_from": self.allow_write_http_from},
         })
     }
@@ -339,8 +446,12 @@ impl UnneededFlags {
         json!({
             "retry_max_wan": self.retry_max_wan,
             "primary_gateways": some(&self.primary_gateway),
-            "disable_host_node_id": self.disable_host_node_id, "enable_syslog": self.syslog, "ui_dir": self.ui_dir,
-            "ui_content_path": self.ui_content_path, "protocol": self.protocol, "raft_protocol": self.raft_protocol,
+            "disable_host_node_id": self.disable_host_node_id,
+            "enable_syslog": self.syslog,
+            "ui_dir": self.ui_dir,
+            "ui_content_path": self.ui_content_path,
+            "protocol": self.protocol,
+            "raft_protocol": self.raft_protocol,
             "segment": self.segment,
         })
     }

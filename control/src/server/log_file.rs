@@ -140,8 +140,14 @@ mod tests {
         let event = r#"{"timestamp":"t","level":"WARN","fields":{"message":"m","port":7},"target":"callboard"}"#;
         let line: Value = serde_json::from_str(&with_consul_fields(event)).unwrap();
         let expect = serde_json::json!({
-            "timestamp": "t", "level": "WARN", "fields": {"message": "m", "port": 7}, "target": "callboard",
-            "@timestamp": "t", "@level": "warn", "@message": "m", "@module": "callboard",
+            "timestamp": "t",
+            "level": "WARN",
+            "fields": {"message": "m", "port": 7},
+            "target": "callboard",
+            "@timestamp": "t",
+            "@level": "warn",
+            "@message": "m",
+            "@module": "callboard",
         });
         assert_eq!(line, expect);
     }

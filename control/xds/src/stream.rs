@@ -140,7 +140,9 @@ pub(crate) fn open(
         let xds = stream.xds.clone();
         let next = tokio::select! {
             biased;
-            () = xds.cluster.until_cut_off() => Err(Status::unavailable(callboard_cluster::Error::NoLeader.to_string())),
+            () = xds.cluster.until_cut_off() => {
+                Err(Status::unavailable(callboard_cluster::Error::NoLeader.to_string()))
+            }
             next = stream.next() => next,
         };
         match next {

@@ -64,9 +64,22 @@ fn authority() -> (CertifiedIssuer<'static, KeyPair>, (String, Value)) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-    let root = json!({"ID": "1", "Name": "root", "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
-        "NotBefore": "", "NotAfter": "", "RootCert": authority.pem(), "IntermediateCerts": null, "Active": true,
-        "PrivateKeyType": "ec", "PrivateKeyBits": 256, "CreateIndex": 1, "ModifyIndex": 1});
+    let root = json!({
+        "ID": "1",
+        "Name": "root",
+        "SerialNumber": 1,
+        "SigningKeyID": "",
+        "ExternalTrustDomain": "",
+        "NotBefore": "",
+        "NotAfter": "",
+        "RootCert": authority.pem(),
+        "IntermediateCerts": null,
+        "Active": true,
+        "PrivateKeyType": "ec",
+        "PrivateKeyBits": 256,
+        "CreateIndex": 1,
+        "ModifyIndex": 1,
+    });
     let roots = json!({"ActiveRootID": "1", "TrustDomain": DOMAIN, "Roots": [root]});
     (authority, ("/v1/agent/connect/ca/roots".to_owned(), roots))
 }
@@ -79,8 +92,17 @@ fn leaf(authority: &CertifiedIssuer<'_, KeyPair>, service: &str, year: i32) -> (
     params.not_after = date_time_ymd(year, 1, 1);
     let key = KeyPair::generate().unwrap();
     let certificate = params.signed_by(&key, authority).unwrap();
-    let leaf = json!({"SerialNumber": "01", "CertPEM": certificate.pem(), "PrivateKeyPEM": key.serialize_pem(),
-        "Service": service, "ServiceURI": uri, "ValidAfter": "", "ValidBefore": "", "CreateIndex": 1, "ModifyIndex": 1});
+    let leaf = json!({
+        "SerialNumber": "01",
+        "CertPEM": certificate.pem(),
+        "PrivateKeyPEM": key.serialize_pem(),
+        "Service": service,
+        "ServiceURI": uri,
+        "ValidAfter": "",
+        "ValidBefore": "",
+        "CreateIndex": 1,
+        "ModifyIndex": 1,
+    });
     (format!("/v1/agent/connect/ca/leaf/{service}"), leaf)
 }
 

@@ -66,8 +66,17 @@ impl World {
 
     /// Adds an instance whose host is its ID.
     fn add(&self, service: &str, id: &str, version: &str) {
-        let row = json!({"Node": {"Node": "n1", "Address": id}, "Service": {"ID": id, "Service": service, "Address": id,
-            "Port": 80, "Meta": {"version": version}}, "Checks": []});
+        let row = json!({
+            "Node": {"Node": "n1", "Address": id},
+            "Service": {
+                "ID": id,
+                "Service": service,
+                "Address": id,
+                "Port": 80,
+                "Meta": {"version": version},
+            },
+            "Checks": [],
+        });
         self.change(|state| {
             state
                 .services
@@ -251,8 +260,14 @@ async fn until(web: &Web, mut wanted: impl FnMut(&str) -> bool) {
 }
 
 fn subsets() -> Value {
-    json!({"Kind": "service-resolver", "Name": "web", "Subsets": {
-        "v1": {"Filter": "Service.Meta.version == v1"}, "v2": {"Filter": "Service.Meta.version == v2"}}})
+    json!({
+        "Kind": "service-resolver",
+        "Name": "web",
+        "Subsets": {
+            "v1": {"Filter": "Service.Meta.version == v1"},
+            "v2": {"Filter": "Service.Meta.version == v2"},
+        },
+    })
 }
 
 fn split(v1: f64, v2: f64) -> Value {
@@ -345,9 +360,21 @@ async fn routes_select_services_and_change_headers_and_paths() {
     let world = World::start();
     world.add("web", "web-1", "v1");
     world.add("api", "api-1", "v1");
-    world.put(json!({"Kind": "service-router", "Name": "web", "Routes": [{"Match": {"HTTP": {"PathPrefix": "/api/"}},
-        "Destination": {"Service": "api", "PrefixRewrite": "/", "RequestHeaders": {"Set": {"x-via": "rule"}},
-            "ResponseHeaders": {"Remove": ["server"], "Add": {"x-by": "rule"}}}}]}));
+    world.put(json!({
+        "Kind": "service-router",
+        "Name": "web",
+        "Routes": [
+            {
+                "Match": {"HTTP": {"PathPrefix": "/api/"}},
+                "Destination": {
+                    "Service": "api",
+                    "PrefixRewrite": "/",
+                    "RequestHeaders": {"Set": {"x-via": "rule"}},
+                    "ResponseHeaders": {"Remove": ["server"], "Add": {"x-by": "rule"}},
+                },
+            },
+        ],
+    }));
     let (client, web) = world.web().await;
     assert_eq!(
         text(&web, get("/api/users?x=1")).await,

@@ -154,7 +154,11 @@ async fn a_watch_of_a_config_entry_returns_each_change() {
             .is_none()
     );
     let put = |timeout: &str| {
-        let entry = serde_json::json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout});
+        let entry = serde_json::json!({
+            "Kind": "service-resolver",
+            "Name": "web",
+            "ConnectTimeout": timeout,
+        });
         assert!(registry.change(|state| state.put_config(entry)));
     };
     put("5s");

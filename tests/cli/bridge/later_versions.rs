@@ -27,7 +27,11 @@ fn intentions_that_cannot_be_carried_over_allow_nothing_more() {
     // The sources in Consul, and the actions in Callboard.
     let cases = [
         (
-            json!([all, {"Name": "a", "Action": "deny"}, {"Name": "a", "Peer": "east", "Action": "allow"}]),
+            json!([
+                all,
+                {"Name": "a", "Action": "deny"},
+                {"Name": "a", "Peer": "east", "Action": "allow"},
+            ]),
             json!({"*": "allow", "a": "deny"}),
         ),
         (
@@ -39,7 +43,10 @@ fn intentions_that_cannot_be_carried_over_allow_nothing_more() {
             json!({}),
         ),
         (
-            json!([{"Name": "*", "Namespace": "*", "Action": "allow"}, {"Name": "*", "Namespace": "default", "Action": "deny"}]),
+            json!([
+                {"Name": "*", "Namespace": "*", "Action": "allow"},
+                {"Name": "*", "Namespace": "default", "Action": "deny"},
+            ]),
             json!({"*": "deny"}),
         ),
         (
@@ -56,8 +63,13 @@ fn intentions_that_cannot_be_carried_over_allow_nothing_more() {
         ),
     ];
     let entries = cases.iter().enumerate();
-    let entries = entries
-        .map(|(at, (sources, _))| json!({"Kind": "service-intentions", "Name": format!("s{at}"), "Sources": sources}));
+    let entries = entries.map(|(at, (sources, _))| {
+        json!({
+            "Kind": "service-intentions",
+            "Name": format!("s{at}"),
+            "Sources": sources,
+        })
+    });
     let pair = with_entries(json!({"service-intentions": Value::from_iter(entries)}));
     let done = pair.import();
     assert!(
@@ -91,11 +103,34 @@ fn intentions_that_cannot_be_carried_over_allow_nothing_more() {
 #[ignore = "needs Consul: cargo verify"]
 fn an_empty_subset_and_the_mesh_entry_arrive_and_are_in_step() {
     let pair = with_entries(json!({
-        "mesh": [{"Kind": "mesh", "TransparentProxy": {"MeshDestinationsOnly": true}, "Hash": 7, "CreateIndex": 5, "ModifyIndex": 5}],
-        "service-defaults": [{"Kind": "service-defaults", "Name": "web", "Protocol": "http", "TransparentProxy": {},
-            "MeshGateway": {}, "Expose": {}, "Namespace": "default", "Meta": {"empty": ""}}],
+        "mesh": [
+            {
+                "Kind": "mesh",
+                "TransparentProxy": {"MeshDestinationsOnly": true},
+                "Hash": 7,
+                "CreateIndex": 5,
+                "ModifyIndex": 5,
+            },
+        ],
+        "service-defaults": [
+            {
+                "Kind": "service-defaults",
+                "Name": "web",
+                "Protocol": "http",
+                "TransparentProxy": {},
+                "MeshGateway": {},
+                "Expose": {},
+                "Namespace": "default",
+                "Meta": {"empty": ""},
+            },
+        ],
     }));
-    let resolver = json!({"Kind": "service-resolver", "Name": "db", "Subsets": {"all": {}}, "ConnectTimeout": "90s"});
+    let resolver = json!({
+        "Kind": "service-resolver",
+        "Name": "db",
+        "Subsets": {"all": {}},
+        "ConnectTimeout": "90s",
+    });
     pair.old.put_json("/v1/config", &resolver);
     let _bridge = pair.bridge();
     pair.ask("cutover", 0);

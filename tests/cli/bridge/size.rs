@@ -83,7 +83,15 @@ fn traffic(relay: &Relay, seconds: u64, work: impl FnOnce()) -> (usize, usize) {
 fn costs_stay_small(keys: usize, idle: u64) {
     let mut pair = Pair::start();
     for first in (0..keys).step_by(50) {
-        let set = |at| json!({"KV": {"Verb": "set", "Key": format!("a-key-with-a-name-of-usual-length-{at}"), "Value": "AAAA"}});
+        let set = |at| {
+            json!({
+                "KV": {
+                    "Verb": "set",
+                    "Key": format!("a-key-with-a-name-of-usual-length-{at}"),
+                    "Value": "AAAA",
+                },
+            })
+        };
         pair.old
             .put_json("/v1/txn", &(first..first + 50).map(set).collect());
     }

@@ -17,7 +17,9 @@ const WEB: &str = "/v1/health/service/web";
 /// datacenters.
 fn register(server: &WanServer, number: u8) {
     let row = json!({
-        "Node": format!("n{number}"), "Address": format!("10.0.0.{number}"), "TaggedAddresses": {"wan": format!("10.9.0.{number}")},
+        "Node": format!("n{number}"),
+        "Address": format!("10.0.0.{number}"),
+        "TaggedAddresses": {"wan": format!("10.9.0.{number}")},
         "Service": {"Service": "web", "Port": 80, "Tags": ["v1"], "Connect": {"Native": true}},
     });
     server.member.http.put_json("/v1/catalog/register", &row);
@@ -154,7 +156,10 @@ fn a_copy_outlives_its_origin_and_a_restart_and_then_catches_up() {
     one.link(&three);
     register(&two, 2);
     register(&three, 3);
-    let query = json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2", "dc3"]}}});
+    let query = json!({
+        "Name": "q",
+        "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2", "dc3"]}},
+    });
     assert_eq!(
         one.member
             .http

@@ -72,7 +72,12 @@ impl World {
         }
         let folder = tempfile::tempdir().unwrap();
         let start = |(name, network): (&str, &Network)| {
-            let tokens = json!({"initial_management": MANAGEMENT, "replication": MANAGEMENT, "dns": MANAGEMENT, "agent_recovery": member::RECOVERY});
+            let tokens = json!({
+                "initial_management": MANAGEMENT,
+                "replication": MANAGEMENT,
+                "dns": MANAGEMENT,
+                "agent_recovery": member::RECOVERY,
+            });
             let settings = json!({
                 "primary_datacenter": "dc1", "retry_join_wan": [networks[0].far], "tls": tls(folder.path(), name, "server"),
                 "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
@@ -128,7 +133,12 @@ impl World {
         let check = json!({"Name": "up", "Status": "passing", "Output": notes});
         self.http(0).put_json(
             "/v1/catalog/register",
-            &json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web"}, "Check": check}),
+            &json!({
+                "Node": node,
+                "Address": "10.0.0.1",
+                "Service": {"Service": "web"},
+                "Check": check,
+            }),
         );
     }
 

@@ -45,9 +45,18 @@ pub(super) fn guarded(
     replication: &str,
     join: &[&str],
 ) -> WanServer {
-    let tokens = json!({"initial_management": MANAGEMENT, "replication": replication, "agent_recovery": member::RECOVERY});
+    let tokens = json!({
+        "initial_management": MANAGEMENT,
+        "replication": replication,
+        "agent_recovery": member::RECOVERY,
+    });
     let acl = json!({"enabled": true, "default_policy": default, "tokens": tokens});
-    let settings = json!({"primary_datacenter": "dc1", "acl": acl, "tls": tls(folder, name, "server"), "retry_join_wan": join});
+    let settings = json!({
+        "primary_datacenter": "dc1",
+        "acl": acl,
+        "tls": tls(folder, name, "server"),
+        "retry_join_wan": join,
+    });
     let mut server = WanServer::alone(name, folder, &settings);
     server.member.http = server.member.http.with_token(MANAGEMENT);
     server

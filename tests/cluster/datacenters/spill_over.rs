@@ -15,7 +15,12 @@ use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 
 fn resolver(meta: &Value) -> Value {
-    json!({"Kind": "service-resolver", "Name": "web", "Failover": {"*": {"Datacenters": ["dc1", "dc2"]}}, "Meta": meta})
+    json!({
+        "Kind": "service-resolver",
+        "Name": "web",
+        "Failover": {"*": {"Datacenters": ["dc1", "dc2"]}},
+        "Meta": meta,
+    })
 }
 
 #[test]

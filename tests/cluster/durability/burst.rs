@@ -45,7 +45,12 @@ fn a_kill_within_a_burst_loses_no_acknowledged_service() {
             });
             // Its removal shows that the next start has looked for strangers.
             let check = json!({"CheckID": "stranger", "Name": "stranger", "ServiceID": "stranger"});
-            let stranger = json!({"Node": server_name(), "SkipNodeUpdate": true, "Service": {"Service": "stranger"}, "Check": check});
+            let stranger = json!({
+                "Node": server_name(),
+                "SkipNodeUpdate": true,
+                "Service": {"Service": "stranger"},
+                "Check": check,
+            });
             assert_eq!(http.put_json("/v1/catalog/register", &stranger).status, 200);
             node.process.kill();
         });

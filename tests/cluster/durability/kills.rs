@@ -182,8 +182,19 @@ fn write_key(connection: &mut Connection, ledger: &mut Ledger, key: &str) -> io:
 fn write_service(connection: &mut Connection, ledger: &mut Ledger, id: &str) -> io::Result<()> {
     let entry = ledger.entry(id.to_owned()).or_default();
     let next = entry.acknowledged.unwrap_or(0) + 1;
-    let body = json!({"ID": id, "Name": "app", "Port": next, "Meta": {"round": next.to_string()},
-        "Check": {"CheckID": format!("check-{id}"), "Name": "own", "Notes": next.to_string(), "TTL": "10m", "Status": "passing"}});
+    let body = json!({
+        "ID": id,
+        "Name": "app",
+        "Port": next,
+        "Meta": {"round": next.to_string()},
+        "Check": {
+            "CheckID": format!("check-{id}"),
+            "Name": "own",
+            "Notes": next.to_string(),
+            "TTL": "10m",
+            "Status": "passing",
+        },
+    });
     entry.unknown = Some(Some(next));
     let reply = connection.request(
         "PUT",

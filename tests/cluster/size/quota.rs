@@ -29,7 +29,11 @@ fn a_full_registry_refuses_growth_and_accepts_deletions_and_health() {
         );
     }
     // Not only keys count.
-    let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"text": "x".repeat(165_000)}});
+    let entry = json!({
+        "Kind": "proxy-defaults",
+        "Name": "global",
+        "Config": {"text": "x".repeat(165_000)},
+    });
     _ = leader.http.put_json("/v1/config", &entry);
     until_true("the leader warns", LONG, || {
         leader.process.stderr().contains("near its quota")

@@ -13,7 +13,12 @@ pub(super) fn one_of_each(directory: &Path, limits: &Value) -> [Member; 3] {
     let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
     let start = |name, flags: &[&str], limits: &Value| {
         // A busy machine must not cause elections.
-        let settings = json!({"acl": acl, "limits": limits, "retry_interval": "1s", "performance": {"raft_multiplier": 10}});
+        let settings = json!({
+            "acl": acl,
+            "limits": limits,
+            "retry_interval": "1s",
+            "performance": {"raft_multiplier": 10},
+        });
         Member::configured(name, directory, flags, &settings.to_string())
     };
     let leader = start("leader", &["-server", "-bootstrap"], limits);

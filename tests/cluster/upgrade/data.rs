@@ -39,9 +39,26 @@ fn start(release: &str, directory: &Path, flags: &[&str]) -> Node {
 
 fn fill(http: Http) {
     let put = |path: &str, body: Value| http.put_json(path, &body);
-    let check = json!({"CheckID": "db-up", "Name": "up", "ServiceID": "db", "Status": "warning", "Output": "slow"});
-    let db = json!({"ID": "db", "Service": "db", "Port": 5432, "Tags": ["primary"], "Meta": {"zone": "a"}});
-    let proxy = json!({"Service": "db-proxy", "Kind": "connect-proxy", "Port": 21000, "Proxy": {"DestinationServiceName": "db"}});
+    let check = json!({
+        "CheckID": "db-up",
+        "Name": "up",
+        "ServiceID": "db",
+        "Status": "warning",
+        "Output": "slow",
+    });
+    let db = json!({
+        "ID": "db",
+        "Service": "db",
+        "Port": 5432,
+        "Tags": ["primary"],
+        "Meta": {"zone": "a"},
+    });
+    let proxy = json!({
+        "Service": "db-proxy",
+        "Kind": "connect-proxy",
+        "Port": 21000,
+        "Proxy": {"DestinationServiceName": "db"},
+    });
     put(
         "/v1/catalog/register",
         json!({"Node": "external", "Address": "192.0.2.1", "Service": db, "Check": check}),
@@ -75,7 +92,11 @@ fn fill(http: Http) {
     );
     put(
         "/v1/config",
-        json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}),
+        json!({
+            "Kind": "service-intentions",
+            "Name": "db",
+            "Sources": [{"Name": "web", "Action": "deny"}],
+        }),
     );
     put(
         "/v1/acl/policy",
@@ -140,7 +161,11 @@ pub(super) fn decisions_and_history_survive_in_the_data_directory_and_in_a_snaps
 /// Writes at a released server, and compares its responses with those after an upgrade, a restart
 /// and a restore.
 fn survives(release: &str, write: fn(Http), reads: &[&str]) {
-    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
+    let acl = json!({
+        "enabled": true,
+        "default_policy": "deny",
+        "tokens": {"initial_management": MANAGEMENT},
+    });
     let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let [settings, data, empty] =
         ["settings.json", "data", "empty"].map(|name| directory.path().join(name));

@@ -30,7 +30,11 @@ pub(super) fn links_and_copies_survive_while_the_other_datacenter_is_away(releas
         }
     };
     let register = |server: &WanServer, port: u16| {
-        let row = json!({"Node": "external", "Address": "127.0.0.1", "Service": {"Service": "web", "Port": port}});
+        let row = json!({
+            "Node": "external",
+            "Address": "127.0.0.1",
+            "Service": {"Service": "web", "Port": port},
+        });
         server.member.http.put_json("/v1/catalog/register", &row);
     };
     let until_copied = |server: &WanServer, port: u16| {

@@ -66,7 +66,12 @@ fn start(program: &Path, dir: &Path, name: &str, flags: &[&str]) -> Member {
 
 /// Registers a service with a check, one without, and a check of the node.
 fn register(member: &Member) {
-    let web = json!({"ID": "web-1", "Name": "web", "Port": 8080, "Check": {"CheckID": "web-ttl", "TTL": "1h"}});
+    let web = json!({
+        "ID": "web-1",
+        "Name": "web",
+        "Port": 8080,
+        "Check": {"CheckID": "web-ttl", "TTL": "1h"},
+    });
     member.put("/v1/agent/service/register", web.to_string().as_bytes());
     member.put(
         "/v1/agent/service/register",

@@ -149,7 +149,12 @@ impl ConsulAgent {
 
     /// Adds an instance as another client would.
     pub(crate) fn add(&self, service: &str, port: u16) {
-        let row = json!({"ID": format!("{service}-{port}"), "Name": service, "Port": port, "Address": "127.0.0.1"});
+        let row = json!({
+            "ID": format!("{service}-{port}"),
+            "Name": service,
+            "Port": port,
+            "Address": "127.0.0.1",
+        });
         self.store(service, row);
     }
 
@@ -296,8 +301,18 @@ impl ConsulAgent {
         let _ = tokio::time::timeout(wait.unwrap_or(Duration::from_secs(300)), news).await;
         let (index, rows) = find();
         let entry = |row: &Value| {
-            json!({"Node": {"ID": "", "Node": "agent", "Address": "127.0.0.1", "Datacenter": "dc1"}, "Service": shown(row),
-                "Checks": [{"Node": "agent", "CheckID": "serfHealth", "Name": "Serf Health Status", "Status": "passing"}]})
+            json!({
+                "Node": {"ID": "", "Node": "agent", "Address": "127.0.0.1", "Datacenter": "dc1"},
+                "Service": shown(row),
+                "Checks": [
+                    {
+                        "Node": "agent",
+                        "CheckID": "serfHealth",
+                        "Name": "Serf Health Status",
+                        "Status": "passing",
+                    },
+                ],
+            })
         };
         let entries: Vec<Value> = rows.iter().map(entry).collect();
         reply(
@@ -322,9 +337,17 @@ fn shown(row: &Value) -> Value {
             row[name].clone()
         }
     };
-    json!({"ID": id, "Service": row["Name"], "Tags": or("Tags", json!([])), "Meta": or("Meta", json!({})),
-        "Port": or("Port", json!(0)), "Address": or("Address", json!("")), "EnableTagOverride": false,
-        "Weights": or("Weights", json!({"Passing": 1, "Warning": 1})), "Datacenter": "dc1"})
+    json!({
+        "ID": id,
+        "Service": row["Name"],
+        "Tags": or("Tags", json!([])),
+        "Meta": or("Meta", json!({})),
+        "Port": or("Port", json!(0)),
+        "Address": or("Address", json!("")),
+        "EnableTagOverride": false,
+        "Weights": or("Weights", json!({"Passing": 1, "Warning": 1})),
+        "Datacenter": "dc1",
+    })
 }
 
 fn decode(body: &[u8], accepted: &[&str]) -> Result<Value, (StatusCode, String)> {

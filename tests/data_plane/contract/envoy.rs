@@ -33,22 +33,36 @@ impl Envoy {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let loopback =
             |port: u16| json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
-        let mut chain = json!({"filters": [{
-            "name": "envoy.filters.network.http_connection_manager",
-            "typed_config": {
-                "@type": type_url("filters.network.http_connection_manager", "HttpConnectionManager"),
-                "stat_prefix": "all",
-                "route_config": {"virtual_hosts": [{
-                    "name": "all",
-                    "domains": ["*"],
-                    "routes": [{"match": {"prefix": "/"}, "route": {"cluster": "target"}}],
-                }]},
-                "http_filters": [{
-                    "name": "envoy.filters.http.router",
-                    "typed_config": {"@type": type_url("filters.http.router", "Router")},
-                }],
-            },
-        }]});
+        let mut chain = json!({
+            "filters": [
+                {
+                    "name": "envoy.filters.network.http_connection_manager",
+                    "typed_config": {
+                        "@type": type_url("filters.network.http_connection_manager", "HttpConnectionManager"),
+                        "stat_prefix": "all",
+                        "route_config": {
+                            "virtual_hosts": [
+                                {
+                                    "name": "all",
+                                    "domains": ["*"],
+                                    "routes": [
+                                        {"match": {"prefix": "/"}, "route": {"cluster": "target"}},
+                                    ],
+                                },
+                            ],
+                        },
+                        "http_filters": [
+                            {
+                                "name": "envoy.filters.http.router",
+                                "typed_config": {
+                                    "@type": type_url("filters.http.router", "Router"),
+                                },
+                            },
+                        ],
+                    },
+                },
+            ],
+        });
         let mut cluster = json!({
             "name": "target",
             "type": "STATIC",

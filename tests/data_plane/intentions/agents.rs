@@ -32,7 +32,10 @@ async fn refuses_an_agent(kinds: &[Kind], protocol: &str, default: &str) {
         node.http.get("/v1/agent/self").ok().json()["Member"]["Port"]
     );
     let agent = json!({
-        "ca_file": ca_file, "verify_server_hostname": true, "auto_encrypt": {"tls": true}, "retry_join": [gossip],
+        "ca_file": ca_file,
+        "verify_server_hostname": true,
+        "auto_encrypt": {"tls": true},
+        "retry_join": [gossip],
     });
     let _agent = Member::configured("a1", folder, &[], &agent.to_string());
     let issued: Value = wait::until("a certificate", LONG, || {

@@ -171,7 +171,10 @@ async fn a_denied_path_ends_no_other_stream_of_its_connection() {
         ));
         connections.push((enforcer, connection));
     }
-    let permissions = json!([{"Action": "allow", "HTTP": {"PathExact": "/stream/b"}}, {"Action": "deny", "HTTP": {"PathPrefix": "/"}}]);
+    let permissions = json!([
+        {"Action": "allow", "HTTP": {"PathExact": "/stream/b"}},
+        {"Action": "deny", "HTTP": {"PathPrefix": "/"}},
+    ]);
     write_intentions(
         &node.http,
         json!({"Sources": [{"Name": "web", "Permissions": permissions}]}),

@@ -93,7 +93,10 @@ async fn connections_are_denied_where_only_requests_or_tokens_could_allow_them()
     let permissions = json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}]);
     for entry in [
         json!({"Sources": [{"Name": "web", "Permissions": permissions}]}),
-        json!({"Sources": [{"Name": "web", "Action": "allow"}], "JWT": {"Providers": [{"Name": "login"}]}}),
+        json!({
+            "Sources": [{"Name": "web", "Action": "allow"}],
+            "JWT": {"Providers": [{"Name": "login"}]},
+        }),
     ] {
         let node = Node::dev();
         let folder = tempfile::tempdir().unwrap();

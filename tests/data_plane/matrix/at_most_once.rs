@@ -110,7 +110,11 @@ fn a_post_arrives_at_most_once() {
         cell.write(
             "",
             "router",
-            json!({"Routes": [{"Match": {"HTTP": {"PathPrefix": "/late"}}, "Destination": destination}]}),
+            json!({
+                "Routes": [
+                    {"Match": {"HTTP": {"PathPrefix": "/late"}}, "Destination": destination},
+                ],
+            }),
         );
         let caller = cell
             .caller(Options {

@@ -388,12 +388,20 @@ fn sidecar(
     let mut config = json!({
         "control": [format!("http://{registry}")],
         "cache_dir": options.cache,
-        "timeouts": {"discover": "30s", "removed_grace": format!("{}s", options.removed_grace().as_secs())},
-        "upstreams": [{
-            "service": options.name(front), "listen": "127.0.0.1:0", "protocol": protocol, "tag": options.tag,
-            "policy": if options.hashing { hash } else { "round-robin" },
-            "calls": {"zone": options.zone, "mesh": options.tls},
-        }],
+        "timeouts": {
+            "discover": "30s",
+            "removed_grace": format!("{}s", options.removed_grace().as_secs()),
+        },
+        "upstreams": [
+            {
+                "service": options.name(front),
+                "listen": "127.0.0.1:0",
+                "protocol": protocol,
+                "tag": options.tag,
+                "policy": if options.hashing { hash } else { "round-robin" },
+                "calls": {"zone": options.zone, "mesh": options.tls},
+            },
+        ],
     });
     if options.tls {
         config["service"] = json!({"name": "caller", "port": 1});

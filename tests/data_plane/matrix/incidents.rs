@@ -137,7 +137,10 @@ fn calls_leave_a_target_whose_instances_all_fail() {
 fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
     row_with_grpc("rules", async |cell, options| {
         cell.start("", &["stable"]).await;
-        let subsets = json!({"stable": {"Filter": "stable in Service.Tags"}, "canary": {"Filter": "canary in Service.Tags"}});
+        let subsets = json!({
+            "stable": {"Filter": "stable in Service.Tags"},
+            "canary": {"Filter": "canary in Service.Tags"},
+        });
         cell.write("", "resolver", json!({"Subsets": subsets}));
         let splits = ["stable", "canary"].map(|name| json!({"Weight": 50, "ServiceSubset": name}));
         cell.write("", "splitter", json!({"Splits": splits}));

@@ -32,8 +32,15 @@ impl Cell<'_> {
     /// service.
     fn register(&self, suffix: &str, name: &str, port: u16) {
         let service = self.front.service() + suffix;
-        let instance = json!({"ID": format!("{service}-{name}"), "Name": service, "Address": "127.0.0.1", "Port": port,
-            "Tags": [name], "Meta": {"zone": name}, "Connect": {"Native": name == "tls"}});
+        let instance = json!({
+            "ID": format!("{service}-{name}"),
+            "Name": service,
+            "Address": "127.0.0.1",
+            "Port": port,
+            "Tags": [name],
+            "Meta": {"zone": name},
+            "Connect": {"Native": name == "tls"},
+        });
         self.node.put_json("/v1/agent/service/register", &instance);
     }
 
@@ -53,7 +60,10 @@ impl Cell<'_> {
     async fn redirect(&self) {
         self.start("", &["old"]).await;
         self.start("-new", &["primary", "replica"]).await;
-        let subsets = json!({"primary": {"Filter": "primary in Service.Tags"}, "replica": {"Filter": "replica in Service.Tags"}});
+        let subsets = json!({
+            "primary": {"Filter": "primary in Service.Tags"},
+            "replica": {"Filter": "replica in Service.Tags"},
+        });
         self.write(
             "-new",
             "resolver",
@@ -70,7 +80,9 @@ impl Cell<'_> {
         self.write(
             "",
             "router",
-            json!({"Routes": [{"Match": {"HTTP": {"PathExact": path}}, "Destination": destination}]}),
+            json!({
+                "Routes": [{"Match": {"HTTP": {"PathExact": path}}, "Destination": destination}],
+            }),
         );
     }
 
@@ -225,7 +237,13 @@ fn open_connections() {
             let new = instance::healthy("new", None).await;
             let register = |port: u16, tag: &str| {
                 let id = format!("{service}-{port}");
-                let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
+                let instance = json!({
+                    "ID": id,
+                    "Name": service,
+                    "Address": "127.0.0.1",
+                    "Port": port,
+                    "Tags": [tag],
+                });
                 cell.node.put_json("/v1/agent/service/register", &instance);
             };
             register(old, "primary");
@@ -344,7 +362,14 @@ fn retries() {
         );
         if cell.front.sees_requests() {
             cell.start("", &["busy"]).await;
-            cell.route("/", &json!({"NumRetries": 2, "RetryOnConnectFailure": true, "RetryOnStatusCodes": [503]}));
+            cell.route(
+                "/",
+                &json!({
+                    "NumRetries": 2,
+                    "RetryOnConnectFailure": true,
+                    "RetryOnStatusCodes": [503],
+                }),
+            );
             assert_eq!(
                 cell.caller(Options::default())
                     .await?
@@ -431,8 +456,13 @@ fn tls() {
         for name in ["primary", "replica"] {
             let port = instance::healthy(name, Some(server.mesh(&other).await?)).await;
             let proxy = json!({"Port": port, "Check": {"TTL": "10m", "Status": "passing"}});
-            let instance = json!({"ID": format!("{other}-{name}"), "Name": other, "Port": plain, "Tags": [name],
-                "Connect": {"SidecarService": proxy}});
+            let instance = json!({
+                "ID": format!("{other}-{name}"),
+                "Name": other,
+                "Port": plain,
+                "Tags": [name],
+                "Connect": {"SidecarService": proxy},
+            });
             cell.node.put_json("/v1/agent/service/register", &instance);
         }
         let subsets = json!({"primary": {"Filter": "primary in Service.Tags"}});

@@ -57,10 +57,12 @@ fn a_mixed_fleet_is_called_at_its_mesh_ports() {
     let register = |instance| node.http.put_json("/v1/agent/service/register", &instance);
     register(json!({"Name": "db", "ID": "plain", "Port": free_port()}));
     stage.register(Service::new("db").id("behind").port(free_port()));
-    register(
-        json!({"Kind": "connect-proxy", "Name": "proxy", "Port": stage.mesh_application("db", "tcp"),
-        "Proxy": {"DestinationServiceName": "db", "DestinationServiceID": "behind"}}),
-    );
+    register(json!({
+        "Kind": "connect-proxy",
+        "Name": "proxy",
+        "Port": stage.mesh_application("db", "tcp"),
+        "Proxy": {"DestinationServiceName": "db", "DestinationServiceID": "behind"},
+    }));
     until_listed(0, &["db", "earlier", "proxy"]);
     until_listed(1, &["db", "earlier", "proxy"]);
 }

@@ -101,9 +101,17 @@ fn all_pairs(
     start_proxy: impl Fn(&str) -> Process,
 ) {
     let behind_proxy = |name: &str, upstreams: Value| {
-        let proxy = json!({"Address": "127.0.0.1", "Port": free_port(), "Check": {"TTL": "10m", "Status": "passing"},
-            "Proxy": {"Upstreams": upstreams, "Config": {"bind_address": "127.0.0.1"}}});
-        let instance = json!({"Name": name, "Port": stage.application(protocol), "Connect": {"SidecarService": proxy}});
+        let proxy = json!({
+            "Address": "127.0.0.1",
+            "Port": free_port(),
+            "Check": {"TTL": "10m", "Status": "passing"},
+            "Proxy": {"Upstreams": upstreams, "Config": {"bind_address": "127.0.0.1"}},
+        });
+        let instance = json!({
+            "Name": name,
+            "Port": stage.application(protocol),
+            "Connect": {"SidecarService": proxy},
+        });
         stage.http.put_json("/v1/agent/service/register", &instance);
         start_proxy(name)
     };

@@ -49,7 +49,12 @@ fn the_tls_block_of_the_mesh_entry_is_enforced() {
     let stage = Stage::at(node.http);
     let _server = stage.behind_sidecar("db", stage.application("http"), "http", "");
     let call = || stage.call_by_sdk("web", "db", "http");
-    let only = |cipher| json!({"TLSMaxVersion": "TLSv1_2", "CipherSuites": [format!("TLS_ECDHE_ECDSA_WITH_{cipher}")]});
+    let only = |cipher| {
+        json!({
+            "TLSMaxVersion": "TLSv1_2",
+            "CipherSuites": [format!("TLS_ECDHE_ECDSA_WITH_{cipher}")],
+        })
+    };
     let short = only("AES_128_GCM_SHA256");
     let long = only("AES_256_GCM_SHA384");
     let new = json!({"TLSMinVersion": "TLSv1_3"});

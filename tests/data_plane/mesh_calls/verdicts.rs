@@ -39,7 +39,12 @@ fn a_caller_avoids_an_instance_at_which_only_others_have_failed() {
     let stage = Stage::guarded(folder.path(), free_port());
     let instances = ["a", "b", "c", "d"].map(|id| {
         let instance = Backend::start(id);
-        let row = json!({"Name": "web", "ID": id, "Address": "127.0.0.1", "Port": instance.address.port()});
+        let row = json!({
+            "Name": "web",
+            "ID": id,
+            "Address": "127.0.0.1",
+            "Port": instance.address.port(),
+        });
         stage.http.put_json("/v1/agent/service/register", &row);
         instance
     });
@@ -96,7 +101,12 @@ fn denials_and_rate_limits_are_failures_with_their_cause_and_eject_nothing() {
     let limits = json!({"InstanceLevel": {"RequestsPerSecond": 1}});
     stage.http.put_json(
         "/v1/config",
-        &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http", "RateLimits": limits}),
+        &json!({
+            "Kind": "service-defaults",
+            "Name": "web",
+            "Protocol": "http",
+            "RateLimits": limits,
+        }),
     );
     let _called = stage
         .behind_sidecar("web", stage.application("http"), "http", "")

@@ -9,7 +9,10 @@ use super::stage::{LIMIT, Sidecar, by_http, by_tcp, instance, resolver};
 const REGISTER: &str = "/v1/agent/service/register";
 
 fn ports(http: u16, admin: u16) -> Value {
-    json!([{"Name": "admin", "Port": admin, "Default": false}, {"Name": "http", "Port": http, "Default": true}])
+    json!([
+        {"Name": "admin", "Port": admin, "Default": false},
+        {"Name": "http", "Port": http, "Default": true},
+    ])
 }
 
 #[test]
@@ -53,7 +56,10 @@ fn a_client_agent_shows_named_ports_and_tagged_addresses() {
         ("b,c", 2, false),
         ("", 2, false),
     ] {
-        let list = json!([{"Name": "a", "Port": 1, "Default": true}, {"Name": name, "Port": port, "Default": default}]);
+        let list = json!([
+            {"Name": "a", "Port": 1, "Default": true},
+            {"Name": name, "Port": port, "Default": default},
+        ]);
         let reply = node
             .http
             .put(REGISTER, json!({"Name": "bad", "Ports": list}).to_string());

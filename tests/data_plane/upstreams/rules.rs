@@ -110,7 +110,10 @@ fn the_timeout_of_a_route_wins_over_the_general_ones() {
         "/v1/config",
         &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
     );
-    let route = json!({"Match": {"HTTP": {"PathPrefix": "/poll"}}, "Destination": {"RequestTimeout": "1m"}});
+    let route = json!({
+        "Match": {"HTTP": {"PathPrefix": "/poll"}},
+        "Destination": {"RequestTimeout": "1m"},
+    });
     write(
         &node,
         "PUT",

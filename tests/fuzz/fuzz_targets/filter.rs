@@ -10,9 +10,21 @@ use libfuzzer_sys::fuzz_target;
 
 static ROW: LazyLock<ServiceEntry> = LazyLock::new(|| {
     let row = serde_json::json!({
-        "Node": {"ID": "1", "Node": "n1", "Address": "127.0.0.1", "Datacenter": "dc1", "Meta": {"os": "linux"}},
-        "Service": {"ID": "web-1", "Service": "web", "Tags": ["v1"], "Port": 80, "Meta": {"env": "prod"},
-            "Proxy": {"Upstreams": [{"DestinationName": "db"}]}},
+        "Node": {
+            "ID": "1",
+            "Node": "n1",
+            "Address": "127.0.0.1",
+            "Datacenter": "dc1",
+            "Meta": {"os": "linux"},
+        },
+        "Service": {
+            "ID": "web-1",
+            "Service": "web",
+            "Tags": ["v1"],
+            "Port": 80,
+            "Meta": {"env": "prod"},
+            "Proxy": {"Upstreams": [{"DestinationName": "db"}]},
+        },
         "Checks": [{"Node": "n1", "CheckID": "c", "Name": "c", "Status": "passing"}],
     });
     serde_json::from_value(row).expect("the entry is valid")

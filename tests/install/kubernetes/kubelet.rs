@@ -112,7 +112,11 @@ fn run_pod(metadata: &Value, number: u8, shared: &Path, stop: &AtomicBool) {
         let now = callboard_tests::process::succeed(
             std::process::Command::new("date").args(["-u", "+%FT%TZ"]),
         );
-        let ready = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }, "lastTransitionTime": now.trim()});
+        let ready = json!({
+            "type": "Ready",
+            "status": if is_ready { "True" } else { "False" },
+            "lastTransitionTime": now.trim(),
+        });
         pod["metadata"]["resourceVersion"].take();
         pod["status"] =
             json!({"phase": phase, "podIP": format!("10.0.1.{number}"), "conditions": [ready]});

@@ -260,7 +260,11 @@ fn long_pods_log_in_call_a_virtual_machine_and_are_replaced_without_a_lost_call(
     the_sidecar_logs_in_at_consul_too(&cluster);
 
     loses_no_call(web, "a rolling replacement of the pods", || {
-        let patch = json!({"spec": {"template": {"metadata": {"labels": {"topology.kubernetes.io/zone": "north"}}}}});
+        let patch = json!({
+            "spec": {
+                "template": {"metadata": {"labels": {"topology.kubernetes.io/zone": "north"}}},
+            },
+        });
         cluster.run(&format!(
             "kubectl patch deployment/web -p '{patch}'; kubectl rollout status deployment/web"
         ));
@@ -286,8 +290,13 @@ fn long_pods_log_in_call_a_virtual_machine_and_are_replaced_without_a_lost_call(
     template["spec"]["containers"][0]["args"] = json!(["once"]);
     cluster.write(
         "job.json",
-        &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "once"}, "spec": {"template": template}})
-            .to_string(),
+        &json!({
+            "apiVersion": "batch/v1",
+            "kind": "Job",
+            "metadata": {"name": "once"},
+            "spec": {"template": template},
+        })
+        .to_string(),
     );
     cluster.run(
         "kubectl create -f job.json; kubectl wait --for=condition=complete --timeout=100s job/once",
@@ -314,7 +323,11 @@ fn the_sidecar_logs_in_at_consul_too(cluster: &Cluster) {
         admin.get("/v1/acl/token/self").status == 200
     });
     let reviewer = cluster.run("kubectl -n callboard create token callboard-server");
-    let config = json!({"Host": "https://10.0.0.1:6443", "CACert": cluster.run("cat apiserver.crt"), "ServiceAccountJWT": reviewer.trim()});
+    let config = json!({
+        "Host": "https://10.0.0.1:6443",
+        "CACert": cluster.run("cat apiserver.crt"),
+        "ServiceAccountJWT": reviewer.trim(),
+    });
     admin.put_json(
         "/v1/acl/auth-method",
         &json!({"Name": "pods", "Type": "kubernetes", "Config": config}),

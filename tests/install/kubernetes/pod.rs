@@ -181,7 +181,11 @@ impl Sandbox {
                 "{namespace}/serviceaccounts/{}/token",
                 text(&self.object["spec"]["serviceAccountName"])
             );
-            let bound = json!({"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": metadata["name"]}}});
+            let bound = json!({
+                "spec": {
+                    "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": metadata["name"]},
+                },
+            });
             write(
                 "token",
                 text(&send("POST", &account, &bound).json()["status"]["token"]).into(),

@@ -101,9 +101,17 @@ fn host(stage: &Stage, port: u64) -> Host {
     );
     stage.start_agent(&mut host, "consul agent");
     for service in [
-        json!({"Name": "web", "Port": port, "Check": {"TCP": stage.consul.http.address, "Interval": "1s"}}),
+        json!({
+            "Name": "web",
+            "Port": port,
+            "Check": {"TCP": stage.consul.http.address, "Interval": "1s"},
+        }),
         json!({"Name": "job", "Port": port, "Check": {"TTL": "10m"}}),
-        json!({"Name": "idle", "Port": port, "Connect": {"SidecarService": {"Check": {"TTL": "10m"}}}}),
+        json!({
+            "Name": "idle",
+            "Port": port,
+            "Connect": {"SidecarService": {"Check": {"TTL": "10m"}}},
+        }),
     ] {
         host.http.put_json("/v1/agent/service/register", &service);
     }
@@ -200,7 +208,11 @@ fn three_hosts_move_and_one_moves_back_without_a_missed_lookup() {
     stage.bridge("cutover");
     callboard.put_json(
         "/v1/config",
-        &json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "allow"}]}),
+        &json!({
+            "Kind": "service-intentions",
+            "Name": "db",
+            "Sources": [{"Name": "web", "Action": "allow"}],
+        }),
     );
     revocation_arrives(callboard, "late");
     assert_eq!(
@@ -303,13 +315,23 @@ fn mirrored_rows_that_an_arriving_agent_does_not_know_are_removed() {
     };
     for (from, start) in [(consul, "callboard agent"), (callboard, "consul agent")] {
         // The agent's token may not remove these rows, and they are not in its files.
-        let check = json!({"CheckID": "stray-check", "Name": "stray", "ServiceID": "web", "Status": "passing"});
+        let check = json!({
+            "CheckID": "stray-check",
+            "Name": "stray",
+            "ServiceID": "web",
+            "Status": "passing",
+        });
         wait::until_true("the host's own rows", LIMIT, || {
             passing(from, "web").contains(&1)
         });
         from.put_json(
             "/v1/catalog/register",
-            &json!({"Node": "h1", "SkipNodeUpdate": true, "Service": {"Service": "stray"}, "Check": check}),
+            &json!({
+                "Node": "h1",
+                "SkipNodeUpdate": true,
+                "Service": {"Service": "stray"},
+                "Check": check,
+            }),
         );
         wait::until_true("the mirror", LIMIT, || shows("stray-check") == [true; 2]);
         stage.bridge("status");

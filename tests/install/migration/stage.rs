@@ -40,11 +40,22 @@ impl Host {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let [dns, gossip] = [(); 2].map(|()| SocketAddr::new(http.ip(), free_port()));
         let config = json!({
-            "node_name": name, "data_dir": "data", "bind_addr": http.ip(), "client_addr": http.ip(),
+            "node_name": name,
+            "data_dir": "data",
+            "bind_addr": http.ip(),
+            "client_addr": http.ip(),
             "disable_update_check": true,
-            "ports": {"http": http.port(), "dns": dns.port(), "serf_lan": gossip.port(), "server": free_port(), "serf_wan": -1},
-            "primary_datacenter": "dc1", "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
-            "dns_config": {"udp_answer_limit": 10}, "performance": {"raft_multiplier": 2},
+            "ports": {
+                "http": http.port(),
+                "dns": dns.port(),
+                "serf_lan": gossip.port(),
+                "server": free_port(),
+                "serf_wan": -1,
+            },
+            "primary_datacenter": "dc1",
+            "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
+            "dns_config": {"udp_answer_limit": 10},
+            "performance": {"raft_multiplier": 2},
         });
         fs::create_dir(folder.path().join("consul.d")).expect("creating a directory succeeds");
         for (file, text) in [
@@ -123,7 +134,11 @@ impl Stage {
         let first = self.consul.http;
         first.put_json(
             "/v1/operator/autopilot/configuration",
-            &json!({"ServerStabilizationTime": "1s", "LastContactThreshold": "5s", "MaxTrailingLogs": 250}),
+            &json!({
+                "ServerStabilizationTime": "1s",
+                "LastContactThreshold": "5s",
+                "MaxTrailingLogs": 250,
+            }),
         );
         for number in [2, 3] {
             let address = SocketAddr::from(([127, 0, 0, number], first.address.port()));

@@ -29,10 +29,18 @@ fn every_tls_setting_applies_to_the_connection_to_the_agent() {
     }
     let plain = free_port();
     let secure = free_port();
-    let config = json!({"ports": {"grpc_tls": secure}, "tls": {"grpc": {
-        "ca_file": file("own.pem"), "verify_incoming": true, "tls_min_version": "TLSv1_3",
-        "cert_file": file("own/dc1-server-consul-0.pem"), "key_file": file("own/dc1-server-consul-0-key.pem"),
-    }}});
+    let config = json!({
+        "ports": {"grpc_tls": secure},
+        "tls": {
+            "grpc": {
+                "ca_file": file("own.pem"),
+                "verify_incoming": true,
+                "tls_min_version": "TLSv1_3",
+                "cert_file": file("own/dc1-server-consul-0.pem"),
+                "key_file": file("own/dc1-server-consul-0-key.pem"),
+            },
+        },
+    });
     std::fs::write(file("node.json"), config.to_string())
         .expect("writing the configuration succeeds");
     let node = Node::dev_with(&[

@@ -84,7 +84,12 @@ impl Stage {
 #[ignore = "needs Envoy: cargo verify"]
 fn timeouts_end_requests() {
     let stage = Stage::start("http");
-    stage.write(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http", "LocalRequestTimeoutMs": 100}));
+    stage.write(&json!({
+        "Kind": "service-defaults",
+        "Name": "api",
+        "Protocol": "http",
+        "LocalRequestTimeoutMs": 100,
+    }));
     stage.until_timeout("upstream request timeout");
     stage.set(
         "Config",
@@ -98,8 +103,11 @@ fn timeouts_end_requests() {
     stage.envoy.until_config_has(r#""connect_timeout": "7s""#);
     stage.write(&json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "200ms"}));
     stage.until_timeout("upstream request timeout");
-    stage
-        .write(&json!({"Kind": "service-router", "Name": "api", "Routes": [{"Destination": {"IdleTimeout": "50ms"}}]}));
+    stage.write(&json!({
+        "Kind": "service-router",
+        "Name": "api",
+        "Routes": [{"Destination": {"IdleTimeout": "50ms"}}],
+    }));
     stage.until_timeout("stream timeout");
 }
 
@@ -256,7 +264,13 @@ fn the_mesh_entry_sets_tls_versions_and_cipher_suites() {
 #[ignore = "needs Envoy: cargo verify"]
 fn unsupported_settings_close_their_traffic_or_are_reported() {
     let stage = Stage::start("http");
-    let defaults = |extensions: Value| json!({"Kind": "proxy-defaults", "Name": "global", "EnvoyExtensions": extensions});
+    let defaults = |extensions: Value| {
+        json!({
+            "Kind": "proxy-defaults",
+            "Name": "global",
+            "EnvoyExtensions": extensions,
+        })
+    };
     stage.set(
         "EnvoyExtensions",
         json!([{"Name": "builtin/otel-access-logging"}]),
@@ -268,7 +282,13 @@ fn unsupported_settings_close_their_traffic_or_are_reported() {
     until_status(stage.port, "/", 200);
     stage.set("Config", json!({"envoy_public_listener_json": "{}"}));
     until_status(stage.port, "/", 403);
-    let replaced = json!([{"DestinationName": "api", "LocalBindPort": stage.port, "Config": {"envoy_cluster_json": "{}"}}]);
+    let replaced = json!([
+        {
+            "DestinationName": "api",
+            "LocalBindPort": stage.port,
+            "Config": {"envoy_cluster_json": "{}"},
+        },
+    ]);
     let script = json!([{"Name": "builtin/lua", "Arguments": {"Listener": "outbound"}}]);
     for (field, value) in [("Upstreams", replaced), ("EnvoyExtensions", script)] {
         stage.set(field, value);

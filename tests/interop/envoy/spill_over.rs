@@ -39,11 +39,19 @@ impl Regions {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let settings = |datacenter: &str, role: &str| {
-            let tokens = json!({"initial_management": MANAGEMENT, "replication": MANAGEMENT, "agent": MANAGEMENT,
-                "agent_recovery": member::RECOVERY});
-            json!({"primary_datacenter": "dc1", "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
-                "tls": tls(folder.path(), datacenter, role), "ports": {"grpc": free_port()},
-                "translate_wan_addrs": role == "client"})
+            let tokens = json!({
+                "initial_management": MANAGEMENT,
+                "replication": MANAGEMENT,
+                "agent": MANAGEMENT,
+                "agent_recovery": member::RECOVERY,
+            });
+            json!({
+                "primary_datacenter": "dc1",
+                "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
+                "tls": tls(folder.path(), datacenter, role),
+                "ports": {"grpc": free_port()},
+                "translate_wan_addrs": role == "client",
+            })
         };
         let one = WanServer::alone("dc1", folder.path(), &settings("dc1", "server"));
         let mut second = settings("dc2", "server");

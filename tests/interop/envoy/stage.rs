@@ -52,7 +52,13 @@ pub(super) fn upstream(service: &str, port: u16) -> Value {
 pub(super) fn register(http: &Http, service: &str, port: u16, mut proxy: Value) {
     proxy["DestinationServiceName"] = service.into();
     let name = format!("{service}-proxy");
-    let row = json!({"Kind": "connect-proxy", "Name": name, "Address": "127.0.0.1", "Port": port, "Proxy": proxy});
+    let row = json!({
+        "Kind": "connect-proxy",
+        "Name": name,
+        "Address": "127.0.0.1",
+        "Port": port,
+        "Proxy": proxy,
+    });
     http.put_json("/v1/agent/service/register", &row);
 }
 

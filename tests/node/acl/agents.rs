@@ -105,7 +105,11 @@ fn services_of_configuration_files_are_registered_with_their_own_tokens() {
     let token = |n: u8| format!("{n:08}-0000-0000-0000-000000000000");
     let own = json!({
         "acl": {"enabled": true, "tokens": {"config_file_service_registration": token(2)}},
-        "services": [{"name": "web", "token": token(1)}, {"name": "db"}, {"name": "web-2", "token": token(2)}],
+        "services": [
+            {"name": "web", "token": token(1)},
+            {"name": "db"},
+            {"name": "web-2", "token": token(2)},
+        ],
     });
     let world = World::beside_server(&own, |server| {
         for (n, service) in [(1, "web"), (2, "db")] {

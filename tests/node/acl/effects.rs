@@ -17,7 +17,11 @@ const WEB: &str = r#"service "web" { policy = "write" } service "web-proxy" { po
 /// Registers `db` on the node, with a check whose output only readers of `db` may see.
 fn with_secret_output() -> World {
     let world = World::new(json!({}));
-    let db = json!({"Name": "db", "Port": 1, "Check": {"TTL": "1h", "CheckID": "db-ttl", "Status": "passing"}});
+    let db = json!({
+        "Name": "db",
+        "Port": 1,
+        "Check": {"TTL": "1h", "CheckID": "db-ttl", "Status": "passing"},
+    });
     world.root("PUT", "/v1/agent/service/register", &db.to_string());
     world.root("PUT", "/v1/agent/check/fail/db-ttl?note=hidden-output", "");
     world
@@ -63,8 +67,22 @@ fn a_proxy_needs_the_permission_to_write_the_service_that_it_stands_for() {
     let world = with_secret_output();
     let token = world.token(WEB);
     let proxy = |destination: &str| json!({"DestinationServiceName": destination});
-    let agent = |to: &str| json!({"Name": "web-proxy", "Kind": "connect-proxy", "Port": 2, "Proxy": proxy(to)});
-    let service = |to: &str| json!({"Service": "web-proxy", "Kind": "connect-proxy", "Port": 2, "Proxy": proxy(to)});
+    let agent = |to: &str| {
+        json!({
+            "Name": "web-proxy",
+            "Kind": "connect-proxy",
+            "Port": 2,
+            "Proxy": proxy(to),
+        })
+    };
+    let service = |to: &str| {
+        json!({
+            "Service": "web-proxy",
+            "Kind": "connect-proxy",
+            "Port": 2,
+            "Proxy": proxy(to),
+        })
+    };
     let catalog = |to: &str| json!({"Node": "n1", "SkipNodeUpdate": true, "Service": service(to)});
     let transaction =
         |to: &str| json!([{"Service": {"Verb": "set", "Node": "n1", "Service": service(to)}}]);
@@ -99,7 +117,10 @@ fn callers_are_sent_only_to_services_that_the_writer_may_read() {
         json!({"Kind": "service-resolver", "Redirect": {"Service": "db"}}),
         json!({"Kind": "service-resolver", "Failover": {"*": {"Service": "db"}}}),
         json!({"Kind": "service-resolver", "Failover": {"*": {"Targets": [{"Service": "db"}]}}}),
-        json!({"Kind": "service-splitter", "Splits": [{"Weight": 50}, {"Weight": 50, "Service": "db"}]}),
+        json!({
+            "Kind": "service-splitter",
+            "Splits": [{"Weight": 50}, {"Weight": 50, "Service": "db"}],
+        }),
         json!({"Kind": "service-router", "Routes": [{"Destination": {"Service": "db"}}]}),
     ];
     for mut entry in entries {

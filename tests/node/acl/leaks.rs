@@ -115,7 +115,10 @@ fn a_blocking_query_ends_with_403_if_its_token_was_deleted() {
 #[test]
 fn permissions_are_checked_again_when_a_blocking_query_wakes() {
     let world = World::with_rows();
-    let policy = json!({"Name": "shrinks", "Rules": r#"service "web" { policy = "read" } node "n1" { policy = "read" }"#});
+    let policy = json!({
+        "Name": "shrinks",
+        "Rules": r#"service "web" { policy = "read" } node "n1" { policy = "read" }"#,
+    });
     let id = world
         .root("PUT", "/v1/acl/policy", &policy.to_string())
         .json()["ID"]

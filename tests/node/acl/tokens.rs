@@ -12,7 +12,12 @@ use super::world::World;
 /// A node with access control that was not bootstrapped.
 fn without_bootstrap(folder: &std::path::Path) -> Node {
     let file = folder.join("acl.json");
-    let acl = json!({"enabled": true, "default_policy": "allow", "enable_token_persistence": true, "hide_secrets": true});
+    let acl = json!({
+        "enabled": true,
+        "default_policy": "allow",
+        "enable_token_persistence": true,
+        "hide_secrets": true,
+    });
     let acl = json!({"acl": acl});
     std::fs::write(&file, acl.to_string()).expect("the settings can be written");
     Node::durable_with(

@@ -252,8 +252,15 @@ impl World {
         put(
             "/v1/catalog/register",
             json!({
-                "Node": "n2", "Address": "10.0.0.2", "Service": {"Service": "db", "Port": 5432},
-                "Check": {"CheckID": "db-check", "Name": "db", "ServiceID": "db", "Status": "passing"},
+                "Node": "n2",
+                "Address": "10.0.0.2",
+                "Service": {"Service": "db", "Port": 5432},
+                "Check": {
+                    "CheckID": "db-check",
+                    "Name": "db",
+                    "ServiceID": "db",
+                    "Status": "passing",
+                },
             }),
         );
         put(
@@ -271,7 +278,11 @@ impl World {
         );
         put(
             "/v1/config",
-            json!({"Kind": "terminating-gateway", "Name": "web-gone", "Services": [{"Name": "web"}, {"Name": "db"}]}),
+            json!({
+                "Kind": "terminating-gateway",
+                "Name": "web-gone",
+                "Services": [{"Name": "web"}, {"Name": "db"}],
+            }),
         );
         let intention = json!({"SourceName": "a", "DestinationName": "web", "Action": "allow"});
         world.root("POST", "/v1/connect/intentions", &intention.to_string());

@@ -73,13 +73,22 @@ fn hiding(number: u8) -> Value {
         format!("node \"h{number}\""),
         format!("key \"a/{number}\""),
     ];
-    json!({"Name": "reader", "Rules": hidden.map(|rule| format!("{rule} {{ policy = \"deny\" }}\n")).concat()})
+    json!({
+        "Name": "reader",
+        "Rules": hidden.map(|rule| format!("{rule} {{ policy = \"deny\" }}\n")).concat(),
+    })
 }
 
 /// Starts three servers with access control. Returns them with the path of the policy of
 /// [`READER`].
 fn cluster(folder: &Path) -> ([Member; 3], String) {
-    let acl = json!({"acl": {"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}}});
+    let acl = json!({
+        "acl": {
+            "enabled": true,
+            "default_policy": "allow",
+            "tokens": {"initial_management": MANAGEMENT},
+        },
+    });
     let start = |name| {
         Member::configured(
             name,
@@ -117,9 +126,20 @@ fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>)
             http.put_json(
                 "/v1/catalog/register",
                 &json!({
-                    "Node": node, "Address": "10.0.0.1",
-                    "Service": {"ID": id, "Service": service, "Port": random.u16(1..6), "Tags": [tag]},
-                    "Check": {"CheckID": format!("c-{id}"), "Name": "c", "ServiceID": id, "Status": status},
+                    "Node": node,
+                    "Address": "10.0.0.1",
+                    "Service": {
+                        "ID": id,
+                        "Service": service,
+                        "Port": random.u16(1..6),
+                        "Tags": [tag],
+                    },
+                    "Check": {
+                        "CheckID": format!("c-{id}"),
+                        "Name": "c",
+                        "ServiceID": id,
+                        "Status": status,
+                    },
                 }),
             );
         }
@@ -210,7 +230,12 @@ fn other_permissions_begin_with_the_whole_answer() {
                 .request_as(Some(MANAGEMENT), method, path, body.to_string().as_bytes());
         reply.expect("the request succeeds").ok()
     };
-    let rules = |prefix: &str| json!({"Name": "reader", "Rules": format!("key_prefix \"{prefix}\" {{ policy = \"read\" }}")});
+    let rules = |prefix: &str| {
+        json!({
+            "Name": "reader",
+            "Rules": format!("key_prefix \"{prefix}\" {{ policy = \"read\" }}"),
+        })
+    };
     let policy = write("PUT", "/v1/acl/policy", rules("a/x")).json();
     let token = write(
         "PUT",

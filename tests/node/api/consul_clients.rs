@@ -147,7 +147,12 @@ fn no_route_accepts_another_namespace_or_partition() {
 fn each_instance_on_a_shared_address_has_an_address_record() {
     let node = Node::dev();
     for port in 1..=10 {
-        let service = json!({"Name": "web", "ID": format!("web-{port}"), "Port": port, "Address": "10.0.0.7"});
+        let service = json!({
+            "Name": "web",
+            "ID": format!("web-{port}"),
+            "Port": port,
+            "Address": "10.0.0.7",
+        });
         let _ = node.http.put_json("/v1/agent/service/register", &service);
     }
     let answer = node.dns().ask("web.service.consul", RecordType::SRV);
@@ -183,7 +188,11 @@ fn templated_policies_are_templates_of_go() {
 #[test]
 fn the_catalog_takes_what_consul_takes() {
     let node = Node::dev();
-    let check = json!({"CheckID": "c", "Status": "warning", "Definition": {"HTTP": "127.0.0.1:1", "Interval": "5s"}});
+    let check = json!({
+        "CheckID": "c",
+        "Status": "warning",
+        "Definition": {"HTTP": "127.0.0.1:1", "Interval": "5s"},
+    });
     let request = json!({"Node": "later", "SkipNodeUpdate": true, "Checks": [check],
         "Service": {"Service": "web", "Port": 80, "Meta": {"region": "north", "zone": "a"}}});
     assert_eq!(

@@ -37,7 +37,11 @@ fn a_blocking_query_for_an_entry_ends_when_it_is_written_or_deleted() {
     let waiter = wait(index);
     let other = json!({"kind": "service-resolver", "name": "other", "connect_timeout": "5s"});
     assert_eq!(put(&http, &other).ok().json(), json!(true));
-    let resolver = json!({"Kind": "service-resolver", "Name": "web", "Subsets": {"v2": {"Filter": "Service.Meta.v == 2"}}});
+    let resolver = json!({
+        "Kind": "service-resolver",
+        "Name": "web",
+        "Subsets": {"v2": {"Filter": "Service.Meta.v == 2"}},
+    });
     assert_eq!(put(&http, &resolver).ok().json(), json!(true));
     let seen = waiter.join().expect("the query gets a response").ok();
     assert_eq!(seen.json()["Subsets"], resolver["Subsets"]);
@@ -83,7 +87,11 @@ fn an_invalid_entry_is_refused_with_the_reason() {
         400,
         "unknown field \"Nope\"",
     );
-    let split = json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 95}, {"Weight": 5, "Service": "canary"}]});
+    let split = json!({
+        "Kind": "service-splitter",
+        "Name": "web",
+        "Splits": [{"Weight": 95}, {"Weight": 5, "Service": "canary"}],
+    });
     check(
         split.clone(),
         500,
@@ -263,7 +271,12 @@ fn proxies_include_central_config_on_request() {
     let proxy = json!({"Name": "web-proxy", "Kind": "connect-proxy", "Port": 20000, "Proxy": {
         "DestinationServiceName": "web", "Config": {"own": 1}}});
     let _ = http.put_json("/v1/agent/service/register", &proxy).ok();
-    let all = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"own": 0, "other": 2}, "Mode": "transparent"});
+    let all = json!({
+        "Kind": "proxy-defaults",
+        "Name": "global",
+        "Config": {"own": 0, "other": 2},
+        "Mode": "transparent",
+    });
     assert_eq!(put(&http, &all).ok().json(), json!(true));
     let paths = [
         ("/v1/health/service/web-proxy", "/0/Service/Proxy"),

@@ -166,8 +166,18 @@ fn scrape_targets_are_the_ports_that_prometheus_can_reach() {
         ("192.0.2.2", Some("::1"), None),
         ("localhost", Some("127.0.0.1"), Some("127.0.0.1:9102")),
     ] {
-        let mut row = serde_json::json!({"Node": "far", "Address": "192.0.2.1", "Service": {"ID": "web-1", "Service": "web",
-            "Address": address, "Port": 80, "Tags": ["metrics"], "Meta": {"callboard-admin-port": "9102"}}});
+        let mut row = serde_json::json!({
+            "Node": "far",
+            "Address": "192.0.2.1",
+            "Service": {
+                "ID": "web-1",
+                "Service": "web",
+                "Address": address,
+                "Port": 80,
+                "Tags": ["metrics"],
+                "Meta": {"callboard-admin-port": "9102"},
+            },
+        });
         if let Some(host) = admin_host {
             row["Service"]["Meta"]["callboard-admin-host"] = host.into();
         }

@@ -25,7 +25,12 @@ fn fill(http: &Http) {
     let _ = http.put("/v1/kv/kept", "x").ok();
     for name in ["mail", "web"] {
         let check = json!({"CheckID": name, "Name": name, "ServiceID": name});
-        let row = json!({"Node": "outside", "Address": "192.0.2.1", "Service": {"Service": name}, "Check": check});
+        let row = json!({
+            "Node": "outside",
+            "Address": "192.0.2.1",
+            "Service": {"Service": name},
+            "Check": check,
+        });
         http.put_json("/v1/catalog/register", &row);
     }
 }
@@ -101,7 +106,11 @@ fn every_write_refuses_or_names_a_misspelt_field() {
             "/v1/catalog/deregister" => json!({"Node": "outside", "Misspelt": "x"}),
             "/v1/config" => json!({"Kind": "service-defaults", "Name": "web", "Misspelt": "x"}),
             "/v1/coordinate/update" => {
-                json!({"Node": "outside", "Coord": {"Vec": vec![0; 8], "Error": 1, "Adjustment": 0, "Height": 1}, "Misspelt": "x"})
+                json!({
+                    "Node": "outside",
+                    "Coord": {"Vec": vec![0; 8], "Error": 1, "Adjustment": 0, "Height": 1},
+                    "Misspelt": "x",
+                })
             }
             "/v1/internal/acl/authorize" => json!([{"Misspelt": "x"}]),
             _ => json!({"Misspelt": "x"}),
@@ -203,7 +212,9 @@ fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
             (
                 "PUT",
                 "/v1/txn",
-                json!([{"Node": {"Verb": "delete", "Node": {"Node": "outside", "ServiceID": "web"}}}]),
+                json!([
+                    {"Node": {"Verb": "delete", "Node": {"Node": "outside", "ServiceID": "web"}}},
+                ]),
                 "ServiceID",
             ),
             (
@@ -252,7 +263,13 @@ fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
         }
         assert_eq!(data(&http), before);
         let check = json!({"Name": "c", "Definition": {"Intervall": "1s"}});
-        let row = json!({"Node": "n", "Address": "192.0.2.2", "Service": {"Service": "s", "Tag": ["a"]}, "Check": check, "a,\r\nü": 1});
+        let row = json!({
+            "Node": "n",
+            "Address": "192.0.2.2",
+            "Service": {"Service": "s", "Tag": ["a"]},
+            "Check": check,
+            "a,\r\nü": 1,
+        });
         let reply = http.put_json("/v1/catalog/register?cass=1", &row);
         assert_eq!(
             reply.header(IGNORED),
@@ -277,7 +294,12 @@ fn rows_are_accepted_as_clients_read_and_send_them() {
         {"Session": {"Verb": "delete", "Session": session}},
         {"KV": {"Verb": "get", "Key": "kept", "Namespace": "", "Partition": "default"}},
     ]);
-    let removal = json!({"node": "outside", "serviceid": "web", "Address": "", "WriteRequest": {"Token": "t"}});
+    let removal = json!({
+        "node": "outside",
+        "serviceid": "web",
+        "Address": "",
+        "WriteRequest": {"Token": "t"},
+    });
     for (path, body) in [("/v1/txn", operations), ("/v1/catalog/deregister", removal)] {
         assert_eq!(http.put_json(path, &body).header(IGNORED), None, "{path}");
     }

@@ -27,7 +27,13 @@ fn until_recording(http: Http, token: Option<&str>) {
 }
 
 fn register(http: Http, status: &str, output: &str) {
-    let check = json!({"CheckID": "web:http", "Name": "HTTP", "ServiceID": "web-1", "Status": status, "Output": output});
+    let check = json!({
+        "CheckID": "web:http",
+        "Name": "HTTP",
+        "ServiceID": "web-1",
+        "Status": status,
+        "Output": output,
+    });
     let service = json!({"ID": "web-1", "Service": "web", "Port": 80});
     http.put_json(
         "/v1/catalog/register",

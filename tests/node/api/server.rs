@@ -30,7 +30,12 @@ const READS: [&str; 12] = [
 fn register(http: &Http, id: &str, port: u16) {
     http.put_json(
         "/v1/agent/service/register",
-        &json!({"ID": id, "Name": "web", "Port": port, "Check": {"TTL": "10m", "Status": "passing"}}),
+        &json!({
+            "ID": id,
+            "Name": "web",
+            "Port": port,
+            "Check": {"TTL": "10m", "Status": "passing"},
+        }),
     );
 }
 
@@ -386,8 +391,13 @@ fn dns_within_health() {
     for instance in 0..INSTANCES {
         http.put_json(
             "/v1/agent/service/register",
-            &json!({"ID": format!("web-{instance}"), "Name": "web", "Address": format!("10.0.0.{instance}"),
-                "Port": 8000 + u16::from(instance), "Check": {"TTL": "10m", "Status": "passing"}}),
+            &json!({
+                "ID": format!("web-{instance}"),
+                "Name": "web",
+                "Address": format!("10.0.0.{instance}"),
+                "Port": 8000 + u16::from(instance),
+                "Check": {"TTL": "10m", "Status": "passing"},
+            }),
         );
     }
     for _ in 0..60 {

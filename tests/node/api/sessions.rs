@@ -143,7 +143,11 @@ fn a_lost_lock_is_free_after_the_lock_delay() {
         "/v1/agent/service/register",
         &json!({"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}}),
     );
-    let fields = json!({"LockDelay": "1500ms", "ServiceChecks": [{"ID": "service:web"}], "NodeChecks": ["serfHealth"]});
+    let fields = json!({
+        "LockDelay": "1500ms",
+        "ServiceChecks": [{"ID": "service:web"}],
+        "NodeChecks": ["serfHealth"],
+    });
     let first = session(&http, fields);
     let second = session(&http, json!({}));
     assert!(acquire(&http, "held", &first));

@@ -8,7 +8,13 @@ fn several_names_of_one_field_are_accepted() {
     let node = Node::dev();
     let check = json!({"ID": "", "CheckID": "a", "TTL": "1m", "Args": [], "ScriptArgs": [],
         "ProxyHTTP": "", "ProxyGRPC": "", "Namespace": "default", "Partition": "default"});
-    let service = json!({"Name": "web", "Namespace": "default", "Partition": "default", "PeerName": "", "Check": check});
+    let service = json!({
+        "Name": "web",
+        "Namespace": "default",
+        "Partition": "default",
+        "PeerName": "",
+        "Check": check,
+    });
     node.http.put_json("/v1/agent/service/register", &service);
     assert_eq!(
         node.http.get("/v1/agent/checks").json()["a"]["ServiceID"],

@@ -64,7 +64,14 @@ fn a_transaction_is_atomic() {
                     while moved < 10 {
                         let (a, b, index) = read();
                         let cas = |key: &str, value: i64| {
-                            json!({"KV": {"Verb": "cas", "Key": key, "Value": base64(value), "Index": index}})
+                            json!({
+                                "KV": {
+                                    "Verb": "cas",
+                                    "Key": key,
+                                    "Value": base64(value),
+                                    "Index": index,
+                                },
+                            })
                         };
                         let reply = txn(&http, &json!([cas("sum/a", a - 1), cas("sum/b", b + 1)]));
                         match reply.status {
@@ -168,7 +175,11 @@ fn the_limits_of_a_transaction_are_in_the_error_text() {
         (reply.status, reply.text().as_str()),
         (413, "Transaction contains too many operations (129 > 128)")
     );
-    let set = |letters: usize| json!([{"KV": {"Verb": "set", "Key": "k", "Value": "AAAA".repeat(letters / 4)}}]);
+    let set = |letters: usize| {
+        json!([
+            {"KV": {"Verb": "set", "Key": "k", "Value": "AAAA".repeat(letters / 4)}},
+        ])
+    };
     let reply = txn(&http, &set(136));
     assert_eq!(
         (reply.status, reply.text().as_str()),

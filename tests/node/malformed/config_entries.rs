@@ -13,8 +13,16 @@ const SESSION: &str = "/v1/session/create";
 pub(crate) fn add(all: &mut Vec<Request>) {
     let status_500 = |request: Request| request.with_status(&[500]);
     let entries = [
-        json!({"Kind": "service-resolver", "Name": "m", "Subsets": {"a": {"Filter": "Service.Port == 1"}}}),
-        json!({"Kind": "service-router", "Name": "m", "Routes": [{"Match": {"HTTP": {"PathPrefix": "/"}}}]}),
+        json!({
+            "Kind": "service-resolver",
+            "Name": "m",
+            "Subsets": {"a": {"Filter": "Service.Port == 1"}},
+        }),
+        json!({
+            "Kind": "service-router",
+            "Name": "m",
+            "Routes": [{"Match": {"HTTP": {"PathPrefix": "/"}}}],
+        }),
     ];
     for (path, body, error) in [
         (CONFIG, &entries[0], "Request decoding failed"),

@@ -24,7 +24,12 @@ const MAX_GROWTH: u64 = 16 << 20;
 #[ignore = "slow: cargo verify"]
 fn invalid_requests_are_refused_and_leave_no_trace() {
     let mut node = Node::dev();
-    let good = json!({"ID": "web-1", "Name": "web", "Port": 80, "Check": {"TTL": "10m", "Status": "passing"}});
+    let good = json!({
+        "ID": "web-1",
+        "Name": "web",
+        "Port": 80,
+        "Check": {"TTL": "10m", "Status": "passing"},
+    });
     node.http.put_json("/v1/agent/service/register", &good);
     let before = node.http.get("/v1/health/state/any?consistent").index();
     let requests = requests::all();

@@ -91,7 +91,14 @@ pub(crate) fn all() -> Vec<Request> {
 
 /// Valid bodies, cut at every second byte, and bytes that are not JSON.
 fn cut_json(all: &mut Vec<Request>) {
-    let service = json!({"ID": "a", "Name": "a", "Port": 1, "Tags": ["x"], "Meta": {"k": "v"}, "Check": {"TTL": "10s"}});
+    let service = json!({
+        "ID": "a",
+        "Name": "a",
+        "Port": 1,
+        "Tags": ["x"],
+        "Meta": {"k": "v"},
+        "Check": {"TTL": "10s"},
+    });
     let check = json!({"Name": "c", "TTL": "10s", "Notes": "text"});
     let catalog =
         json!({"Node": "e", "Address": "1.2.3.4", "Service": {"Service": "x", "Port": 1}});
@@ -288,7 +295,12 @@ fn invalid_checks(all: &mut Vec<Request>) {
         ),
         (json!({"TTL": "10s", "OutputMaxSize": -1}), "OutputMaxSize"),
         (
-            json!({"TCP": "x:1", "Interval": "1s", "FailuresBeforeWarning": 3, "FailuresBeforeCritical": 1}),
+            json!({
+                "TCP": "x:1",
+                "Interval": "1s",
+                "FailuresBeforeWarning": 3,
+                "FailuresBeforeCritical": 1,
+            }),
             "FailuresBeforeWarning",
         ),
     ];

@@ -91,12 +91,21 @@ impl Federation {
         let server_port = free_port();
         let leads = guarded || number != 4;
         let mut settings = json!({
-            "server": true, "bootstrap": leads, "primary_datacenter": "dc1", "serf_wan": wan, "advertise_addr_wan": wan,
-            "ports": {"serf_wan": port}, "translate_wan_addrs": number == 3 && !guarded,
+            "server": true,
+            "bootstrap": leads,
+            "primary_datacenter": "dc1",
+            "serf_wan": wan,
+            "advertise_addr_wan": wan,
+            "ports": {"serf_wan": port},
+            "translate_wan_addrs": number == 3 && !guarded,
             "retry_join_wan": join.map(|other| &self.servers[&other].wan).as_slice(),
         });
         if guarded {
-            let tokens = json!({"initial_management": MANAGEMENT, "replication": MANAGEMENT, "agent_recovery": member::RECOVERY});
+            let tokens = json!({
+                "initial_management": MANAGEMENT,
+                "replication": MANAGEMENT,
+                "agent_recovery": member::RECOVERY,
+            });
             settings["acl"] = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
             settings["tls"] = tls(self.folder.path(), &datacenter, "server");
         }

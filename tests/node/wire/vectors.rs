@@ -281,7 +281,14 @@ fn indexes_of_a_key_change_only_with_its_value() {
     let reply = node.http.get("/v1/kv/foo").ok();
     let entry = reply.json()[0].clone();
     let created = entry["CreateIndex"].as_u64().expect("a number");
-    let expected = json!({"LockIndex": 0, "Key": "foo", "Flags": 0, "Value": "YmFy", "CreateIndex": created, "ModifyIndex": created});
+    let expected = json!({
+        "LockIndex": 0,
+        "Key": "foo",
+        "Flags": 0,
+        "Value": "YmFy",
+        "CreateIndex": created,
+        "ModifyIndex": created,
+    });
     assert_eq!(entry, expected, "vector 4");
     assert_eq!(reply.index(), created, "vector 4");
     let _ = node.http.put("/v1/kv/foo", "bar").ok();

@@ -151,8 +151,13 @@ fn show_node(registry: &Registry, access: &Access, node: &Node) -> Value {
         .filter(|check| can_read_check(access, check));
     let checks: Vec<HealthCheck> = checks.map(|check| HealthCheck::of(check)).collect();
     json!({
-        "ID": node.id, "Node": node.name, "Address": node.address, "TaggedAddresses": node.tagged_addresses,
-        "Meta": node.meta, "Services": services, "Checks": checks,
+        "ID": node.id,
+        "Node": node.name,
+        "Address": node.address,
+        "TaggedAddresses": node.tagged_addresses,
+        "Meta": node.meta,
+        "Services": services,
+        "Checks": checks,
     })
 }
 
@@ -175,7 +180,12 @@ impl Counts {
 
     fn show(self, name: Option<&str>) -> Value {
         let total = self.passing + self.warning + self.critical;
-        let mut shown = json!({"Total": total, "Passing": self.passing, "Warning": self.warning, "Critical": self.critical});
+        let mut shown = json!({
+            "Total": total,
+            "Passing": self.passing,
+            "Warning": self.warning,
+            "Critical": self.critical,
+        });
         if let Some(name) = name {
             shown["Name"] = name.into();
         }
@@ -219,10 +229,19 @@ fn services(registry: &Registry, access: &Access, datacenter: &Text) -> Vec<Valu
             gated |= instance.kind.ends_with("-gateway");
         }
         let mut shown = json!({
-            "Name": row.name, "Datacenter": datacenter, "Tags": tags, "Nodes": nodes, "ExternalSources": sources,
-            "InstanceCount": instances, "ChecksPassing": counts.passing, "ChecksWarning": counts.warning,
-            "ChecksCritical": counts.critical, "GatewayConfig": {}, "TransparentProxy": false,
-            "ConnectedWithGateway": gated, "ConnectedWithProxy": proxied,
+            "Name": row.name,
+            "Datacenter": datacenter,
+            "Tags": tags,
+            "Nodes": nodes,
+            "ExternalSources": sources,
+            "InstanceCount": instances,
+            "ChecksPassing": counts.passing,
+            "ChecksWarning": counts.warning,
+            "ChecksCritical": counts.critical,
+            "GatewayConfig": {},
+            "TransparentProxy": false,
+            "ConnectedWithGateway": gated,
+            "ConnectedWithProxy": proxied,
         });
         if !kind.is_empty() {
             shown["Kind"] = (*kind).into();

@@ -207,8 +207,10 @@ async fn write(
     let response = tokio::select! {
         biased;
         () = changed(api, link), if !route.is(Mark::Routine) => {
-            let late = "a cutover began before Consul responded; the write may or may not have taken effect";
-            timeout(DRAIN / 2, response).await.map_err(|_elapsed| Failure::Refused(late.to_owned()))??
+            let late = "a cutover began before Consul responded; the write may or may not have \
+                        taken effect";
+            let response = timeout(DRAIN / 2, response).await;
+            response.map_err(|_elapsed| Failure::Refused(late.to_owned()))??
         }
         response = &mut response => response?,
     };

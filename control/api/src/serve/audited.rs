@@ -136,7 +136,10 @@ impl<'a> Audited<'a> {
         let is_result = self
             .operation
             .is_some_and(|operation| operation.also.contains(&status.as_str()));
-        let is_false = matches!(response.body(), ResponseBody::Whole(body) if body.trim_ascii_end() == b"false");
+        let is_false = matches!(
+            response.body(),
+            ResponseBody::Whole(body) if body.trim_ascii_end() == b"false"
+        );
         self.line.status = Some(status.as_u16());
         self.line.result = match status {
             _ if !self.writes

@@ -164,7 +164,10 @@ fn change_line() -> Value {
         "description": "A line of a change stream, in response to a request that accepts it",
         "required": ["Index"],
         "properties": {
-            "Index": {"type": "integer", "description": "The index of a plain read with the same rows"},
+            "Index": {
+                "type": "integer",
+                "description": "The index of a plain read with the same rows",
+            },
             "All": {"description": "The whole response; it replaces all earlier rows"},
             "Set": {"type": "array", "description": "Rows that are new or differ"},
             "Gone": {
@@ -172,8 +175,14 @@ fn change_line() -> Value {
                 "description": "The identities of rows that left the response",
                 "items": {"type": "array", "items": {"type": "string"}},
             },
-            "KnownLeader": {"type": "boolean", "description": "Nothing changed: whether the server knows a leader"},
-            "LastContact": {"type": "integer", "description": "Milliseconds since its last contact with the leader"},
+            "KnownLeader": {
+                "type": "boolean",
+                "description": "Nothing changed: whether the server knows a leader",
+            },
+            "LastContact": {
+                "type": "integer",
+                "description": "Milliseconds since its last contact with the leader",
+            },
         },
     })
 }

@@ -375,8 +375,14 @@ mod tests {
             ..Links::default()
         };
         links.write_to(&mut body).unwrap();
-        let expect = json!({"Policies": [{"Name": "p"}], "NodeIdentities": [1],
-            "ServiceIdentities": [{"ServiceName": "web", "Datacenters": ["a", "b"]}, {"ServiceName": "db"}]});
+        let expect = json!({
+            "Policies": [{"Name": "p"}],
+            "NodeIdentities": [1],
+            "ServiceIdentities": [
+                {"ServiceName": "web", "Datacenters": ["a", "b"]},
+                {"ServiceName": "db"},
+            ],
+        });
         assert_eq!(body, expect);
         let wrong = Links {
             node_identity: vec!["n1".into()],

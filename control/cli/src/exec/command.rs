@@ -151,9 +151,16 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
     remote.print_step(&format!("Session: {}", session.id()));
     let ended = tokio::select! {
         ended = remote.ask(&exec, &job, wait, replication) => ended,
-        lost = session.lost() => Err(Failure::new(Kind::Conflict, format!("Session lost ({lost:?}) while the command was running"))),
-        _ = terminate.recv() => Err(Failure::new(Kind::Failed, "interrupted while the command was running")),
-        _ = interrupt.recv() => Err(Failure::new(Kind::Failed, "interrupted while the command was running")),
+        lost = session.lost() => {
+            let text = format!("Session lost ({lost:?}) while the command was running");
+            Err(Failure::new(Kind::Conflict, text))
+        }
+        _ = terminate.recv() => {
+            Err(Failure::new(Kind::Failed, "interrupted while the command was running"))
+        }
+        _ = interrupt.recv() => {
+            Err(Failure::new(Kind::Failed, "interrupted while the command was running"))
+        }
     };
     let cleared = remote.clear(session).await;
     api.client.shutdown().await;

@@ -50,14 +50,22 @@ pub(super) fn create(datacenter: &str, days: u32, folder: &Path) -> CommandResul
     let ca = new_authority()?;
     let [management, recovery] = [(); 2].map(|()| Uuid::new_v4().to_string());
     let dns = Uuid::new_v4();
-    let tokens = json!({"initial_management": management, "agent_recovery": recovery, "dns": dns.to_string()});
+    let tokens = json!({
+        "initial_management": management,
+        "agent_recovery": recovery,
+        "dns": dns.to_string(),
+    });
     let settings =
         json!({"datacenter": datacenter, "encrypt": gossip_key()?, "acl": {"tokens": tokens}});
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": "callboard"},
-        "stringData": {"ca.pem": ca.certificate, "settings.json": settings.to_string(), "recovery.token": recovery},
+        "stringData": {
+            "ca.pem": ca.certificate,
+            "settings.json": settings.to_string(),
+            "recovery.token": recovery,
+        },
     });
     let mut files = common(&ca, &management, dns, &urls([LOCAL].into_iter()), "");
     files.push((

@@ -144,8 +144,13 @@ pub(super) async fn list(api: &Api, shape: &ListFlag) -> CommandResult {
     let all: Vec<Decision> = api.json("reading the decisions", Target::new(PATH)).await?;
     let row = |row: &Decision| {
         json!({
-            "ID": row.instance, "Node": row.node, "Service": row.service_name, "Registered": row.registered,
-            "Weight": row.weight, "Maintenance": row.maintenance, "Warning": row.warning_weight,
+            "ID": row.instance,
+            "Node": row.node,
+            "Service": row.service_name,
+            "Registered": row.registered,
+            "Weight": row.weight,
+            "Maintenance": row.maintenance,
+            "Warning": row.warning_weight,
             "Retention": row.forget_after,
         })
     };

@@ -17,7 +17,10 @@ pub(crate) enum Events {
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Show only changes of this kind; may be repeated
-    #[arg(long, value_parser = ["service", "instance", "node", "check", "key", "leader", "registry"])]
+    #[arg(
+        long,
+        value_parser = ["service", "instance", "node", "check", "key", "leader", "registry"]
+    )]
     kind: Vec<String>,
     /// Show only changes of this service
     #[arg(long)]

@@ -370,7 +370,12 @@ impl Instance {
         );
         let (target, body) = if self.owner == Owner::Catalog {
             let Node { name, address, .. } = &self.node;
-            let body = json!({"Node": name, "Address": address, "SkipNodeUpdate": true, "Service": definition});
+            let body = json!({
+                "Node": name,
+                "Address": address,
+                "SkipNodeUpdate": true,
+                "Service": definition,
+            });
             (Target::new("/v1/catalog/register"), body)
         } else {
             let name = definition.remove("Service").unwrap_or_default();

@@ -91,8 +91,14 @@ pub(super) fn services(nodes: &[Node]) -> Vec<Value> {
         };
         let [passing, warning, critical, maintenance] = counts;
         json!({
-            "Service": name, "Status": status, "Passing": passing, "Warning": warning, "Critical": critical,
-            "Maintenance": maintenance, "Tags": service.tags, "Nodes": service.nodes,
+            "Service": name,
+            "Status": status,
+            "Passing": passing,
+            "Warning": warning,
+            "Critical": critical,
+            "Maintenance": maintenance,
+            "Tags": service.tags,
+            "Nodes": service.nodes,
         })
     };
     all.into_iter().map(row).collect()
@@ -125,8 +131,15 @@ pub(super) fn instance(
         "Passing"
     }];
     json!({
-        "ID": instance["ID"], "Service": instance["Service"], "Node": node, "Address": address, "Status": status,
-        "Weight": weight, "Reason": reason(checks), "Tags": instance["Tags"], "Meta": instance["Meta"],
+        "ID": instance["ID"],
+        "Service": instance["Service"],
+        "Node": node,
+        "Address": address,
+        "Status": status,
+        "Weight": weight,
+        "Reason": reason(checks),
+        "Tags": instance["Tags"],
+        "Meta": instance["Meta"],
     })
 }
 
@@ -134,8 +147,13 @@ pub(super) fn instance(
 pub(super) fn node(node: &Node) -> Value {
     let checks = node.checks_of("");
     json!({
-        "Node": node.name, "Address": node.address, "Status": status(&checks), "Instances": node.services.len(),
-        "Reason": reason(&checks), "Agent": node.agent_check().is_some(), "Meta": node.meta,
+        "Node": node.name,
+        "Address": node.address,
+        "Status": status(&checks),
+        "Instances": node.services.len(),
+        "Reason": reason(&checks),
+        "Agent": node.agent_check().is_some(),
+        "Meta": node.meta,
     })
 }
 
@@ -143,9 +161,17 @@ pub(super) fn node(node: &Node) -> Value {
 pub(super) fn check(check: &HealthCheck) -> Value {
     let status = status(&[check]);
     json!({
-        "Check": check.id, "Node": check.node, "Instance": check.instance, "Service": check.service, "Status": status,
+        "Check": check.id,
+        "Node": check.node,
+        "Instance": check.instance,
+        "Service": check.service,
+        "Status": status,
         "Output": if status == "maintenance" { &check.notes } else { &check.output },
-        "Name": check.name, "Type": check.kind, "Interval": check.interval, "Timeout": check.timeout, "Notes": check.notes,
+        "Name": check.name,
+        "Type": check.kind,
+        "Interval": check.interval,
+        "Timeout": check.timeout,
+        "Notes": check.notes,
     })
 }
 

@@ -43,7 +43,9 @@ impl Step {
         let Step { row, to } = self;
         let value = row.value.as_deref().unwrap_or_default();
         [
-            json!({"KV": {"Verb": "cas", "Key": to, "Index": 0, "Value": value, "Flags": row.flags}}),
+            json!({
+                "KV": {"Verb": "cas", "Key": to, "Index": 0, "Value": value, "Flags": row.flags},
+            }),
             json!({"KV": {"Verb": "delete-cas", "Key": row.key, "Index": row.modify_index}}),
         ]
     }

@@ -74,10 +74,20 @@ pub(crate) struct Start {
     #[command(flatten)]
     new: NewInstances,
     /// Percentages of the calls for the new version, for example 10,50
-    #[arg(long, value_name = "PERCENTAGES", value_delimiter = ',', default_values_t = ReleasePlan::default().steps)]
+    #[arg(
+        long,
+        value_name = "PERCENTAGES",
+        value_delimiter = ',',
+        default_values_t = ReleasePlan::default().steps
+    )]
     steps: Vec<u8>,
     /// Minimum time of a step
-    #[arg(long, value_name = "TIME", value_parser = GoDuration::parse, default_value_t = ReleasePlan::default().step_time)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = GoDuration::parse,
+        default_value_t = ReleasePlan::default().step_time
+    )]
     step_time: GoDuration,
     /// Calls to the service in a step; the new version must serve its share of them, and at least
     /// 10

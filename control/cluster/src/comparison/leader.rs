@@ -44,7 +44,11 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         while let Ok(term) = status.wait_for(leads).await.map(|status| status.term) {
             tokio::select! {
                 () = compare_regularly(&cluster, term) => {}
-                ended = status.wait_for(|status| !leads(status) || status.term != term) => if ended.is_err() { return },
+                ended = status.wait_for(|status| !leads(status) || status.term != term) => {
+                    if ended.is_err() {
+                        return;
+                    }
+                }
             }
         }
     };

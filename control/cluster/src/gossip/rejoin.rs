@@ -33,8 +33,11 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
                     return;
                 }
                 let now = members.borrow_and_update().clone();
-                let returned = now.iter().filter(|member| member.is_up() && failed.contains(member.name.as_str()));
-                let returned = fastrand::choice(returned.collect::<Vec<_>>()).map(|member| member.info.clone());
+                let returned = now
+                    .iter()
+                    .filter(|member| member.is_up() && failed.contains(member.name.as_str()));
+                let returned = fastrand::choice(returned.collect::<Vec<_>>())
+                    .map(|member| member.info.clone());
                 let down = now.iter().filter(|member| member.status == MemberStatus::Failed);
                 failed = down.map(|member| member.name.as_str().to_owned()).collect();
                 returned.into_iter().collect()

@@ -182,7 +182,8 @@ impl GossipTask {
                 _ = probing.tick(), if has_others => {
                     self.probe_member();
                     // Datagrams get lost, so the statement is repeated.
-                    let others: Vec<SocketAddr> = self.foca.iter_members().map(|member| member.id().gossip).collect();
+                    let others: Vec<SocketAddr> =
+                        self.foca.iter_members().map(|member| member.id().gossip).collect();
                     self.statement_to.extend(fastrand::choice(others));
                 }
                 _ = removal.tick() => {

@@ -296,7 +296,9 @@ impl Links {
             });
             self.0.changed.send_replace(());
             connection = tokio::select! {
-                reason = self.greet_regularly(datacenter, &connection) => return (connection.sender.address, reason),
+                reason = self.greet_regularly(datacenter, &connection) => {
+                    return (connection.sender.address, reason);
+                }
                 better = self.find_leader(datacenter, connection.sender.address) => better,
             };
         }
@@ -323,7 +325,9 @@ impl Links {
             let greeted = tokio::select! {
                 biased;
                 greeted = self.exchange(connection) => greeted,
-                () = connection.silent_for(SILENCE_MAX) => Err(format!("no response within {SILENCE_MAX:?}").into()),
+                () = connection.silent_for(SILENCE_MAX) => {
+                    Err(format!("no response within {SILENCE_MAX:?}").into())
+                }
             };
             let theirs = match greeted {
                 Ok(theirs) => theirs,

@@ -74,7 +74,9 @@ pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
                 Ok(()) => pause = INTERVAL_MIN,
                 Err(_) => return,
             },
-            () = tokio::time::sleep(pause), if own.is_empty() || !cluster.is_leader() => pause = INTERVAL.min(pause * 2),
+            () = tokio::time::sleep(pause), if own.is_empty() || !cluster.is_leader() => {
+                pause = INTERVAL.min(pause * 2);
+            }
         }
     }
 }

@@ -113,7 +113,11 @@ pub(crate) async fn run(
         tokio::select! {
             () = stop.cancelled() => return,
             changed = member_list.changed() => if changed.is_err() { return },
-            changed = status.wait_for(|status| status.ready != leads) => if changed.is_err() { return },
+            changed = status.wait_for(|status| status.ready != leads) => {
+                if changed.is_err() {
+                    return;
+                }
+            }
             () = tokio::time::sleep(if complete { INTERVAL } else { RETRY }) => {}
         }
     }

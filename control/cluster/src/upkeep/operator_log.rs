@@ -43,7 +43,11 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },
-            changed = status.wait_for(|status| status.voters != voters) => if changed.is_err() { return },
+            changed = status.wait_for(|status| status.voters != voters) => {
+                if changed.is_err() {
+                    return;
+                }
+            }
             _ = repeat.tick() => report_waiting(&cluster, &voters, expect),
         }
     }

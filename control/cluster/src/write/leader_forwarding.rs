@@ -244,7 +244,8 @@ impl Forwarder {
             biased;
             response = response => response,
             () = self.until_replaced(leader.term) => {
-                Err(RpcError::NoResponse { to: leader.address, reason: "another node leads now".to_owned() })
+                let reason = "another node leads now".to_owned();
+                Err(RpcError::NoResponse { to: leader.address, reason })
             }
         }
     }
@@ -421,7 +422,11 @@ impl Forwarder {
         tokio::select! {
             biased;
             applied = pending.applied() => return applied.map_or(Effect::Unknown, Effect::Applied),
-            replaced = tokio::time::timeout(self.leader_wait, replaced) => if replaced.is_err() { return Effect::Unknown },
+            replaced = tokio::time::timeout(self.leader_wait, replaced) => {
+                if replaced.is_err() {
+                    return Effect::Unknown;
+                }
+            }
         }
         pending.effect()
     }

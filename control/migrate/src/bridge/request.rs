@@ -81,7 +81,9 @@ pub(super) async fn exchange<T>(
     // The key ends with this command, so that no bridge carries out the request much later.
     let lease = Lease::exclusive(own, &format!("{REQUESTS}{id}"), request).await?;
     let response = tokio::select! {
-        found = store::until(own, &received, |found| !found.is_empty()) => found.map(|found| found.into_values().next()),
+        found = store::until(own, &received, |found| !found.is_empty()) => {
+            found.map(|found| found.into_values().next())
+        }
         stopped = stop => stopped.map(|_| None),
         _ = lease.keep() => Ok(None),
         () = sleep(PATIENCE) => Err(Error::Silent),

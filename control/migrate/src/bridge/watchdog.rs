@@ -27,7 +27,13 @@ const DOING: &str = "setting up the watchdog";
 /// The check of a mirrored node. It takes the place of `serfHealth`, for which Consul would reap a
 /// node without a member.
 pub(super) fn host_check(node: &str, status: &str, output: &str) -> Value {
-    json!({"Node": node, "CheckID": BRIDGE, "Name": "Mirrored host", "Status": status, "Output": output})
+    json!({
+        "Node": node,
+        "CheckID": BRIDGE,
+        "Name": "Mirrored host",
+        "Status": status,
+        "Output": output,
+    })
 }
 
 /// What the watchdogs of one side do.

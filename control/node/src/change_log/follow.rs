@@ -108,7 +108,12 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             () = &mut current, if !is_current => is_current = true,
             () = cluster.hub().any_change() => {}
             changed = leadership.changed() => if changed.is_err() { return },
-            changed = members.changed() => if changed.is_ok() { has_members = true } else { return },
+            changed = members.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+                has_members = true;
+            }
             changed = fired.changed() => if changed.is_ok() { has_events = true } else { return },
         }
         let mut subjects = Subjects::default();

@@ -90,7 +90,8 @@ pub fn watch_with(
                     leads = now;
                     if leads {
                         watcher.apply_changes(&stop).await;
-                        watcher.start_timers(silence.take().filter(|_| cluster.status().is_only_voter()).unwrap_or_default());
+                        let silence = silence.take().filter(|_| cluster.status().is_only_voter());
+                        watcher.start_timers(silence.unwrap_or_default());
                     }
                 }
                 changed = members.changed() => match changed {

@@ -383,7 +383,10 @@ fn compose(
 ) -> Result<Reply, Step> {
     let recurses = !options.recursors.is_empty();
     if recurses
-        && matches!(&found, LookupResult::Names { nodes, services } if nodes.is_empty() && services.is_empty())
+        && matches!(
+            &found,
+            LookupResult::Names { nodes, services } if nodes.is_empty() && services.is_empty()
+        )
     {
         return Err(Step::Forward);
     }

@@ -201,7 +201,9 @@ impl JobStore {
         )?;
         tokio::select! {
             biased;
-            removed = self.cluster.propose(Command::KvDelete { key, cas: None }) => Ok(removed.map(drop)?),
+            removed = self.cluster.propose(Command::KvDelete { key, cas: None }) => {
+                Ok(removed.map(drop)?)
+            }
             () = self.shutdown_limit() => Err(JobStoreError::Stopping),
         }
     }

@@ -131,7 +131,9 @@ async fn write_output(
                     results.write_piece(&piece).await?;
                     flush = None;
                 }
-                flush = flush.or_else(|| (!pending.is_empty()).then(|| Instant::now() + FLUSH_AFTER));
+                if flush.is_none() && !pending.is_empty() {
+                    flush = Some(Instant::now() + FLUSH_AFTER);
+                }
             }
             () = sleep_until(due) => {
                 // An empty piece shows that the program is still running.

@@ -55,14 +55,26 @@ pub fn read() -> Value {
         json!(errors)
     };
     json!({
-        "Memory": memory, "CPU": processors, "Disk": disk,
+        "Memory": memory,
+        "CPU": processors,
+        "Disk": disk,
         "Host": {
-            "hostname": hostname, "os": std::env::consts::OS, "platform": text("ID"), "platformFamily": text("ID"),
-            "platformVersion": text("VERSION_ID"), "kernelVersion": kernel, "kernelArch": std::env::consts::ARCH,
-            "uptime": uptime, "bootTime": now.as_secs().saturating_sub(uptime), "procs": processes(),
-            "virtualizationSystem": "", "virtualizationRole": "", "hostId": "",
+            "hostname": hostname,
+            "os": std::env::consts::OS,
+            "platform": text("ID"),
+            "platformFamily": text("ID"),
+            "platformVersion": text("VERSION_ID"),
+            "kernelVersion": kernel,
+            "kernelArch": std::env::consts::ARCH,
+            "uptime": uptime,
+            "bootTime": now.as_secs().saturating_sub(uptime),
+            "procs": processes(),
+            "virtualizationSystem": "",
+            "virtualizationRole": "",
+            "hostId": "",
         },
-        "CollectionTime": u64::try_from(now.as_nanos()).unwrap_or(u64::MAX), "Errors": errors,
+        "CollectionTime": u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
+        "Errors": errors,
     })
 }
 
@@ -136,12 +148,19 @@ fn processors(info: &CpuInfo) -> Vec<Value> {
             let number = |name: &str| of(name).parse::<u64>().unwrap_or(0);
             let flags: Vec<&str> = of("flags").split_whitespace().collect();
             json!({
-                "cpu": number("processor"), "vendorId": of("vendor_id"), "family": of("cpu family"),
-                "model": of("model"), "modelName": of("model name"), "stepping": number("stepping"),
-                "physicalId": of("physical id"), "coreId": of("core id"), "cores": number("cpu cores").max(1),
+                "cpu": number("processor"),
+                "vendorId": of("vendor_id"),
+                "family": of("cpu family"),
+                "model": of("model"),
+                "modelName": of("model name"),
+                "stepping": number("stepping"),
+                "physicalId": of("physical id"),
+                "coreId": of("core id"),
+                "cores": number("cpu cores").max(1),
                 "mhz": of("cpu MHz").parse::<f64>().unwrap_or(0.0),
                 "cacheSize": of("cache size").trim_end_matches(" KB").parse::<u64>().unwrap_or(0),
-                "microcode": of("microcode"), "flags": flags,
+                "microcode": of("microcode"),
+                "flags": flags,
             })
         })
         .collect()
@@ -172,9 +191,16 @@ fn disk(unit: u64, [blocks, free, available, files, files_free]: [u64; 5]) -> Va
     let used = blocks.saturating_sub(free) * unit;
     let files_used = files.saturating_sub(files_free);
     json!({
-        "path": "/", "fstype": "", "total": total, "free": available * unit, "used": used,
-        "usedPercent": percent(used, used + available * unit), "inodesTotal": files, "inodesUsed": files_used,
-        "inodesFree": files_free, "inodesUsedPercent": percent(files_used, files),
+        "path": "/",
+        "fstype": "",
+        "total": total,
+        "free": available * unit,
+        "used": used,
+        "usedPercent": percent(used, used + available * unit),
+        "inodesTotal": files,
+        "inodesUsed": files_used,
+        "inodesFree": files_free,
+        "inodesUsedPercent": percent(files_used, files),
     })
 }
 

@@ -255,7 +255,10 @@ impl Entries {
         node: impl Fn() -> Node,
     ) -> Vec<(Key, Vec<Command>)> {
         let rows = RowAddresses::on(registry, &self.node);
-        let is_there = |entry: &Entry| matches!(entry, Entry::Registered(registered) if rows.contains_all_of(registered));
+        let is_there = |entry: &Entry| match entry {
+            Entry::Registered(registered) => rows.contains_all_of(registered),
+            _ => false,
+        };
         self.missing_of(
             self.by_key
                 .iter()

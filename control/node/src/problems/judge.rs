@@ -427,8 +427,11 @@ mod tests {
         let check = json!({"Node": "n1", "CheckID": "c", "Name": "http", "Status": "critical",
             "ServiceID": "web-1", "ServiceName": "web", "Output": "\n refused \nmore"});
         facts.checks[0] = seen(json!([check]));
-        let entry = json!({"Node": {"Node": "n1", "Address": "a"},
-            "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""}, "Checks": [check]});
+        let entry = json!({
+            "Node": {"Node": "n1", "Address": "a"},
+            "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""},
+            "Checks": [check],
+        });
         facts.unhealthy.insert("web".into(), seen(json!([entry])));
         let report = judge(&facts);
         assert_eq!(

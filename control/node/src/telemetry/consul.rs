@@ -85,8 +85,14 @@ impl Series {
             .path
             .map_or_else(|| json!({}), |path| json!({"path": label(path)}));
         json!({
-            "Name": naming.other(self.name), "Count": count, "Rate": sum / SLICE_SECONDS as f64,
-            "Sum": sum, "Min": min, "Max": max, "Mean": self.reading.last.mean(), "Stddev": self.reading.last.deviation(),
+            "Name": naming.other(self.name),
+            "Count": count,
+            "Rate": sum / SLICE_SECONDS as f64,
+            "Sum": sum,
+            "Min": min,
+            "Max": max,
+            "Mean": self.reading.last.mean(),
+            "Stddev": self.reading.last.deviation(),
             "Labels": labels,
         })
     }
@@ -210,7 +216,10 @@ impl Telemetry {
                 .collect::<Vec<_>>()
         };
         json!({
-            "Timestamp": timestamp(now), "Gauges": gauges, "Points": [], "Counters": shown(&counters),
+            "Timestamp": timestamp(now),
+            "Gauges": gauges,
+            "Points": [],
+            "Counters": shown(&counters),
             "Samples": shown(&samples),
         })
     }

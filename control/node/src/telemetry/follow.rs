@@ -34,11 +34,15 @@ pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: Cancellat
             }
             _ = ticks.tick() => {
                 let health = if cluster.is_leader() { cluster.health().await.ok() } else { None };
-                let silences = health.iter().flat_map(|health| &health.servers).filter(|server| !server.server.leader);
+                let silences = health
+                    .iter()
+                    .flat_map(|health| &health.servers)
+                    .filter(|server| !server.server.leader);
                 for silence in silences.filter_map(|server| server.last_contact) {
                     metrics.last_contact.record_millis(silence.as_secs_f64() * 1000.0);
                 }
-                *metrics.health.lock() = health.as_ref().map(|health| (health.is_healthy(), health.tolerance()));
+                *metrics.health.lock() =
+                    health.as_ref().map(|health| (health.is_healthy(), health.tolerance()));
             }
             () = stop.cancelled() => return,
         }

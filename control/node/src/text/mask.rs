@@ -186,13 +186,25 @@ mod tests {
     #[test]
     fn secrets_in_json_are_masked_at_every_depth() {
         let mut value = json!({
-            "Config": {"ACLToken": "t", "Name": "n", "EncryptKey": "e", "Encrypt": true, "tokens": {"agent": "a"}},
-            "List": [{"PrivateKeyPEM": "p", "Port": 1, "secret_id": ""}], "RetryJoin": ["provider=x password=y"],
+            "Config": {
+                "ACLToken": "t",
+                "Name": "n",
+                "EncryptKey": "e",
+                "Encrypt": true,
+                "tokens": {"agent": "a"},
+            },
+            "List": [{"PrivateKeyPEM": "p", "Port": 1, "secret_id": ""}],
+            "RetryJoin": ["provider=x password=y"],
         });
         mask_json(&mut value);
         let expect = json!({
-            "Config": {"ACLToken": "<hidden>", "Name": "n", "EncryptKey": "<hidden>", "Encrypt": true,
-                "tokens": {"agent": "<hidden>"}},
+            "Config": {
+                "ACLToken": "<hidden>",
+                "Name": "n",
+                "EncryptKey": "<hidden>",
+                "Encrypt": true,
+                "tokens": {"agent": "<hidden>"},
+            },
             "List": [{"PrivateKeyPEM": "<hidden>", "Port": 1, "secret_id": ""}],
             "RetryJoin": ["provider=x password=<hidden>"],
         });

@@ -177,8 +177,14 @@ fn processes_add_up_as_far_as_they_are_readable() {
     let mut table = TrafficTable::default();
     let now = Instant::now();
     let calls = json!({
-        "Service": "db", "Calls": 100, "Errors": 6, "Unanswered": 4, "Durations": [0, 0, 0, 0, 100, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
-        "Endpoints": [{"ID": "db-1", "Node": "n1", "Calls": 10, "Errors": 10, "Ejected": "failures"}],
+        "Service": "db",
+        "Calls": 100,
+        "Errors": 6,
+        "Unanswered": 4,
+        "Durations": [0, 0, 0, 0, 100, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+        "Endpoints": [
+            {"ID": "db-1", "Node": "n1", "Calls": 10, "Errors": 10, "Ejected": "failures"},
+        ],
     });
     for (caller, process, period) in [
         ("web", "a", 1),

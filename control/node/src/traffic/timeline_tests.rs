@@ -36,7 +36,12 @@ impl Leader {
                 .map(|row| row[field].as_u64().unwrap())
                 .sum::<u64>()
         };
-        let calls = json!({"Service": service, "Calls": sum("Calls"), "Errors": sum("Errors"), "Endpoints": endpoints});
+        let calls = json!({
+            "Service": service,
+            "Calls": sum("Calls"),
+            "Errors": sum("Errors"),
+            "Endpoints": endpoints,
+        });
         let summary = json!({"Caller": caller, "PeriodMs": 1000 * period, "Services": [calls]});
         let now = self.start + Duration::from_secs(seconds.end);
         self.timelines.add(

@@ -195,9 +195,21 @@ mod tests {
     ) -> usize {
         let mut table = TrafficTable::default();
         for process in 0..processes {
-            let row = |n: u32| json!({"ID": n.to_string(), "Node": "n", "Calls": 1, "Errors": u8::from(fails(process, n))});
+            let row = |n: u32| {
+                json!({
+                    "ID": n.to_string(),
+                    "Node": "n",
+                    "Calls": 1,
+                    "Errors": u8::from(fails(process, n)),
+                })
+            };
             let calls = json!({"Service": "db", "Endpoints": (0..10).map(row).collect::<Vec<_>>()});
-            let summary = json!({"Caller": "web", "Process": process.to_string(), "PeriodMs": 1, "Services": [calls]});
+            let summary = json!({
+                "Caller": "web",
+                "Process": process.to_string(),
+                "PeriodMs": 1,
+                "Services": [calls],
+            });
             table.put(serde_json::from_value(summary).unwrap(), |_| may_read, now);
         }
         let places = || (0..10).map(|n| ("n".to_owned(), n.to_string())).collect();

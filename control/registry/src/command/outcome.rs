@@ -85,7 +85,10 @@ pub enum Refusal {
     )]
     TooManyRoots,
     /// The session does not exist.
-    #[error("{}", if .0.is_empty() { "missing session".to_owned() } else { format!("invalid session {:?}", .0) })]
+    #[error(
+        "{}",
+        if .0.is_empty() { "missing session".to_owned() } else { format!("invalid session {:?}", .0) }
+    )]
     InvalidSession(Text),
     /// A write to access control was refused.
     #[error(transparent)]

@@ -188,11 +188,15 @@ impl Command {
         let is_mesh = |instance: &Instance| instance.mesh_service().is_some();
         match self.plain() {
             Command::Register(registration) => registration.instance.as_ref().is_some_and(is_mesh),
-            Command::Txn(ops) => {
-                ops.iter().any(|op| matches!(op, TxnOp::Instance(_, _, RowVerb::Set(instance, _)) if is_mesh(instance)))
-            }
+            Command::Txn(ops) => ops.iter().any(|op| match op {
+                TxnOp::Instance(_, _, RowVerb::Set(instance, _)) => is_mesh(instance),
+                _ => false,
+            }),
             Command::Decide(decision) => {
-                matches!(decision.verb, DecisionVerb::Weigh { .. } | DecisionVerb::ResetWeights)
+                matches!(
+                    decision.verb,
+                    DecisionVerb::Weigh { .. } | DecisionVerb::ResetWeights
+                )
             }
             Command::DeregisterNode { .. }
             | Command::DeregisterInstance { .. }

@@ -86,7 +86,11 @@ fn compare_and_set_requires_the_present_index() {
 #[test]
 fn an_entry_that_others_depend_on_cannot_change_or_go() {
     let mut registry = Registry::default();
-    let split = json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 95}, {"Weight": 5, "Service": "canary"}]});
+    let split = json!({
+        "Kind": "service-splitter",
+        "Name": "web",
+        "Splits": [{"Weight": 95}, {"Weight": 5, "Service": "canary"}],
+    });
     let refused = |outcome: Outcome| match outcome {
         Outcome::Refused(refusal) => refusal.to_string(),
         other => panic!("{other:?}"),

@@ -186,8 +186,14 @@ fn config_entry() -> impl Strategy<Value = Text> {
     });
     let split = (0u8..2, 0u8..2).prop_map(|(other, subset)| {
         let subset = if subset == 0 { "" } else { "v1" };
-        let splits = serde_json::json!([{"Weight": 60, "ServiceSubset": subset}, {"Weight": 40, "Service": format!("svc{other}"), "ServiceSubset": "v2"}]);
-        (EntryKind::ServiceSplitter, serde_json::json!({"Splits": splits}))
+        let splits = serde_json::json!([
+            {"Weight": 60, "ServiceSubset": subset},
+            {"Weight": 40, "Service": format!("svc{other}"), "ServiceSubset": "v2"},
+        ]);
+        (
+            EntryKind::ServiceSplitter,
+            serde_json::json!({"Splits": splits}),
+        )
     });
     let subsets = any::<bool>().prop_map(|more| {
         let subsets = if more {

@@ -174,7 +174,10 @@ async fn a_quiet_grpc_stream_pings_at_most_every_five_minutes() {
 #[tokio::test(start_paused = true)]
 async fn the_timeout_of_a_route_replaces_the_general_one() {
     let registry = registry();
-    let route = json!({"Match": {"HTTP": {"PathPrefix": "/poll"}}, "Destination": {"RequestTimeout": "5m"}});
+    let route = json!({
+        "Match": {"HTTP": {"PathPrefix": "/poll"}},
+        "Destination": {"RequestTimeout": "5m"},
+    });
     registry.change(|state| {
         state.put_config(json!({"Kind": "service-router", "Name": "web", "Routes": [route]}))
     });

@@ -264,7 +264,11 @@ impl Caller {
                 FIRST_PORT + nth,
             );
         }
-        let resolver = json!({"Kind": "service-resolver", "Name": "web", "Failover": {"*": {"Service": "standby"}}});
+        let resolver = json!({
+            "Kind": "service-resolver",
+            "Name": "web",
+            "Failover": {"*": {"Service": "standby"}},
+        });
         registry.change(|state| state.put_config(resolver));
         Self::calling(front, registry, usize::from(local) + 1, false).await
     }

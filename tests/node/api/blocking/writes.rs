@@ -217,7 +217,11 @@ pub(super) fn write(http: &Http, write: Write) {
             port,
         } => {
             let mut body = node_body(node);
-            body["Service"] = json!({"Service": format!("s{service}"), "ID": format!("i{service}"), "Port": port});
+            body["Service"] = json!({
+                "Service": format!("s{service}"),
+                "ID": format!("i{service}"),
+                "Port": port,
+            });
             put_json("/v1/catalog/register", &body)
         }
         Write::DropInstance { node, service } => put_json(
@@ -228,7 +232,12 @@ pub(super) fn write(http: &Http, write: Write) {
             let mut body = node_body(node);
             let service_id = of.map_or_else(String::new, |service| format!("i{service}"));
             let id = format!("c{}", of.map_or(9, u8::from));
-            body["Check"] = json!({"CheckID": id, "Name": id, "ServiceID": service_id, "Status": STATUSES[usize::from(status)]});
+            body["Check"] = json!({
+                "CheckID": id,
+                "Name": id,
+                "ServiceID": service_id,
+                "Status": STATUSES[usize::from(status)],
+            });
             put_json("/v1/catalog/register", &body)
         }
         Write::Key { key, value } => request("PUT", &format!("/v1/kv/k/{key}"), &value.to_string()),
@@ -256,14 +265,27 @@ pub(super) fn write(http: &Http, write: Write) {
             "",
         ),
         Write::Coordinate { node, x } => {
-            let coordinate = json!({"Vec": [x, 0, 0, 0, 0, 0, 0, 0], "Error": 1, "Adjustment": 0, "Height": 0.001});
+            let coordinate = json!({
+                "Vec": [x, 0, 0, 0, 0, 0, 0, 0],
+                "Error": 1,
+                "Adjustment": 0,
+                "Height": 0.001,
+            });
             put_json(
                 "/v1/coordinate/update",
                 &json!({"Node": format!("m{node}"), "Coord": coordinate}),
             )
         }
         Write::Txn { value } => {
-            let set = |key: u8| json!({"KV": {"Verb": "set", "Key": format!("k/{key}"), "Value": LETTERS[usize::from(value)]}});
+            let set = |key: u8| {
+                json!({
+                    "KV": {
+                        "Verb": "set",
+                        "Key": format!("k/{key}"),
+                        "Value": LETTERS[usize::from(value)],
+                    },
+                })
+            };
             put_json("/v1/txn", &json!([set(0), set(1)]))
         }
         Write::Intention { source, action } => put_json(
@@ -277,11 +299,18 @@ pub(super) fn write(http: &Http, write: Write) {
         ),
         Write::Gateway { service } => put_json(
             "/v1/config",
-            &json!({"Kind": "terminating-gateway", "Name": "g", "Services": [{"Name": format!("s{service}")}]}),
+            &json!({
+                "Kind": "terminating-gateway",
+                "Name": "g",
+                "Services": [{"Name": format!("s{service}")}],
+            }),
         ),
         Write::CaKeys { keys } => put_json(
             "/v1/connect/ca/configuration",
-            &json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": BITS[usize::from(keys)]}}),
+            &json!({
+                "Provider": "consul",
+                "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": BITS[usize::from(keys)]},
+            }),
         ),
         Write::Policy { rules } => {
             let rules = format!("key_prefix \"{rules}\" {{ policy = \"read\" }}");
@@ -309,7 +338,10 @@ pub(super) fn write(http: &Http, write: Write) {
         }
         Write::Rule { description } => {
             let body = json!({
-                "AuthMethod": "m", "BindType": "service", "BindName": "b", "Description": description.to_string(),
+                "AuthMethod": "m",
+                "BindType": "service",
+                "BindName": "b",
+                "Description": description.to_string(),
             });
             match binding_rule_id(http) {
                 Some(id) => put_json(&format!("/v1/acl/binding-rule/{id}"), &body),

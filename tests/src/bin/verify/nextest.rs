@@ -189,8 +189,13 @@ mod tests {
     #[test]
     fn an_unmet_need_is_never_a_pass() {
         let event = |event: &str, message: &str| {
-            json!({"type": "test", "event": event, "name": "a", "stdout": format!("panicked:\n{message}\n")})
-                .to_string()
+            json!({
+                "type": "test",
+                "event": event,
+                "name": "a",
+                "stdout": format!("panicked:\n{message}\n"),
+            })
+            .to_string()
         };
         let events = [
             event("started", ""),

@@ -74,8 +74,15 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
         )
     });
     let status = json!({
-        "Enabled": is_on, "Running": is_on, "SourceDatacenter": source, "ReplicationType": kind, "ReplicatedIndex": index,
-        "ReplicatedRoleIndex": index, "ReplicatedTokenIndex": index, "LastSuccess": success, "LastError": failed,
+        "Enabled": is_on,
+        "Running": is_on,
+        "SourceDatacenter": source,
+        "ReplicationType": kind,
+        "ReplicatedIndex": index,
+        "ReplicatedRoleIndex": index,
+        "ReplicatedTokenIndex": index,
+        "LastSuccess": success,
+        "LastError": failed,
         "LastErrorMessage": reason.unwrap_or_default(),
     });
     Ok(json(&status, call.pretty()))

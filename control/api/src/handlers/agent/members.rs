@@ -130,10 +130,17 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
         }
     }
     json!({
-        "Name": info.name, "Addr": info.gossip.ip().to_string(), "Port": info.gossip.port(), "Tags": tags,
+        "Name": info.name,
+        "Addr": info.gossip.ip().to_string(),
+        "Port": info.gossip.port(),
+        "Tags": tags,
         "Status": status as u8,
-        "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2,
-        "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
+        "ProtocolMin": 1,
+        "ProtocolMax": 5,
+        "ProtocolCur": 2,
+        "DelegateMin": 2,
+        "DelegateMax": 5,
+        "DelegateCur": 4,
     })
 }
 

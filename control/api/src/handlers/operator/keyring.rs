@@ -94,8 +94,13 @@ async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
     }
     let pool = |report: &KeyReport, wan: bool| {
         json!({
-            "WAN": wan, "Datacenter": call.api.datacenter(), "Segment": "", "Messages": report.failures,
-            "Keys": report.keys, "PrimaryKeys": report.primary, "NumNodes": report.members,
+            "WAN": wan,
+            "Datacenter": call.api.datacenter(),
+            "Segment": "",
+            "Messages": report.failures,
+            "Keys": report.keys,
+            "PrimaryKeys": report.primary,
+            "NumNodes": report.members,
         })
     };
     let servers = report.servers.as_deref().map(|servers| pool(servers, true));

@@ -63,8 +63,13 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
         .into_iter()
         .map(|server| {
             json!({
-                "ID": server.id, "Node": server.name, "Address": server.address, "Leader": server.leader,
-                "ProtocolVersion": "3", "Voter": server.voter, "LastIndex": server.last_index,
+                "ID": server.id,
+                "Node": server.name,
+                "Address": server.address,
+                "Leader": server.leader,
+                "ProtocolVersion": "3",
+                "Voter": server.voter,
+                "LastIndex": server.last_index,
             })
         })
         .collect();

@@ -65,8 +65,11 @@ fn counts(registry: &Registry) -> Value {
             usize::from(instance.kind.is_empty() && instance.service.as_str() != CONSUL_SERVICE);
     }
     json!({
-        "Nodes": registry.nodes().count(), "Services": registry.services().count(), "ServiceInstances": instances,
-        "ConnectServiceInstances": mesh, "BillableServiceInstances": billable,
+        "Nodes": registry.nodes().count(),
+        "Services": registry.services().count(),
+        "ServiceInstances": instances,
+        "ConnectServiceInstances": mesh,
+        "BillableServiceInstances": billable,
     })
 }
 
@@ -79,9 +82,14 @@ async fn usage(call: &Call<'_>) -> Result<Response, Failure> {
     let index = awaited.index(&view.registry);
     // Consul repeats the headers in the body.
     let body = json!({
-        "Usage": {&**call.api.datacenter(): counts(&view.registry)}, "Index": index.on_wire(),
-        "LastContact": view.last_contact.as_millis() as u64, "KnownLeader": view.known_leader, "Backend": 0,
-        "ConsistencyLevel": options.consistency.as_str(), "NotModified": false, "ResultsFilteredByACLs": false,
+        "Usage": {&**call.api.datacenter(): counts(&view.registry)},
+        "Index": index.on_wire(),
+        "LastContact": view.last_contact.as_millis() as u64,
+        "KnownLeader": view.known_leader,
+        "Backend": 0,
+        "ConsistencyLevel": options.consistency.as_str(),
+        "NotModified": false,
+        "ResultsFilteredByACLs": false,
     });
     let mut response = reply::json(&body, call.pretty());
     stamp(&mut response, index, &view, &options);

@@ -41,7 +41,11 @@ impl Signer {
 
     fn proof(&self, change: impl Fn(&mut Json)) -> String {
         let mut claims = json!({
-            "iss": "us", "aud": "callboard", "exp": NOW.as_secs() + 60, "sub": "Web", "groups": ["dev", "ops"],
+            "iss": "us",
+            "aud": "callboard",
+            "exp": NOW.as_secs() + 60,
+            "sub": "Web",
+            "groups": ["dev", "ops"],
         });
         change(&mut claims);
         encode(&Header::new(Algorithm::ES256), &claims, &self.key).unwrap()
