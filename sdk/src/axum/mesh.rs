@@ -152,8 +152,10 @@ impl Connected<IncomingStream<'_, MeshListener>> for Peer {
     }
 }
 
-/// Serves a request while the intentions allow it. It has to run before the router, because it
-/// normalizes the path.
+/// The middleware that authorizes each request to a server in the mesh. It refuses a request that
+/// the intentions deny, and aborts a running one when a changed intention denies it.
+///
+/// It has to run before the router, because it normalizes the path that the router matches.
 pub(crate) async fn enforce(
     ConnectInfo(peer): ConnectInfo<Peer>,
     mut request: Request,
@@ -163,7 +165,8 @@ pub(crate) async fn enforce(
     let is_connect = request.method() == Method::CONNECT;
     request.extensions_mut().insert(ConnectInfo(peer.address()));
 
-    // Intentions do not apply to plaintext, which has no identity.
+    // A caller without a certificate has no identity, so intentions cannot apply to it. It is
+    // served only in permissive mode or on an exposed path.
     let caller = match peer {
         Peer::Authenticated(caller) => caller,
         Peer::Anonymous(_, plaintext) => {
@@ -174,14 +177,17 @@ pub(crate) async fn enforce(
         }
     };
 
+    // `admit` normalizes and authorizes the request. It returns a future, which resolves if a later
+    // change of the intentions denies the request.
     let mut admission = match caller.admit(&mut request) {
         Ok(admission) => admission,
         Err(refusal) => return refuse(refusal, is_grpc),
     };
+    // Handlers can extract the caller as `ConnectInfo<Caller>` or as `Extension<Caller>`.
     request.extensions_mut().insert(ConnectInfo(caller.clone()));
     request.extensions_mut().insert(caller);
 
-    // A changed intention cancels the handler.
+    // A denial while the handler runs cancels the handler.
     let response = tokio::select! {
         response = next.run(request) => response,
         refusal = &mut admission => return refuse(refusal, is_grpc),

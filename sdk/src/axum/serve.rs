@@ -259,7 +259,9 @@ impl Registering {
         Ok(serving.drain().await)
     }
 
-    /// Starts to serve, and completes the service with what callers need to reach the server.
+    /// Starts the server, but does not register it yet. The result has the service to register,
+    /// completed with what callers need to reach the server: its address, its protocol, whether it
+    /// needs mutual TLS, and its UDP port for load probes.
     async fn launch(self) -> Result<Launched, Error> {
         let Self {
             serve,
@@ -284,7 +286,8 @@ impl Registering {
             service = service.default_meta("protocol", protocol);
         }
 
-        // An application that advertises a port responds to the load probes itself.
+        // Callers ask for the load of an instance with UDP probes. If the service already names a
+        // port for them, the application responds there itself.
         let reporter = LoadReporter::new();
         let responder = if service.is_probed() {
             None
@@ -295,8 +298,9 @@ impl Registering {
             service = service.probed_on(responder.port());
         }
 
-        // The last layer is the outermost. Those that refuse requests are outside of the flight
-        // layer, because a refused request is not served.
+        // A drain waits for the requests in flight, and for the response chunks that are not yet
+        // written (`unsent`). The last layer is the outermost, so a request that the rate limit or
+        // the load layer refuses never counts as in flight.
         let in_flight = InFlight::default();
         let unsent = Unsent::default();
         let flight = FlightLayer::new(in_flight.clone());
@@ -309,7 +313,8 @@ impl Registering {
             .layer(ReportLoadLayer::new(reporter))
             .layer(RateLimitLayer::new(client.rate_limiter(&service)?));
 
-        // Added after the layers, so that probes are neither counted nor refused.
+        // The liveness and readiness routes are added after the layers above, so those layers
+        // neither count nor refuse their requests. The mesh can still refuse them.
         let probes = Probes {
             flight,
             registration: Arc::default(),

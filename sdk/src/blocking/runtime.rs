@@ -27,15 +27,17 @@ pub(super) struct Runtime {
     pub(super) client: Client,
     handle: Handle,
     thread: ThreadId,
-    end: CancellationToken,
+    stop: CancellationToken,
     /// Disconnected when the client has shut down.
-    ended: Mutex<mpsc::Receiver<()>>,
+    shutdown_done: Mutex<mpsc::Receiver<()>>,
 }
 
 impl Runtime {
-    /// Builds the client, and starts the thread that runs its tasks.
+    /// Builds the async client behind a blocking one, and starts a thread with a tokio runtime for
+    /// its background tasks. When the result is dropped, that thread shuts the client down and
+    /// exits.
     pub(super) fn start(settings: ClientBuilder) -> Result<Self, Error> {
-        // The runtime below has its own thread, so the watches need no other.
+        // The client normally starts a thread for its watches. Here they can use the thread below.
         let client = settings.watch_thread(false).build()?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -44,17 +46,17 @@ impl Runtime {
         let handle = runtime.handle().clone();
 
         // Nothing is sent on the channel: dropping the sender reports the end of the shutdown.
-        let (running, ended) = mpsc::channel();
-        let end = CancellationToken::new();
+        let (done_sender, shutdown_done) = mpsc::channel();
+        let stop = CancellationToken::new();
         let thread_client = client.clone();
-        let thread_end = end.clone();
+        let thread_stop = stop.clone();
         let thread = thread::Builder::new()
             .name("callboard".into())
             .spawn(move || {
                 // The client's tasks run while the thread waits here.
-                runtime.block_on(thread_end.cancelled());
+                runtime.block_on(thread_stop.cancelled());
                 runtime.block_on(thread_client.shutdown());
-                drop(running);
+                drop(done_sender);
             })
             .map_err(start_failed)?;
 
@@ -62,8 +64,8 @@ impl Runtime {
             client,
             handle,
             thread: thread.thread().id(),
-            end,
-            ended: Mutex::new(ended),
+            stop,
+            shutdown_done: Mutex::new(shutdown_done),
         })
     }
 
@@ -98,7 +100,8 @@ impl Runtime {
         }
     }
 
-    /// As [`Self::block_on`]; none after the timeout.
+    /// Polls a future on the calling thread for at most `timeout`. Returns `None` if it takes
+    /// longer.
     pub(super) fn block_within<T>(
         &self,
         timeout: Duration,
@@ -110,9 +113,9 @@ impl Runtime {
 
 impl Drop for Runtime {
     fn drop(&mut self) {
-        self.end.cancel();
+        self.stop.cancel();
         // After the timeout, the shutdown continues in the background.
-        let _ = self.ended.get_mut().recv_timeout(SHUTDOWN_WAIT);
+        let _ = self.shutdown_done.get_mut().recv_timeout(SHUTDOWN_WAIT);
     }
 }
 

@@ -84,7 +84,9 @@ pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStrea
     Err(ProbeError(failures.join("; ")))
 }
 
-/// Connects, and adds TLS if it is configured.
+/// Opens the connection for one run of a health check: TCP to `address` (`host:port`), with a TLS
+/// handshake that offers `alpn` if `tls` is set. `deadline` limits the name lookup and the TCP
+/// connect.
 pub(crate) async fn open(
     network: &Network,
     address: &str,
@@ -92,6 +94,7 @@ pub(crate) async fn open(
     alpn: Alpn,
     deadline: Instant,
 ) -> Result<Box<dyn Io>, ProbeError> {
+    // A configured Unix socket replaces `address`, for an application that listens on no port.
     #[cfg(unix)]
     if let Some(path) = &network.socket
         && tls.is_none()
@@ -116,12 +119,15 @@ pub(crate) async fn open(
         return Ok(Box::new(stream));
     };
 
-    let clients = match &network.agent_tls {
+    // A check that a control node runs can use the CAs and the client certificate of that node.
+    let tls_clients = match &network.agent_tls {
         Some(agent) => agent.clients().await,
         None => network.tls.clone(),
     };
     let host = host_of(address);
-    Ok(Box::new(clients.handshake(stream, host, tls, alpn).await?))
+    Ok(Box::new(
+        tls_clients.handshake(stream, host, tls, alpn).await?,
+    ))
 }
 
 /// Returns the host of `host:port`, an IPv6 address without brackets.

@@ -194,7 +194,11 @@ fn encode(service: &str) -> Bytes {
     frame.freeze()
 }
 
-/// Decodes a framed `HealthCheckResponse { status = 1 }`, ignoring unknown fields.
+/// Reads the serving status from the response to a gRPC health check. Returns `None` if the
+/// response is compressed or malformed.
+///
+/// `frame` is one gRPC message: a compression flag, a length of four bytes, and the protobuf
+/// `HealthCheckResponse`. Its field 1 is the status; other fields are skipped.
 fn decode(frame: &[u8]) -> Option<Health> {
     let (header, mut message) = frame.split_at_checked(FRAME_HEADER_LEN)?;
     let length = u32::from_be_bytes(header[1..].try_into().ok()?);

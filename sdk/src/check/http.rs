@@ -42,7 +42,7 @@ pub(crate) async fn run(
     let with_target =
         |error: ProbeError| ProbeError(format!("HTTP {} {}: {error}", probe.method, probe.url));
 
-    let mut hop = Hop::first(probe).map_err(with_target)?;
+    let mut hop = Hop::from_definition(probe).map_err(with_target)?;
     for _ in 0..=REDIRECTS_MAX {
         let response = hop.send(network, probe, output_max, deadline).await;
         match response.map_err(with_target)? {
@@ -92,8 +92,10 @@ enum HopResponse {
 }
 
 impl Hop {
-    /// Builds the request that the check defines.
-    fn first(probe: &HttpProbe) -> Result<Hop, ProbeError> {
+    /// Builds the first request of an HTTP health check from the check's definition. Each redirect
+    /// then derives a further `Hop` from it.
+    fn from_definition(probe: &HttpProbe) -> Result<Hop, ProbeError> {
+        // This parser also accepts characters such as spaces, and percent-encodes them.
         let uri = redirect::parse(&probe.url)
             .map_err(|error| ProbeError(format!("not a URL: {error}")))?;
         let method = Method::from_bytes(probe.method.as_bytes())
@@ -110,8 +112,8 @@ impl Hop {
             };
         }
 
-        // The headers of the definition take precedence, except `Connection`: the connection is
-        // never reused.
+        // The following headers are defaults, which the definition can override. Only
+        // `Connection: close` is forced, because a check never reuses its connection.
         headers
             .entry(header::USER_AGENT)
             .or_insert(HeaderValue::from_static(USER_AGENT));
@@ -119,6 +121,7 @@ impl Hop {
             .entry(ACCEPT)
             .or_insert(HeaderValue::from_static("text/plain, text/*, */*"));
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        // A URL can carry credentials, as in `http://user:password@host/`.
         if let Some(credentials) = basic_auth(&uri) {
             headers.entry(AUTHORIZATION).or_insert(credentials);
         }
@@ -131,7 +134,9 @@ impl Hop {
         })
     }
 
-    /// Sends the request on a new connection, and reads at most `output_max` bytes of the response.
+    /// Sends this request of an HTTP health check on a new connection. Returns either a redirect to
+    /// follow, or the final response with at most `output_max` bytes of its body, which become the
+    /// output of the check.
     async fn send(
         &self,
         network: &Network,
@@ -154,7 +159,8 @@ impl Hop {
         let (mut sender, connection) = handshake(stream).await?;
         let request = self.request(host)?;
 
-        // The body is read in here too, because it arrives only while the connection is driven.
+        // hyper receives data only while `drive` polls the connection, so this future must read the
+        // response body as well.
         let exchange = async {
             let response = sender
                 .send_request(request)

@@ -213,8 +213,7 @@ impl fmt::Display for Breach {
             Figure::ErrorRate => f.write_str("error rate")?,
         }
 
-        // Enough digits to distinguish the two, so that "200ms > 200ms" never appears. Seventeen
-        // digits distinguish any two `f64`.
+        // Use more digits if the value and the limit would look the same, as in "200ms > 200ms".
         let text = |number, digits| format_with_unit(self.figure, number, digits);
         let digits = [3, 6]
             .into_iter()

@@ -168,8 +168,10 @@ fn report(result: Result<ProbeResponse, ProbeError>, started: Instant, max: usiz
     }
 }
 
-/// Runs a network probe until `deadline`. `limit` is the timeout that the deadline comes from; the
-/// output names it. The response of an HTTP probe is cut at `output_max` bytes.
+/// Runs a health check over the network once, and fails it if it has no result at `deadline`.
+///
+/// `limit` is the check's configured timeout, and is used only in the error text. `output_max`
+/// limits how many bytes of an HTTP response body are kept.
 async fn run(
     probe: &Probe,
     context: &Context,
@@ -178,22 +180,23 @@ async fn run(
     limit: Duration,
 ) -> Result<ProbeResponse, ProbeError> {
     let network = &context.network;
-    let too_late = |action: String| ProbeError(format!("{action}: {}", timed_out(limit)));
+    let timeout_error = |action: String| ProbeError(format!("{action}: {}", timed_out(limit)));
 
     match probe {
         Probe::Http(request) => {
             let running = http::run(network, request, output_max, deadline);
-            timeout_at(deadline, running)
-                .await
-                .map_err(|_elapsed| too_late(format!("HTTP {} {}", request.method, request.url)))?
+            timeout_at(deadline, running).await.map_err(|_elapsed| {
+                timeout_error(format!("HTTP {} {}", request.method, request.url))
+            })?
         }
         Probe::Tcp { address, tls } => {
             let protocol = if tls.is_some() { "TCP+TLS" } else { "TCP" };
             timeout_at(deadline, tcp::run(network, address, tls.as_ref(), deadline))
                 .await
-                .map_err(|_elapsed| too_late(format!("{protocol} connect {address}")))?
+                .map_err(|_elapsed| timeout_error(format!("{protocol} connect {address}")))?
         }
-        // No timeout around this one: a UDP probe passes when the deadline is reached.
+        // A UDP server need not reply, so this probe passes if no error arrives before the
+        // deadline. A timeout around it would turn that success into a failure.
         Probe::Udp { address } => udp::run(address, deadline).await,
         Probe::Grpc {
             address,
@@ -202,7 +205,7 @@ async fn run(
         } => {
             let running = grpc::run(network, address, service, tls.as_ref(), deadline);
             timeout_at(deadline, running).await.map_err(|_elapsed| {
-                too_late(format!("gRPC check {}", grpc::target(address, service)))
+                timeout_error(format!("gRPC check {}", grpc::target(address, service)))
             })?
         }
         Probe::H2Ping { address, tls } => {
@@ -211,7 +214,8 @@ async fn run(
                 .await
                 .map_err(|_elapsed| h2ping::failed(&timed_out(limit)))?
         }
-        // `start` runs scripts. The other two kinds get their status from outside.
+        // `start` runs scripts itself and never passes one here. TTL and alias checks have nothing
+        // to run: their status is set from outside.
         Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => Err(ProbeError(format!(
             "a {} check cannot be run",
             probe.kind()

@@ -64,7 +64,7 @@ pub struct Runner {
     debounce: Debounce,
     quality: Quality,
     monitor: Option<ProcessMonitor>,
-    figures: Option<watch::Receiver<Figures>>,
+    reported_metrics: Option<watch::Receiver<Figures>>,
 }
 
 impl Runner {
@@ -106,7 +106,7 @@ impl Runner {
             debounce,
             quality,
             monitor,
-            figures: None,
+            reported_metrics: None,
         }
     }
 
@@ -123,7 +123,7 @@ impl Runner {
     /// precedence over metrics read from the process.
     #[must_use]
     pub fn with_figures(mut self, figures: watch::Receiver<Figures>) -> Runner {
-        self.figures = Some(figures);
+        self.reported_metrics = Some(figures);
         self
     }
 
@@ -168,7 +168,7 @@ impl Runner {
         if let Some(latency) = latency {
             self.quality.observe(latency.as_secs_f64());
         }
-        let (figures, process_error) = self.figures().await;
+        let (figures, process_error) = self.collect_metrics().await;
         let (status, mut output) = self.quality.judge(&figures, status, output);
 
         // Unknown metrics exceed no limit, so only the output shows that a limit has no effect.
@@ -204,10 +204,12 @@ impl Runner {
         news
     }
 
-    /// Returns the current metrics of the instance, and why some are unknown.
-    async fn figures(&mut self) -> (Figures, Option<ProcessError>) {
+    /// Collects the metrics of the instance, which are compared with the limits of the check.
+    /// Values that the application reports take precedence; missing memory and CPU usage are read
+    /// from its process. Also returns the error if that read fails.
+    async fn collect_metrics(&mut self) -> (Figures, Option<ProcessError>) {
         let mut figures = self
-            .figures
+            .reported_metrics
             .as_ref()
             .map(|figures| *figures.borrow())
             .unwrap_or_default();
@@ -223,7 +225,8 @@ impl Runner {
             return (figures, None);
         };
 
-        // Blocks, because it reads many files of /proc while it searches for a listener.
+        // Finding the process that listens on the instance's port reads many files of /proc, so
+        // this runs on a blocking thread. The monitor moves there, and is put back afterwards.
         let read = tokio::task::spawn_blocking(move || {
             let usage = monitor.read(Instant::now());
             (monitor, usage)

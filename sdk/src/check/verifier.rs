@@ -36,7 +36,12 @@ impl Verifier {
 }
 
 impl ServerCertVerifier for Verifier {
-    /// Checks that a trusted root stands behind the certificate, and that it is for `name`.
+    /// Verifies the certificate of a server whose health is checked: it must be a trusted root or
+    /// chain to one, and be valid for `name`.
+    ///
+    /// For compatibility with Consul, this also accepts some home-made certificates that webpki
+    /// refuses: X.509 version 1, a CA certificate as the leaf, and a host that is named only in the
+    /// common name.
     fn verify_server_cert(
         &self,
         der: &CertificateDer<'_>,
@@ -45,12 +50,13 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        // `roots` is `None` if the check is configured to skip verification.
         let Some(roots) = &self.roots else {
             return Ok(ServerCertVerified::assertion());
         };
 
-        // webpki cannot parse version 1. It must parse every other certificate, because that is
-        // where it refuses unknown critical extensions.
+        // webpki cannot parse X.509 version 1. All other certificates must pass its parser, even if
+        // they are verified by hand below, because the parser rejects unknown critical extensions.
         let leaf = parse(der)?;
         let is_version_1 = leaf.version() == X509Version::V1 && leaf.extensions().is_empty();
         let webpki_leaf = if is_version_1 {
@@ -61,7 +67,7 @@ impl ServerCertVerifier for Verifier {
 
         let is_trusted_itself = roots.contains(der);
         if is_trusted_itself {
-            check_use(&leaf, now)?;
+            check_validity_and_purpose(&leaf, now)?;
         } else if let Some(webpki_leaf) = &webpki_leaf
             && !leaf.is_ca()
         {
@@ -73,13 +79,15 @@ impl ServerCertVerifier for Verifier {
                 self.algorithms.all,
             )?;
         } else if is_issued_by_root(&leaf, roots) {
-            // webpki refuses version 1 and CAs as leaves. They count only without intermediates.
-            check_use(&leaf, now)?;
+            // webpki refuses a leaf that is of version 1 or a CA. Such a leaf is accepted only if a
+            // root has signed it directly.
+            check_validity_and_purpose(&leaf, now)?;
         } else {
             return Err(CertificateError::UnknownIssuer.into());
         }
 
-        // Name constraints do not cover the common name, so it counts only where there can be none.
+        // The common name could bypass the name constraints of a CA. So it is accepted only if no
+        // constraints can apply: the leaf is a root itself, or a root without any has signed it.
         let matches_by_common_name = has_only_common_name(&leaf, name)
             && (is_trusted_itself || is_issued_by_root(&leaf, roots));
         if !matches_by_common_name {
@@ -165,7 +173,10 @@ fn is_issued_by_root(leaf: &X509Certificate<'_>, roots: &[CertificateDer<'_>]) -
 }
 
 /// Checks that a server may use the certificate now.
-fn check_use(leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+fn check_validity_and_purpose(
+    leaf: &X509Certificate<'_>,
+    now: UnixTime,
+) -> Result<(), CertificateError> {
     let usage = leaf
         .extended_key_usage()
         .map_err(|_malformed| CertificateError::BadEncoding)?;

@@ -67,46 +67,54 @@ where
         self.inner.poll_ready(cx)
     }
 
-    /// Counts a request until its response body ends, or refuses it if its bound is reached.
+    /// Measures a request for the load that this server reports to its callers, and adds the
+    /// current load to the response as the header `callboard-load`.
+    ///
+    /// In the header `callboard-bound`, a caller can state how many requests this server may have
+    /// in flight. A request beyond that bound gets an immediate 503.
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let reporter = self.reporter.clone();
 
-        // Removed, because it is meant for this server and not for those that it calls.
+        // The bound applies to this server only. Remove the header, so that the handler does not
+        // pass it on to other services.
         let bound = request
             .headers_mut()
             .remove(&BOUND_HEADER)
             .as_ref()
             .and_then(read_bound);
-        let mut serving = match bound {
+        // The guard counts the request as in flight, and records its duration when it is dropped.
+        let mut load_guard = match bound {
             None => reporter.begin(),
             Some(bound) => match reporter.begin_within(bound) {
-                Some(serving) => serving,
+                Some(load_guard) => load_guard,
                 None => return Box::pin(async move { Ok(refusal(reporter.load(), bound)) }),
             },
         };
 
         let pending = self.inner.call(request);
         Box::pin(async move {
-            // Failures are often fast, so they must not count for the latency.
+            // `fail` excludes the request from the latency estimate. Failures are often fast, and
+            // would make a broken server look attractive.
             let mut response = match pending.await {
                 Ok(response) => response,
                 Err(error) => {
-                    serving.fail();
+                    load_guard.fail();
                     return Err(error);
                 }
             };
             if response.status().is_server_error() {
-                serving.fail();
+                load_guard.fail();
             }
 
-            // This request will have ended when the caller reads the header.
+            // Leave this request out of the reported count: it will have ended by the time that the
+            // caller uses the report.
             let mut load = reporter.load();
             load.in_flight = load.in_flight.saturating_sub(1);
             report(&mut response, load);
 
             Ok(response.map(|inner| ReportedBody {
                 inner: Some(inner),
-                _serving: Some(serving),
+                _load_guard: Some(load_guard),
             }))
         })
     }
@@ -129,14 +137,14 @@ fn refusal<R>(load: Load, bound: u32) -> Response<ReportedBody<R>> {
 #[derive(Debug)]
 pub struct ReportedBody<R> {
     inner: Option<R>,
-    _serving: Option<Serving>,
+    _load_guard: Option<Serving>,
 }
 
 impl<R> Default for ReportedBody<R> {
     fn default() -> Self {
         Self {
             inner: None,
-            _serving: None,
+            _load_guard: None,
         }
     }
 }

@@ -154,8 +154,13 @@ impl Prober {
         self.replies.sleep(picks)
     }
 
-    /// Probes the endpoint at `position`. Does nothing if a probe of it is pending, all slots are
-    /// taken, or the endpoint has no IP address.
+    /// Asks one endpoint for its load with a UDP probe, for the Prequal policy. Does not wait for
+    /// the reply: the probe is kept in a free entry of `self.slots` until it is answered or
+    /// expires.
+    ///
+    /// `position` is the endpoint's index in the snapshot of `targets`, and `port` is its port for
+    /// probes. Does nothing if the endpoint already has a pending probe or has no IP address, or if
+    /// no slot is free.
     async fn send_probe(&mut self, targets: &ProbeTargets, position: usize, port: u16) {
         let mut pending = self.slots.iter().flatten();
         if pending.any(|probe| probe.position == position) {
@@ -171,7 +176,8 @@ impl Prober {
             return;
         };
 
-        // The nonce is random but for its lowest bits, by which a reply finds its slot.
+        // The reply echoes the nonce. It is random, except that `nonce % OUTSTANDING_MAX` is the
+        // index of the slot, so the reply finds its probe without a search.
         let to = SocketAddr::new(host.ip(), port);
         let nonce =
             fastrand::u64(..) / OUTSTANDING_MAX as u64 * OUTSTANDING_MAX as u64 + slot_index as u64;
@@ -179,7 +185,7 @@ impl Prober {
         let member = Arc::clone(member);
         let deadline = Instant::now() + self.settings.timeout;
         if let Err(error) = self.send(nonce, to).await {
-            // The probe stays pending and counts as unanswered.
+            // The probe is stored anyway, so that it expires and counts as unanswered.
             debug!(%to, %error, "could not send load probe");
         }
 

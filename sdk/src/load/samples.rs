@@ -53,15 +53,21 @@ impl Samples {
         self.samples[slot].store(duration_bits | time_bits | load_bits, Relaxed);
     }
 
-    /// Estimates in microseconds how long a request takes that arrives as the `load`-th in flight
-    /// at `now_ms`; 0 when nothing is known.
+    /// Estimates the latency that this server reports to its callers, in microseconds: how long a
+    /// request takes if `load` requests are in flight, including itself. Returns 0 if there is no
+    /// recent sample.
+    ///
+    /// The estimate is a trimmed mean of the recent samples whose load is nearest to `load`.
     pub(crate) fn estimate(&self, load: u32, now_ms: u64) -> u32 {
         let load = load.clamp(1, LOAD_MAX);
 
-        // Load distance in the upper bits and duration below, so that sorting orders by distance.
+        // Each candidate packs two numbers: above bit 32, how far the sample's load is from `load`;
+        // below, its duration. Sorting the candidates therefore puts the nearest first.
         let mut candidates = [u64::MAX; KEPT];
         let mut count = 0;
         for sample in self.samples.iter().map(|sample| sample.load(Relaxed)) {
+            // From its highest bits down, a sample holds a duration (32 bits), a coarse time that
+            // wraps around, and a load. An empty slot is 0.
             let age = (now_ms >> TIME_UNIT).wrapping_sub(sample >> LOAD_BITS) & TIME_MASK;
             if sample == 0 || age > AGE_MAX {
                 continue;
@@ -71,7 +77,7 @@ impl Samples {
             let sample_load = (sample as u32 & LOAD_MAX).max(1);
             let distance =
                 u64::from(sample_load.abs_diff(load)) * 64 / u64::from(sample_load.max(load));
-            let micros = scaled_to((sample >> 32) as u32, sample_load, load);
+            let micros = duration_at_load((sample >> 32) as u32, sample_load, load);
             candidates[count] = (distance << 32) | u64::from(micros);
             count += 1;
         }
@@ -86,7 +92,7 @@ impl Samples {
             *duration &= u64::from(u32::MAX);
         }
 
-        // Without the slowest eighth, a few outliers do not move the mean.
+        // Leave out the slowest eighth, so that a few outliers do not move the mean.
         durations.sort_unstable();
         let fastest = &durations[..durations.len() - durations.len() / 8];
         (fastest.iter().sum::<u64>() / fastest.len() as u64) as u32
@@ -95,7 +101,7 @@ impl Samples {
 
 /// Converts a duration from one load to another. Within a factor of two it stays the same; beyond,
 /// the requests in flight share the server.
-fn scaled_to(micros: u32, from: u32, to: u32) -> u32 {
+fn duration_at_load(micros: u32, from: u32, to: u32) -> u32 {
     let micros = u64::from(micros);
     let from = u64::from(from);
     let to = u64::from(to);
@@ -164,9 +170,12 @@ mod tests {
             }
             let estimate = samples.estimate(load, 5);
             let kept = &seen[seen.len().saturating_sub(KEPT)..];
-            let scaled_to: Vec<u32> = kept.iter().map(|(from, micros)| scaled_to(*micros, *from, load)).collect();
-            let least = scaled_to.iter().min().unwrap();
-            let most = scaled_to.iter().max().unwrap();
+            let scaled: Vec<u32> = kept
+                .iter()
+                .map(|(from, micros)| duration_at_load(*micros, *from, load))
+                .collect();
+            let least = scaled.iter().min().unwrap();
+            let most = scaled.iter().max().unwrap();
             prop_assert!((least..=most).contains(&&estimate));
         }
     }

@@ -200,39 +200,44 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Publishes each change of the intentions, and writes it to the cache. Never returns.
-    async fn run(&self, mut query: QueryLoop<Response>, writer: Option<Writer>) {
+    /// Watches the intentions of the service with a blocking query, and makes each new version the
+    /// policy that authorizes requests. `cache_writer` also saves it to disk, for a start while the
+    /// registry is unreachable. Never returns.
+    async fn run(&self, mut query: QueryLoop<Response>, cache_writer: Option<Writer>) {
         let mut published: Option<Listing> = None;
         loop {
             let response = match query.next().await {
                 Update::Changed(Some(response)) => response,
                 Update::Changed(None) | Update::Unchanged => continue,
                 Update::Failed(error) => {
-                    self.fail(error);
+                    self.record_error(error);
                     continue;
                 }
             };
             let mut listing = response.listing;
 
-            // An intention for the source `*` would decide the query in place of the default.
-            let has_wildcard = listing.rows.iter().any(IntentionRow::covers_every_caller);
-            if !response.states_default && !has_wildcard {
+            // Consul does not state its default action, so `query_default` finds it out by asking
+            // whether an unknown caller is allowed. Skip that if an intention has the source `*`,
+            // because the response would show that intention and not the default.
+            let has_wildcard_source = listing.rows.iter().any(IntentionRow::covers_every_caller);
+            if !response.states_default && !has_wildcard_source {
                 match self.query_default().await {
                     Ok(default) => listing.default = default,
                     Err(error) => {
-                        self.fail(error);
+                        self.record_error(error);
                         query.retry();
                         continue;
                     }
                 }
             }
 
-            // Each publication makes every connection authorize its open calls again.
+            // Publishing makes the connections authorize their open calls again, so skip it if
+            // nothing has changed.
             if published.as_ref() == Some(&listing) {
                 continue;
             }
 
-            if let Some(writer) = &writer {
+            if let Some(writer) = &cache_writer {
                 let body = serde_json::json!(listing).to_string();
                 writer.write(LastGood::now(Index(0), body.into()));
             }
@@ -269,7 +274,7 @@ impl Watcher {
         });
     }
 
-    fn fail(&self, error: Error) {
+    fn record_error(&self, error: Error) {
         warn!(
             error = chain(&error),
             "could not read the intentions; keeping the previous ones"

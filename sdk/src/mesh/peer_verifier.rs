@@ -33,8 +33,9 @@ pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 impl PeerVerifier {
-    /// Checks that a certificate is valid at `now`, comes from the mesh's CA, and names a service
-    /// of this mesh: the expected service, if there is one.
+    /// Verifies the peer of a mutual TLS handshake. Its certificate must be valid at `now`, chain
+    /// to the mesh's CA, and have the SPIFFE ID of a service in this trust domain. If
+    /// `self.expected` is set, it must be that service.
     pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
@@ -46,8 +47,8 @@ impl PeerVerifier {
             .trusted()
             .ok_or_else(|| Error::General("no trusted CA yet".into()))?;
 
-        // The check for servers also serves for callers, because the certificate of a service is
-        // valid for both sides.
+        // This function for server certificates verifies client certificates too, because a service
+        // uses the same certificate in both roles.
         let algorithms = self.provider.signature_verification_algorithms.all;
         let parsed = ParsedCertificate::try_from(certificate)?;
         verify_server_cert_signed_by_trust_anchor(

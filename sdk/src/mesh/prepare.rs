@@ -13,8 +13,11 @@ use crate::net::remove_header;
 /// The header that tells the application who calls.
 pub(super) const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
-/// Normalizes the path and the headers, and names the caller. Returns none if the request is not
-/// acceptable.
+/// Normalizes an incoming request before it is authorized, so that the intentions and the
+/// application see the same path and headers. Also sets `x-forwarded-client-cert` to `caller`, the
+/// verified identity, unless the settings hide it.
+///
+/// Returns `None` if the request must be refused as malformed.
 pub(super) fn prepare<B>(
     request: &mut Request<B>,
     settings: IncomingHttp,
@@ -22,8 +25,8 @@ pub(super) fn prepare<B>(
 ) -> Option<()> {
     normalize_target(request.uri_mut(), settings)?;
 
-    // Intentions look at the authority of the target, so `Host` must not differ from it (RFC 9112
-    // section 3.2.2).
+    // Intentions match the authority of the URI, but the application may read `Host`. So overwrite
+    // `Host` with the authority (RFC 9112 section 3.2.2).
     if let Some(authority) = request.uri().authority()
         && request.headers().contains_key(HOST)
     {
@@ -34,6 +37,7 @@ pub(super) fn prepare<B>(
     let headers = request.headers_mut();
     remove_hop_by_hop_headers(headers)?;
 
+    // Some servers treat `_` in a header name as `-`, so such a header could evade an intention.
     let with_underscore: Vec<HeaderName> = headers
         .keys()
         .filter(|name| name.as_str().contains('_'))
@@ -47,7 +51,8 @@ pub(super) fn prepare<B>(
         }
     }
 
-    // The application trusts this header, so a value from the caller must never reach it.
+    // The application trusts `x-forwarded-client-cert`, so a value that the caller has sent must
+    // never reach it.
     remove_header(headers, &CLIENT_CERT);
     if !settings.hides_caller {
         headers.insert(CLIENT_CERT, caller.clone());

@@ -122,9 +122,12 @@ pub(super) struct RbacPolicy {
 }
 
 impl RbacPolicy {
-    /// Compiles the intentions of a service. `default` applies where none of them decides.
-    pub(super) fn new(rows: &[IntentionRow], default: Action) -> Self {
-        let sources: Vec<_> = rows
+    /// Compiles the intentions of a service into one decision for each caller, by which requests
+    /// are then authorized. `listed` has the intentions as the registry returns them. `default`
+    /// applies where none of them decides.
+    pub(super) fn new(listed: &[IntentionRow], default: Action) -> Self {
+        // Intentions for callers of other peers, partitions or namespaces are ignored.
+        let sources: Vec<_> = listed
             .iter()
             .filter(|row| row.is_local())
             .map(|row| (row, row.to_source()))
@@ -134,8 +137,9 @@ impl RbacPolicy {
             source,
         });
 
-        // A JWT is required by a whole config entry, which has the name of its destination.
-        let jwt_destinations: Vec<_> = rows
+        // JWTs are not verified here, so what requires one is denied. The requirement belongs to a
+        // whole `service-intentions` entry, and so covers all intentions with that destination.
+        let jwt_destinations: Vec<_> = listed
             .iter()
             .filter(|row| requires_jwt(&row.jwt))
             .map(|row| &*row.destination_name)
@@ -150,7 +154,8 @@ impl RbacPolicy {
             patterns: HashMap::new(),
         };
         for (caller, mut decision) in decisions {
-            // Fail closed: the permission that cannot be evaluated may be one that denies.
+            // Fail closed: a permission with an invalid regular expression may be one that denies,
+            // so deny all requests of this caller.
             if let Err(error) = policy.compile_patterns(&decision) {
                 warn!(
                     caller,

@@ -97,16 +97,19 @@ struct Watcher {
 }
 
 impl Renewals {
-    /// Fills `settings`, and waits until handshakes are possible. `store` returns the cache file
-    /// with a name.
+    /// Starts three tasks that keep the parts of a service's mesh identity current in `settings`:
+    /// its leaf certificate, the CA roots, and the config entry `mesh`. Waits up to `timeout` until
+    /// all three are usable, from the registry or from the disk cache.
+    ///
+    /// `cache_file` returns the cache file with a given name, or `None` if there is no cache.
     pub(super) async fn start(
         registry: &RegistryHandle,
         service: &str,
         settings: &Arc<Settings>,
-        store: impl Fn(&str) -> Option<Store>,
+        cache_file: impl Fn(&str) -> Option<Store>,
         timeout: Duration,
     ) -> Result<Self, Error> {
-        let stores = Part::ALL.map(|part| store(&format!("mesh/{}/{service}", part.name())));
+        let stores = Part::ALL.map(|part| cache_file(&format!("mesh/{}/{service}", part.name())));
         let watcher = Watcher {
             settings: Arc::clone(settings),
             progress: watch::Sender::default(),
@@ -119,7 +122,8 @@ impl Renewals {
         let roots = QueryLoop::json(registry, "/v1/agent/connect/ca/roots".to_owned(), query());
         let entry = QueryLoop::config_entry(registry, "mesh", "mesh");
 
-        // Only the config entry is optional.
+        // Each closure applies a response. A missing certificate or missing roots are an error, but
+        // the config entry need not exist.
         let tasks = [
             watcher.spawn(registry, Part::Certificate, leaf, |settings, leaf| {
                 settings.credentials.renew(leaf.ok_or("not found")?)
@@ -130,12 +134,13 @@ impl Renewals {
             watcher.spawn(registry, Part::Entry, entry, Settings::set_entry)?,
         ];
 
-        // A refusal ends the wait at once, because the cache must not replace a refused part.
+        // Stop waiting as soon as the registry refuses a request, for example for an invalid token.
+        // The start then fails, even if the cache has that part.
         let mut progress = watcher.progress.subscribe();
         let settled = progress.wait_for(|all| {
             all.iter().any(Progress::is_refused) || watcher.check_usable(all, service).is_ok()
         });
-        // After the timeout, the state says what is missing.
+        // A timeout needs no error of its own: `check_usable` below reports which part is missing.
         let _ = tokio::time::timeout(timeout, settled).await;
 
         watcher.check_usable(&progress.borrow(), service)?;
@@ -144,25 +149,29 @@ impl Renewals {
 }
 
 impl Watcher {
-    /// Checks that each part has come from the registry or from a usable cache.
+    /// Decides whether a service can start with its mesh identity. Each of the three parts (leaf
+    /// certificate, CA roots, config entry) must have come from the registry or from a usable disk
+    /// cache. `all` has their states, in the order of `Part::ALL`.
     fn check_usable(&self, all: &[Progress; 3], service: &str) -> Result<(), Error> {
-        let outdated: Vec<(Part, &Progress)> = Part::ALL
+        let not_from_registry: Vec<(Part, &Progress)> = Part::ALL
             .into_iter()
             .zip(all)
             .filter(|(_, progress)| !progress.is_current)
             .collect();
-        let Some(&(first_part, first_outdated)) = outdated.first() else {
+        let Some(&(first_part, first_progress)) = not_from_registry.first() else {
             return Ok(());
         };
 
-        // The cache bridges an outage. It does not overrule a registry that refuses the token.
-        for &(part, progress) in &outdated {
+        // The cache is meant for an outage. If the registry responds and refuses the token, fail
+        // even if the part is cached.
+        for &(part, progress) in &not_from_registry {
             if progress.is_refused() {
                 return Err(progress.start_error(part, service, None));
             }
         }
 
-        for &(part, progress) in &outdated {
+        // Each of these parts must have been loaded from the cache instead.
+        for &(part, progress) in &not_from_registry {
             let cache_problem = match &progress.cached {
                 Some(Ok(())) => continue,
                 Some(Err(cause)) => Some(chain(&**cause)),
@@ -171,10 +180,11 @@ impl Watcher {
             return Err(progress.start_error(part, service, cache_problem.as_deref()));
         }
 
-        // A cached certificate may have expired, or may not belong to the roots.
+        // A cached certificate may have expired, or may not chain to the roots, so verify it as a
+        // peer would. A failure is reported for the first part that the registry has not supplied.
         let certificates = self.settings.credentials.chain();
         let Some((leaf, intermediates)) = certificates.split_first() else {
-            return Err(first_outdated.start_error(first_part, service, None));
+            return Err(first_progress.start_error(first_part, service, None));
         };
         let verifier = self.settings.verifier(Some(service));
         let cache_problem = match verifier.verify(leaf, intermediates, UnixTime::now()) {
@@ -182,7 +192,7 @@ impl Watcher {
             Err(rustls::Error::InvalidCertificate(reason)) => reason.to_string(),
             Err(other) => other.to_string(),
         };
-        Err(first_outdated.start_error(first_part, service, Some(&cache_problem)))
+        Err(first_progress.start_error(first_part, service, Some(&cache_problem)))
     }
 
     /// Starts the task that keeps one part current. Dropping the guard ends the task.

@@ -106,26 +106,32 @@ impl Settings {
         })
     }
 
-    /// Returns the cipher suites and versions of a direction. A block that cannot be met allows no
-    /// connection.
+    /// Returns the cipher suites and TLS versions that the config entry `mesh` allows for a
+    /// handshake. `direction` selects the block of its `TLS` section: `Incoming` or `Outgoing`.
+    ///
+    /// Fails if the block is invalid or allows nothing that is supported. The connection then fails
+    /// too, instead of using weaker settings.
     fn suites_and_versions(
         &self,
         direction: &str,
     ) -> io::Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>)> {
         let entry = self.entry();
         let block = field(&entry["TLS"], direction);
-        let unmet = || unsupported_block(direction, block);
+        let unsupported = || unsupported_block(direction, block);
 
-        let min = minor_version(field(block, "TLSMinVersion"), TLS12_MINOR).ok_or_else(unmet)?;
-        let max = minor_version(field(block, "TLSMaxVersion"), TLS13_MINOR).ok_or_else(unmet)?;
+        // A version is represented by its minor number: 2 for TLS 1.2.
+        let min =
+            minor_version(field(block, "TLSMinVersion"), TLS12_MINOR).ok_or_else(unsupported)?;
+        let max =
+            minor_version(field(block, "TLSMaxVersion"), TLS13_MINOR).ok_or_else(unsupported)?;
         let suite_names = match field(block, "CipherSuites") {
             Value::Null => &[][..],
-            names => names.as_array().ok_or_else(unmet)?,
+            names => names.as_array().ok_or_else(unsupported)?,
         };
 
         let mut provider = ring::default_provider();
         provider.cipher_suites.retain(|suite| {
-            // As in Envoy, the list does not restrict TLS 1.3.
+            // As in Envoy, `CipherSuites` does not restrict TLS 1.3.
             if suite.tls13().is_some() {
                 return (min..=max).contains(&TLS13_MINOR);
             }
@@ -140,7 +146,7 @@ impl Settings {
         let suites = &provider.cipher_suites;
         versions.retain(|version| suites.iter().any(|suite| suite.version() == *version));
         if versions.is_empty() {
-            return Err(unmet());
+            return Err(unsupported());
         }
         Ok((Arc::new(provider), versions))
     }

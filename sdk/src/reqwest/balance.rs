@@ -159,7 +159,8 @@ impl Balance {
         }
     }
 
-    /// Balances a request for a service over its endpoints. Passes any other request on unchanged.
+    /// Handles one request of a reqwest client. If the host of its URL names a service, this sends
+    /// it to an endpoint of that service, with retries. Any other request is passed on unchanged.
     async fn call(
         &self,
         mut request: Request,
@@ -175,22 +176,28 @@ impl Balance {
             .map_err(Error::middleware)?;
         let destination = Destination::new(balancer, Arc::clone(&self.budget));
 
-        // Checked first, because `take_parts` adds a missing `Host`.
-        let omits_host = self.address_as_host && !request.headers().contains_key(HOST);
+        // With `address_as_host`, reqwest derives `Host` from the endpoint's address, unless the
+        // caller has set the header. Check that now, because `take_parts` adds a missing `Host`.
+        let host_from_url = self.address_as_host && !request.headers().contains_key(HOST);
         let (mut head, body) = take_parts(&mut request, extensions)?;
 
-        // reqwest's timeout limits the whole call, unless the request has an earlier deadline.
+        // reqwest's timeout becomes the deadline for all attempts together, unless the extensions
+        // of the request already have an earlier `Deadline`.
         let timeout = request.timeout().copied().map(Deadline::after);
         if let Some(deadline) = timeout.into_iter().chain(head.extensions.remove()).min() {
             head.extensions.insert(deadline);
         }
 
-        // Only a service that is called without a proxy needs a direct way to its endpoints.
+        // `no_proxy` may exempt the name of the service but not the addresses of its endpoints. The
+        // sender then needs the proxy settings, to bypass the proxy. It does not need them if the
+        // name itself goes through the proxy.
         let proxies = self
             .proxies
             .as_deref()
             .filter(|proxies| !proxies.apply_to(&head.uri));
 
+        // `begin` counts the call and returns the registry's routing rules, for which the first
+        // calls wait. The plan applies them: it fixes the target, the timeouts and the retries.
         let limits = TimeLimits::new(&self.settings, Some(&head));
         let rules = destination.begin(&limits).await;
         let subject = Subject::Request(&mut head);
@@ -203,22 +210,23 @@ impl Balance {
             PickRequest::any(),
         );
 
-        // The rules may have led the call to another service, so the plan names the balancer.
+        // The rules may route the call to another service, so use the balancer of the plan, and not
+        // the one from above.
         let upstream = self.upstream(plan.target.balancer);
         let sender = Sender {
             template: request,
             next,
             extensions: Mutex::new(extensions),
             proxies,
-            omits_host,
+            host_from_url,
         };
 
         let mut request = Box::new(http::Request::from_parts(head, body));
-        let failed = |error| into_error(error, timeout);
+        let to_reqwest_error = |error| into_error(error, timeout);
         let mut retry_loop = upstream
             .prepare(&plan, &sender, &mut request, None)
-            .map_err(failed)?;
-        let response = retry_loop.run(request).await.map_err(failed)?;
+            .map_err(to_reqwest_error)?;
+        let response = retry_loop.run(request).await.map_err(to_reqwest_error)?;
         Ok(response.map(Body::wrap).into())
     }
 

@@ -97,7 +97,8 @@ async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
     result
 }
 
-/// Picks repeatedly, each time without the endpoints that were picked before.
+/// Returns the addresses that reqwest tries in turn to connect to a service: those of up to
+/// `ENDPOINTS_MAX` different endpoints, in the order in which the balancer picks them.
 async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
     let mut picked: Vec<EndpointKey> = Vec::new();
     let mut found = Vec::new();
@@ -124,7 +125,7 @@ async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
         }
     }
 
-    // Running out of endpoints is an error only if no address was found.
+    // Running out of endpoints, or a failed DNS lookup, is an error only if no address was found.
     match failure {
         Some(failure) if found.is_empty() => Err(failure),
         _ => Ok(found),

@@ -30,8 +30,8 @@ pub(super) struct Sender<'a> {
     pub(super) extensions: Mutex<&'a mut Extensions>,
     /// None unless the request is known to go to its endpoint directly.
     pub(super) proxies: Option<&'a Proxies>,
-    /// Whether reqwest derives `Host` from each URL.
-    pub(super) omits_host: bool,
+    /// Whether `Host` is left to reqwest, which derives it from the URL of each request.
+    pub(super) host_from_url: bool,
 }
 
 /// Stands for the connection that reqwest uses for an attempt.
@@ -69,7 +69,9 @@ impl Transport<Body> for Sender<'_> {
         })
     }
 
-    /// Sends one attempt to the endpoint of `lease`.
+    /// Sends one attempt of a balanced call through reqwest. `lease` is not a real connection: it
+    /// holds the URL of the chosen endpoint. `upload` observes a streamed request body, so that a
+    /// failure of that body is not blamed on the endpoint.
     async fn send(
         &self,
         lease: &mut Lease,
@@ -87,11 +89,13 @@ impl Transport<Body> for Sender<'_> {
             .expect("a request without a body can be cloned");
         *request.url_mut() = lease.url.clone();
         *request.headers_mut() = head.headers;
-        if self.omits_host {
+        // Without the header, reqwest sends the endpoint's address instead of the service name.
+        if self.host_from_url {
             request.headers_mut().remove(HOST);
         }
 
-        // A body in memory is passed as bytes, because only then the request can be copied.
+        // Pass a body that is in memory as bytes, because reqwest cannot clone a request with a
+        // stream, and `exchange` may need a clone.
         *request.body_mut() = if body.is_end_stream() {
             None
         } else if let Some(bytes) = body.bytes() {
@@ -101,70 +105,84 @@ impl Transport<Body> for Sender<'_> {
         };
 
         let response = self.exchange(lease, request, upload).await?;
-        let url = response.url().clone();
+        let final_url = response.url().clone();
         let mut response = http::Response::<Body>::from(response);
 
-        // After a redirect, a refusal or a load report concerns another request.
-        if url != lease.url {
+        // If a redirect was followed, this is the response to a different request, perhaps from
+        // another server. `end_hop` removes its load report and its mark for an undelivered
+        // request, so that neither is attributed to this attempt.
+        if final_url != lease.url {
             load::end_hop(&mut response);
-            if !self.omits_host && url.origin() != lease.url.origin() {
-                warn_of_host(&url);
+            if !self.host_from_url && final_url.origin() != lease.url.origin() {
+                warn_of_stale_host_header(&final_url);
             }
         }
 
-        // reqwest keeps the URL in an extension that only this builder can write.
-        if let Ok(marked) = http::Response::builder().url(url).body(()) {
+        // The caller's `Response::url` reads a private extension of reqwest, which only this
+        // builder method can create. So build an empty response, and copy its extensions.
+        if let Ok(with_url) = http::Response::builder().url(final_url).body(()) {
             response
                 .extensions_mut()
-                .extend(marked.into_parts().0.extensions);
+                .extend(with_url.into_parts().0.extensions);
         }
         Ok(response.map(|body| body.map_err(Cause::from as _)))
     }
 }
 
 impl Sender<'_> {
-    /// Sends a request, and observes its body to learn whether a failed request has been sent.
+    /// Sends a request through reqwest and, if it fails, finds out whether it may have reached the
+    /// endpoint. That decides whether a retry is safe. reqwest's errors do not tell, so the body is
+    /// wrapped in an observer that reports how far the request has come: its `Stage`.
     ///
-    /// Neither reqwest nor a middleware can copy an observed body. Where one of them needs a copy,
-    /// the request is sent again with its plain body.
+    /// The wrapped body is a stream, which cannot be cloned. Where a redirect or a later middleware
+    /// needs a clone, the request is sent once more with its original body.
     async fn exchange(
         &self,
         lease: &Lease,
         mut request: Request,
         upload: Option<&Upload<Body>>,
     ) -> Result<Response, SendFailure<Body>> {
+        // `None` if the original body is a stream too.
         let copy = request.try_clone();
         let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
         *request.body_mut() = Some(Body::wrap(body));
 
+        // The outer `Err` is the connect timeout, and the inner result is reqwest's.
         let result = tokio::select! {
             result = self.execute(request) => Ok(result),
-            Some(timeout) = stalled(&mut progress, lease.connect_timeout) => Err(timeout),
+            Some(timeout) = connect_timed_out(&mut progress, lease.connect_timeout) => Err(timeout),
         };
 
         match result {
-            // reqwest returns a redirect for which it would have to send the body again.
-            Ok(Ok(response)) => match copy.and_then(|copy| redirected(copy, &response)) {
+            // reqwest cannot follow a redirect that needs the body again, such as 307. Follow it
+            // here, if it stays on the same endpoint.
+            Ok(Ok(response)) => match copy.and_then(|copy| request_for_redirect(copy, &response)) {
                 Some(next) => self
                     .execute(next)
                     .await
-                    .map_err(|error| failure(error, Stage::Sending, upload)),
+                    .map_err(|error| classify_failure(error, Stage::Sending, upload)),
                 None => Ok(response),
             },
 
-            // A middleware that failed before reqwest saw the body may have refused a stream.
+            // A middleware that failed before reqwest saw the body may have rejected it for being a
+            // stream. So try once more with the original body.
             Ok(Err(error @ Error::Middleware(_))) => {
                 match copy.filter(|_| progress.stage() == Stage::Middleware) {
                     Some(copy) => self
                         .execute(copy)
                         .await
-                        .map_err(|error| failure(error, Stage::Middleware, upload)),
-                    None => Err(failure(error, progress.stage(), upload)),
+                        .map_err(|error| classify_failure(error, Stage::Middleware, upload)),
+                    None => Err(classify_failure(error, progress.stage(), upload)),
                 }
             }
 
-            // The stage is final only when the body is being sent or has been dropped.
-            Ok(Err(error)) => Err(failure(error, progress.until(Stage::Sending).await, upload)),
+            // reqwest may still hold the body. Wait until it has begun to send it or has dropped
+            // it, because only then is it known whether anything was sent.
+            Ok(Err(error)) => Err(classify_failure(
+                error,
+                progress.until(Stage::Sending).await,
+                upload,
+            )),
             Err(timeout) => {
                 let stage = progress.until(Stage::Sending).await;
                 Err(connect_timeout_failure(lease, timeout, stage))
@@ -190,7 +208,7 @@ impl Sender<'_> {
 }
 
 /// Returns the timeout if reqwest waits longer than that for a connection.
-async fn stalled(progress: &mut Progress, timeout: Option<Duration>) -> Option<Duration> {
+async fn connect_timed_out(progress: &mut Progress, timeout: Option<Duration>) -> Option<Duration> {
     let timeout = timeout?;
     progress.until(Stage::Connecting).await;
     tokio::time::timeout(timeout, progress.until(Stage::Sending))
@@ -201,7 +219,7 @@ async fn stalled(progress: &mut Progress, timeout: Option<Duration>) -> Option<D
 
 /// Returns the request for a redirect that needs the body again and stays within the endpoint.
 /// A redirect to another host is not followed, because it would get the client's default headers.
-fn redirected(mut request: Request, response: &Response) -> Option<Request> {
+fn request_for_redirect(mut request: Request, response: &Response) -> Option<Request> {
     let keeps_body = match response.status().as_u16() {
         301 | 302 => request.method() != Method::POST,
         status => matches!(status, 307 | 308),
@@ -229,7 +247,7 @@ fn redirected(mut request: Request, response: &Response) -> Option<Request> {
     Some(request)
 }
 
-fn warn_of_host(url: &Url) {
+fn warn_of_stale_host_header(url: &Url) {
     static WARNED: Once = Once::new();
     let host = url.host_str();
     WARNED.call_once(|| {
@@ -258,13 +276,20 @@ fn connect_timeout_failure(lease: &Lease, after: Duration, stage: Stage) -> Send
     }
 }
 
-/// Decides whose fault an error is. `stage` is how far the request has come.
-fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFailure<Body> {
-    // A connection that fails after the request was sent is the one to a redirect's target.
-    let is_of_redirect = error.is_redirect() || (stage == Stage::Sending && error.is_connect());
+/// Classifies the error of an attempt for the retry loop, which decides by the `Fault` whether to
+/// retry and whether to count the failure against the endpoint. `stage` is how far the request has
+/// come, and `upload` tells whether the caller's own request body has failed.
+fn classify_failure(
+    error: Error,
+    stage: Stage,
+    upload: Option<&Upload<Body>>,
+) -> SendFailure<Body> {
+    // A connect error after the request was sent cannot concern the endpoint: reqwest was
+    // connecting to the target of a redirect.
+    let is_redirect_error = error.is_redirect() || (stage == Stage::Sending && error.is_connect());
     // Redirects, invalid requests and middlewares do not count against the endpoint.
     let error = match error {
-        Error::Reqwest(error) if !(error.is_builder() || is_of_redirect) => error,
+        Error::Reqwest(error) if !(error.is_builder() || is_redirect_error) => error,
         other => {
             return SendFailure {
                 fault: Fault::Caller,
@@ -284,7 +309,8 @@ fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFai
         Fault::Connection
     };
 
-    // The attempt names the endpoint, and a URL may contain secrets.
+    // Remove the URL from the error, because it may contain secrets. The record of the attempt
+    // names the endpoint anyway.
     SendFailure {
         fault,
         cause: error.without_url().into(),

@@ -306,8 +306,11 @@ where
         Poll::Ready(Ok(()))
     }
 
-    /// Sends a request to the service of a picked endpoint, and to others as far as retries are
-    /// allowed.
+    /// Balances one request: picks an endpoint, calls the tower service of that endpoint, and
+    /// retries on other endpoints as far as the retry policy allows.
+    ///
+    /// `C` defines whether a request can be copied for a retry, and whether it has an HTTP head.
+    /// `K` defines how a response is judged, and when its call ends.
     fn call(&mut self, request: R) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
@@ -317,7 +320,9 @@ where
                 ..
             } = this.layer.clone();
 
-            // Only an HTTP request has a head, from which its deadline and its route are read.
+            // `with_head` lends the head of an HTTP request to a closure; other requests have none.
+            // The head gives the deadline, and selects the route in the registry's rules. The
+            // resulting plan holds the target and the retry policy for all attempts.
             let (request, limits) =
                 C::with_head(request, |head| TimeLimits::new(&settings, head.as_deref()));
             let rules = destination.begin(&limits).await;
@@ -334,60 +339,70 @@ where
             });
             let deadline = plan.limits.deadline;
 
-            // What is a connection for other transports is a ready service here.
-            let mut ready = move |target: CallTarget<'_>, member| {
+            // To "connect" to an endpoint means here to get its service and wait until that is
+            // ready.
+            let mut ready_service = move |target: CallTarget<'_>, member| {
                 this.clone()
                     .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
             };
-            let mut log = AttemptLog::new(&plan)?;
-            let mut next = log.pick();
+            let mut attempts = AttemptLog::new(&plan)?;
+            let mut next_pick = attempts.pick();
             loop {
-                let (mut service, attempt) = log.connect(next, &mut ready).await?;
+                // This moves on to other endpoints by itself if a service does not become ready.
+                let (mut service, attempt) =
+                    attempts.connect(next_pick, &mut ready_service).await?;
 
-                // Copied before the headers of this attempt are added. Without a copy, a request
-                // that a service has received cannot be retried.
+                // Copy the request before `describe` adds the headers of this attempt, such as the
+                // deadline. Without a copy, a request that a service has received cannot be
+                // retried.
                 let copy = C::copy(&request);
                 let (sent, _) = C::with_head(request, |head| {
                     head.map(|head| attempt.describe(&head.method, &mut head.headers, deadline))
                 });
                 let calling = service.call(sent).instrument(attempt.span.0.clone());
 
-                (request, next) = match Deadline::within(deadline, calling).await {
+                // Each arm either returns, or yields the request and the endpoint for a retry.
+                (request, next_pick) = match Deadline::within(deadline, calling).await {
                     Some(Ok(mut response)) => {
                         let status = K::head(&mut response).map(|(status, _)| status);
                         attempt.span.answered(status);
 
-                        let picked = if copy.is_some() {
-                            pick_for_retry::<K, _>(&plan, &mut log, &attempt, &mut response)
+                        let retry_pick = if copy.is_some() {
+                            pick_for_retry::<K, _>(&plan, &mut attempts, &attempt, &mut response)
                         } else {
                             None
                         };
-                        let (Some(copy), Some(picked)) = (copy, picked) else {
+                        let (Some(copy), Some(retry_pick)) = (copy, retry_pick) else {
+                            // No retry. `keep` records the outcome for the endpoint, and lets the
+                            // call count as in flight until it ends.
                             plan.answered(K::head(&mut response));
                             return Ok(K::keep(response, attempt.picked));
                         };
 
-                        // The response is discarded, but its outcome counts for its endpoint.
+                        // The retry replaces this response, but its outcome still counts for its
+                        // endpoint. "Undelivered" is a server's mark that the application has not
+                        // seen the request.
                         match K::undelivered(&response) {
                             Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
                             None => drop(K::keep(response, attempt.picked)),
                         }
-                        (copy, Some(picked))
+                        (copy, Some(retry_pick))
                     }
                     Some(Err(error)) => {
-                        log.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
+                        attempts.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
 
-                        // The request may have had its effect, so it must be safe to repeat.
+                        // The service failed after it received the request, which may have taken
+                        // effect. So retry only a request that is safe to repeat.
                         let may_retry = plan.repeatable && plan.retry.on_broken;
                         match copy {
-                            Some(copy) if may_retry => (copy, log.pick_again()),
-                            _ => return Err(log.take_error().into()),
+                            Some(copy) if may_retry => (copy, attempts.pick_again()),
+                            _ => return Err(attempts.take_error().into()),
                         }
                     }
                     None => {
                         let cause = "no response in time".into();
-                        log.fail(attempt, Outcome::Failed, Reason::Deadline, cause);
-                        return Err(log.take_error().into());
+                        attempts.fail(attempt, Outcome::Failed, Reason::Deadline, cause);
+                        return Err(attempts.take_error().into());
                     }
                 };
             }
@@ -398,7 +413,7 @@ where
 /// Picks the next endpoint, if a response allows a retry.
 fn pick_for_retry<K: Keep<R>, R>(
     plan: &CallPlan<'_>,
-    log: &mut AttemptLog<'_>,
+    attempts: &mut AttemptLog<'_>,
     attempt: &OpenAttempt,
     response: &mut R,
 ) -> Option<PickGuard> {
@@ -414,6 +429,6 @@ fn pick_for_retry<K: Keep<R>, R>(
         }
     };
 
-    log.note(attempt, reason, cause.into());
-    log.pick_again()
+    attempts.note(attempt, reason, cause.into());
+    attempts.pick_again()
 }
