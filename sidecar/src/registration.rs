@@ -72,7 +72,12 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// Starts to register the application in the background, or to continue its registration.
+    /// Starts to register the local application in the background. Registers nothing if the
+    /// settings name no service, or if there is no `client` because the catalog is fixed.
+    ///
+    /// `admin` is the address of the admin port, which is published for Prometheus. `inbound` has
+    /// the ports to register instead of the application's own. In a hot restart, `inherited` is the
+    /// registration of the old process, which this one continues.
     pub(crate) async fn start(
         settings: &Config,
         admin: SocketAddr,
@@ -85,8 +90,8 @@ impl Registration {
         };
         let service = config.name.clone();
 
-        // An inherited instance is serving, so callers must not see it as critical until its first
-        // check.
+        // A new instance is critical until its checks pass. An inherited one is already serving, so
+        // it starts as passing and keeps its traffic.
         let mut initial_status = CheckStatus::Critical;
         if let Some(inherited) = inherited {
             initial_status = CheckStatus::Passing;
@@ -101,7 +106,7 @@ impl Registration {
                 (Ipv4Addr::LOCALHOST, config.port).into(),
             ));
         add_admin_port(&mut config, admin);
-        let mut definition = describe(&config, &application, inbound, initial_status);
+        let mut definition = service_definition(&config, &application, inbound, initial_status);
         if let Some(inbound_config) = inbound_config {
             definition = declare_inbound(definition, inbound_config);
         }
@@ -113,6 +118,8 @@ impl Registration {
                 service: service.clone(),
                 source: source.into(),
             })?;
+
+        // `/ready` reports this reason until the registry has confirmed the registration.
         let reason = Some(format!("service {service}: not registered yet"));
         Ok(Registration {
             registered: Some(registered),
@@ -130,9 +137,9 @@ impl Registration {
         }
     }
 
-    /// Logs changes of the registration's state. Returns only when the registry refuses the first
-    /// registration, which a retry would not change.
-    pub(crate) async fn until_refused(&self) -> Error {
+    /// Follows the state of the registration: logs its changes, and publishes them for `/ready`.
+    /// Returns only if the registry refuses the first registration, which a retry would not change.
+    pub(crate) async fn monitor_until_refused(&self) -> Error {
         let Some(registered) = &self.registered else {
             return pending().await;
         };
@@ -141,14 +148,15 @@ impl Registration {
             let last_reason = self.reason.borrow().clone();
             let state = registered
                 .wait_for(|state| {
-                    // Stored for every update, also for one that does not end the wait.
+                    // `/ready?application` reads this flag. Set it in here, because a changed check
+                    // status alone does not end the wait.
                     let is_critical = state.status == Some(CheckStatus::Critical);
                     self.is_critical.store(is_critical, Relaxed);
-                    self.unready(state) != last_reason || is_refused(state)
+                    self.unready_reason(state) != last_reason || is_refused(state)
                 })
                 .await;
 
-            let reason = self.unready(&state);
+            let reason = self.unready_reason(&state);
             match &reason {
                 None => tracing::info!(
                     service = self.service,
@@ -175,7 +183,7 @@ impl Registration {
     }
 
     /// Returns the reason for `/ready` why the application is not registered, if there is one.
-    fn unready(&self, state: &RegistrationState) -> Option<String> {
+    fn unready_reason(&self, state: &RegistrationState) -> Option<String> {
         let service = &self.service;
         let cause = match &state.error {
             Some(error) => format!(": {error}"),
@@ -269,9 +277,10 @@ fn declare_inbound(mut service: Service, inbound: &InboundConfig) -> Service {
     }
 }
 
-/// Converts the settings to the SDK's description. The checks connect to `application`, and have
-/// `initial_status` before their first run.
-fn describe(
+/// Builds the service definition that the sidecar registers for the local application. The sidecar
+/// runs its health checks itself, against the address `application`, and reports them with its TTL
+/// heartbeat. They have `initial_status` until their first run.
+fn service_definition(
     config: &ServiceConfig,
     application: &ListenAddress,
     inbound: Option<InboundPorts>,
@@ -284,6 +293,7 @@ fn describe(
         .tags(&config.tags)
         .metas(config.meta.clone());
     if let Some(ports) = inbound {
+        // The UDP port on which callers ask for the load of this instance.
         service = service.probed_on(ports.probes);
     }
     if let Some(id) = &config.id {
@@ -308,22 +318,22 @@ fn describe(
             tls: Tls::default(),
         };
         let name = format!("http {path}");
-        let check = in_process(config, context.clone(), name, Probe::Http(http));
+        let check = in_process_check(config, context.clone(), name, Probe::Http(http));
         service = service.probe(check.initially(initial_status));
     }
     if config.check_tcp {
         let address = application.to_string().into();
         let name = format!("tcp {application}");
-        let check = in_process(config, context, name, Probe::Tcp { address, tls: None });
+        let check = in_process_check(config, context, name, Probe::Tcp { address, tls: None });
         service = service.probe(check.initially(initial_status));
     }
 
-    // The sidecar starts even while no control node responds.
+    // Register in the background, so that the sidecar starts even while no control node responds.
     service.ttl(config.ttl).in_background()
 }
 
 /// A check that runs in this process; its result is sent with the heartbeat.
-fn in_process(
+fn in_process_check(
     config: &ServiceConfig,
     context: Context,
     name: String,

@@ -103,13 +103,16 @@ impl Admin {
             .await;
     }
 
-    /// Routes a request by its path.
+    /// Serves one request to the admin port. `is_local` says whether the client has a loopback
+    /// address; only such a client may start a drain.
     async fn respond<B>(&self, request: &Request<B>, is_local: bool) -> Response<Body> {
         let method = request.method();
         let path = request.uri().path();
         let query = request.uri().query().unwrap_or_default();
 
-        // The hooks come first, because `/drain` is the only path that takes a POST.
+        // The `preStop` hooks of a Kubernetes pod call these two paths: `/drain` starts the drain,
+        // and `/drained` waits for it. They precede the method check, because `/drain` takes a
+        // POST.
         if let Some(hooks) = &self.hooks {
             match (method, path) {
                 (&Method::POST, "/drain") => return hooks.begin(is_local).await,

@@ -21,7 +21,7 @@ use super::half_close::HalfClosed;
 use crate::ports::socket::Socket;
 
 /// The first bytes of an HTTP/2 client with prior knowledge (RFC 9113 section 3.4).
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The maximum length of a method; a longer first word is not HTTP.
 const METHOD_MAX: usize = 256;
@@ -227,12 +227,13 @@ impl ClientIo {
     }
 }
 
-/// Returns the protocol as soon as the bytes determine it; none while more bytes are needed.
+/// Detects the protocol of a new connection from the first bytes that the client has sent. Returns
+/// `None` if more bytes are needed to decide.
 fn detect_protocol(bytes: &[u8]) -> Option<ClientProtocol> {
-    if bytes.starts_with(PREFACE) {
+    if bytes.starts_with(HTTP2_PREFACE) {
         return Some(ClientProtocol::Http2);
     }
-    if PREFACE.starts_with(bytes) {
+    if HTTP2_PREFACE.starts_with(bytes) {
         return None;
     }
 
@@ -250,7 +251,8 @@ fn detect_protocol(bytes: &[u8]) -> Option<ClientProtocol> {
         _ => return Some(ClientProtocol::Other),
     }
 
-    // So do text protocols such as that of memcached, but their first line names no HTTP version.
+    // Text protocols such as memcached's also begin with a word and a space, but their first line
+    // has no HTTP version. If that line is still incomplete, assume HTTP/1.
     let Some(line_end) = request.iter().position(|byte| *byte == b'\n') else {
         return Some(ClientProtocol::Http1);
     };

@@ -46,7 +46,11 @@ enum OnDrop {
 }
 
 impl RequestBody {
-    /// Wraps the body of a request; `state` counts the connection as busy meanwhile.
+    /// Wraps the body of a client's request for forwarding. If an HTTP/1 body is dropped unread,
+    /// the wrapper drains it, because closing a socket with unread data could destroy the response.
+    ///
+    /// `state` belongs to the client's connection, which counts as busy as long as the body exists.
+    /// It is `None` on the admin port, whose connections are not tracked.
     pub(crate) fn of(
         request: Request<Incoming>,
         state: Option<&Arc<ConnectionState>>,
@@ -66,12 +70,14 @@ impl RequestBody {
                 if has_body {
                     busy = Some(RequestGuard::new(state));
                 }
-                // Only an HTTP/1 connection watches whether its client leaves after the upload.
+                // When this guard is dropped, the upload is over, and the connection begins to
+                // check whether the client has disconnected. Only HTTP/1 needs that.
                 if has_body && is_http1 {
                     upload = Some(UploadGuard::new(state));
                 }
             }
 
+            // HTTP/2 can end a single stream, so it need not read an unused body.
             let on_drop = if has_body && is_http1 {
                 OnDrop::Drain
             } else {

@@ -212,7 +212,8 @@ impl CallsLayer {
         }
     }
 
-    /// Checks that each value is in its range; `table` is the key of this table, for messages.
+    /// Checks that each value of a `calls` table in the settings is in its range. `table` is the
+    /// name by which error messages refer to that table.
     fn check(&self, table: &str) -> Result<(), Error> {
         for (key, time) in [
             ("connect_timeout", self.connect_timeout),
@@ -239,6 +240,8 @@ impl CallsLayer {
                 return Err(must_be(table, key, "a percentage: at most 100"));
             }
         }
+        // `load_max` caps the load of an instance, in percent of its fair share. Below 100, the
+        // instances together could not take all calls.
         if self.load_max.is_some_and(|percent| percent < 100) {
             return Err(must_be(table, "load_max", "at least 100, the fair share"));
         }
@@ -263,11 +266,12 @@ impl CallsLayer {
         Ok(())
     }
 
-    /// Checks the values and fills in the defaults; `table` is the key of this table, for messages.
+    /// Turns a `calls` table, as the user wrote it, into validated settings with defaults. `table`
+    /// is the name by which error messages refer to that table.
     pub(super) fn finish(self, table: &str) -> Result<CallConfig, Error> {
         self.check(table)?;
 
-        // Time limits stay unset here: each upstream takes the missing ones from `timeouts`.
+        // Timeouts get no default here: an upstream takes a missing one from the global `timeouts`.
         let defaults = CallConfig::default();
         Ok(CallConfig {
             mesh: self.mesh,

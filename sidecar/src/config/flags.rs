@@ -307,10 +307,12 @@ impl std::str::FromStr for ApplicationPort {
 }
 
 impl Flags {
-    /// Converts the flags to the uppermost layer. Settings without a flag stay unset, so that the
-    /// file can supply them.
+    /// Converts the command-line flags to a layer: a partial set of settings, which is merged with
+    /// the settings file and takes precedence over it. Settings without a flag stay unset, so that
+    /// the file can supply them.
     pub(super) fn into_layer(self) -> Result<Layer, Error> {
-        // A pod on a node without a zone gets an empty variable.
+        // In Kubernetes the zone comes from an environment variable, which is empty if the node has
+        // no zone. Treat that as unset.
         let zone = self.zone.filter(|zone| !zone.is_empty());
         let service = ServiceLayer {
             name: self.service,

@@ -65,9 +65,11 @@ impl InboundLayer {
         }
     }
 
-    /// Checks the values and fills in the defaults. Returns none if there is no inbound port.
+    /// Validates the `inbound` table, which configures the port in front of the local application,
+    /// and fills in its defaults. Returns `None` if no such port is configured. `has_service` says
+    /// whether the settings name that application, in `service.name`.
     pub(super) fn finish(self, has_service: bool) -> Result<Option<InboundConfig>, Error> {
-        // These settings would silently have no effect without the port.
+        // Without `listen` these settings would silently have no effect, so that is an error.
         let has_port_settings =
             self.protocol.is_some() || self.requests_max.is_some() || !self.expose.is_empty();
         let listen = match self.listen {

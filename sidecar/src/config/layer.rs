@@ -277,7 +277,7 @@ pub(crate) struct TimeoutsLayer {
 }
 
 /// Returns the upper list unless it is empty: lists replace each other, they are not merged.
-fn either<T>(upper: Vec<T>, lower: Vec<T>) -> Vec<T> {
+fn non_empty_or<T>(upper: Vec<T>, lower: Vec<T>) -> Vec<T> {
     if upper.is_empty() { lower } else { upper }
 }
 
@@ -311,16 +311,19 @@ impl Layer {
         })
     }
 
-    /// Merges two layers; values of this one take precedence.
+    /// Merges the settings of two sources, such as the flags and the file. A value that is set in
+    /// `self` takes precedence over the one in `lower`. Lists replace each other and are not
+    /// joined.
     pub(crate) fn or(self, lower: Layer) -> Layer {
-        // A token and a file with one are the same setting.
+        // `token` and `token_file` are two forms of one setting, so take both from the same layer.
+        // Otherwise a lower layer's file could override an upper layer's token.
         let (token, token_file) = match (&self.token, &self.token_file) {
             (None, None) => (lower.token, lower.token_file),
             _ => (self.token, self.token_file),
         };
 
         Layer {
-            control: either(self.control, lower.control),
+            control: non_empty_or(self.control, lower.control),
             token,
             token_file,
             auth_method: self.auth_method.or(lower.auth_method),
@@ -330,9 +333,9 @@ impl Layer {
             cache_dir: self.cache_dir.or(lower.cache_dir),
             service: self.service.or(lower.service),
             inbound: self.inbound.or(lower.inbound),
-            upstreams: either(self.upstreams, lower.upstreams),
+            upstreams: non_empty_or(self.upstreams, lower.upstreams),
             calls: self.calls.or(lower.calls),
-            // Only the file, which is the lowest layer, has these three.
+            // These three can be set only in the file, which is the lowest layer.
             ejection: lower.ejection,
             access_log: lower.access_log,
             trace_sample: lower.trace_sample,
@@ -347,16 +350,18 @@ impl Layer {
         }
     }
 
-    /// Fills in the defaults and checks the complete settings.
+    /// Turns the merged flags, environment and settings file into the sidecar's `Config`: fills in
+    /// the defaults, and validates the result. Reads the token file, if there is one.
     pub(crate) fn finish(self) -> Result<Config, Error> {
         let defaults = Config::default();
 
+        // A regular file stays a path, so that a rotated token is noticed. A pipe yields its token.
         let (token, token_file) = match self.token_file {
             Some(path) => read_token_file(path)?,
             None => (self.token, None),
         };
         let control = ControlConfig {
-            servers: either(self.control, defaults.control.servers),
+            servers: non_empty_or(self.control, defaults.control.servers),
             token,
             token_file,
             login: login(self.auth_method, self.bearer_token_file)?,
@@ -370,7 +375,9 @@ impl Layer {
             return Err(Error::usage("domain must not be empty"));
         }
 
-        // These settings of calls apply to the shared port, and are the base of each upstream.
+        // The top-level `calls` table applies to the shared outbound port, and supplies the
+        // defaults for each upstream. The upstreams need it both as written and with its defaults
+        // filled in.
         let calls = self.calls.clone().finish("calls")?;
         let outbound = self.outbound.map(|Listen(listen)| OutboundConfig {
             listen,
@@ -450,7 +457,7 @@ impl ServiceLayer {
             port: self.port.or(lower.port),
             id: self.id.or(lower.id),
             address: self.address.or(lower.address),
-            tags: either(self.tags, lower.tags),
+            tags: non_empty_or(self.tags, lower.tags),
             meta: if self.meta.is_empty() {
                 lower.meta
             } else {
@@ -467,7 +474,8 @@ impl ServiceLayer {
         }
     }
 
-    /// Checks the values and fills in the defaults. Returns none if no application is registered.
+    /// Validates the `service` table, which describes the local application to register, and fills
+    /// in its defaults. Returns `None` if it names no service; the sidecar then registers nothing.
     fn finish(self) -> Result<Option<ServiceConfig>, Error> {
         let Some(name) = self.name else {
             if self.port.is_some() || self.check_http.is_some() || self.check_tcp.is_some() {
@@ -545,18 +553,23 @@ impl UpstreamLayer {
 }
 
 impl UpstreamLong {
-    /// Checks the values and fills in the defaults. `general` has the settings for all calls.
+    /// Validates an upstream that is written as a table, and fills in its defaults. `general` is
+    /// the top-level `calls` table, which supplies what the upstream's own `calls` table leaves
+    /// unset.
     fn finish(self, general: &CallsLayer) -> Result<UpstreamConfig, Error> {
         let Listen(listen) = self.listen;
+        // An upstream with only a prepared query is named after that query.
         let Some(service) = self.service.clone().or_else(|| self.query.clone()) else {
             return Err(Error::usage(format!(
                 "the upstream at {listen} needs a service or a query"
             )));
         };
 
+        // The name of the table in error messages.
         let table = format!("upstreams ({service}): calls");
         let calls = self.calls.or(general.clone()).finish(&table)?;
-        // Certificates are verified against the name of the service, which a query does not give.
+        // Mutual TLS verifies the service name in an instance's certificate. The name of a prepared
+        // query is no service name, so `service` must be set as well.
         if calls.mesh == Some(true) && self.service.is_none() {
             return Err(Error::usage(format!(
                 "upstream {service}: mesh needs the service that the query returns"

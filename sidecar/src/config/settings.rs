@@ -78,12 +78,13 @@ impl Config {
                 .any(|upstream| upstream.calls.mesh == Some(true))
     }
 
-    /// Returns the keys of settings that differ in `new` and take effect only after a restart.
+    /// Returns the names of the settings that differ in `new` but that a reload cannot apply, so
+    /// that the operator can be told to restart the sidecar.
     #[must_use]
     pub fn needs_restart(&self, new: &Config) -> Vec<&'static str> {
-        // A reload applies the other time limits to the upstreams. It does not open the application
-        // behind the inbound port again, so that keeps all of its limits.
-        let fixed_timeouts_differ = self.timeouts.request_header != new.timeouts.request_header
+        // Three timeouts are read only at startup. A reload applies the others to the upstreams,
+        // but not to the inbound port, so with such a port any changed timeout needs a restart.
+        let startup_timeouts_differ = self.timeouts.request_header != new.timeouts.request_header
             || self.timeouts.idle != new.timeouts.idle
             || self.timeouts.discover != new.timeouts.discover;
         let inbound_timeouts_differ = self.inbound.is_some() && self.timeouts != new.timeouts;
@@ -105,7 +106,7 @@ impl Config {
             ),
             (
                 "timeouts (request_header, idle, discover)",
-                fixed_timeouts_differ,
+                startup_timeouts_differ,
             ),
             ("timeouts (at the inbound port)", inbound_timeouts_differ),
         ];

@@ -11,8 +11,8 @@ use super::settings::{Config, InboundConfig, ServiceConfig, Timeouts};
 use super::upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
 
 impl Config {
-    /// Returns the settings as the content of a settings file: every default is filled in, and
-    /// unset limits are left out.
+    /// Returns the settings in the form of a settings file, for `/config` on the admin port.
+    /// Defaults are filled in, and unset limits are left out.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let login = self.control.login.as_ref();
@@ -22,7 +22,8 @@ impl Config {
             self.upstreams.iter().map(upstream).collect()
         };
 
-        // In a file, the settings of the shared port are keys of the top level.
+        // `Config` groups the settings of the shared outbound port, but a file has them at its top
+        // level.
         let outbound = self.outbound.as_ref();
         let outbound_policy = outbound.map(|outbound| policy(&outbound.policy));
         let outbound_services_max = outbound.map(|outbound| outbound.services_max);

@@ -211,7 +211,8 @@ impl HashBy {
 impl FromStr for UpstreamConfig {
     type Err = String;
 
-    /// Parses `NAME=ADDRESS`, followed by settings that commas separate.
+    /// Parses the short form of an upstream, as `--upstream` takes it: the service, its local
+    /// address, and optional settings. For example: `db=127.0.0.1:5432,protocol=tcp,start-empty`.
     fn from_str(text: &str) -> Result<UpstreamConfig, String> {
         let (service, rest) = match text.split_once('=') {
             Some((service, rest)) if !service.is_empty() => (service, rest),

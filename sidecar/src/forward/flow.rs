@@ -163,8 +163,8 @@ impl<'a> Flow<'a> {
         self.first_to_end.get_or_init(|| side);
     }
 
-    /// Runs `work` until it is done or the connection must close.
-    pub(super) async fn unless_dropped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    /// Runs `work` to its end. Returns `None` if the connection is told to close before that.
+    pub(super) async fn run_until_aborted<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         poll_fn(|cx| {
             self.state.register(cx.waker());

@@ -44,7 +44,9 @@ struct Exchange<'a> {
     continue_signal: Option<ContinueSignal>,
 }
 
-/// Sends a request to an instance of the upstream and returns the response for the client.
+/// Proxies one HTTP request: rewrites it for the next hop, lets the SDK balance and retry it over
+/// the instances of `upstream`, and returns the response for the client. A failure becomes an error
+/// response. `report` collects the attempts for the access log.
 pub(crate) async fn forward(
     upstream: &Arc<WorkerUpstream>,
     client: &Client,
@@ -76,6 +78,7 @@ pub(crate) async fn forward(
         );
     }
 
+    // Remove the hop-by-hop headers, but remember an `Upgrade` among them, such as to a WebSocket.
     // Only HTTP/1.1 has upgrades.
     let offered_upgrade =
         headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
@@ -83,35 +86,41 @@ pub(crate) async fn forward(
     if wants_upgrade {
         exchange.upgrade = Some(hyper::upgrade::on(&mut *request));
     }
+    // On the inbound port, tell the local application who calls, in `X-Forwarded-For`. A client
+    // without a verified certificate must not supply `X-Forwarded-Client-Cert`.
     if upstream.shared.is_application() {
         let is_verified = client.caller.is_some();
         headers::identify_caller(request.headers_mut(), client.address, is_verified);
     }
 
-    // The protocol of the next hop decides the form of the target and of the headers.
+    // The HTTP version of the next hop decides the form of the request target and of the headers.
     let is_grpc = is_grpc(request.headers());
     let needs_http2 = is_grpc && version == Version::HTTP_2;
     let (service, to_http2) = upstream.http_service(wants_upgrade, needs_http2);
     if let Err(error) = target::normalize(&mut request, to_http2) {
         return exchange.refuse(Failure::BadRequest, error);
     }
+    // For TRACE or OPTIONS with `Max-Forwards: 0`, the proxy itself must respond.
     if target::count_down_max_forwards(&mut request).is_break() {
         return Response::new(ResponseBody::empty());
     }
     if !to_http2 {
         prepare_http1(&mut request, offered_upgrade);
-        // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx response.
+        // Relay 1xx responses, but not to an HTTP/1.0 client (RFC 9110 section 15.2).
         if version == Version::HTTP_11 {
-            exchange.observe_interim(&mut request);
+            exchange.relay_interim_responses(&mut request);
         }
     }
 
+    // If this sidecar has started the trace, the request may still lack its `traceparent` header.
     if let Some(Parent::Started(parent)) = &report.trace {
         let parent = HeaderValue::from_bytes(parent)
             .expect("a trace parent is hexadecimal digits and hyphens");
         request.headers_mut().entry(&PARENT).or_insert(parent);
     }
-    // A gRPC stream may be quiet for any time, unless the operator has set a time limit.
+    // A gRPC stream may send its headers only with its first message, however late. This marker
+    // makes the SDK skip the response timeout, unless the operator has changed that from its
+    // default.
     if is_grpc && upstream.shared.timeouts.response_header == Timeouts::default().response_header {
         request.extensions_mut().insert(DefaultResponseTimeout);
     }
@@ -120,6 +129,7 @@ pub(crate) async fn forward(
     let started = Instant::now();
     let on_attempt = |instance: &Arc<Member>| report.record_attempt(instance);
     let result = service.send_observed(*request, hash, &on_attempt).await;
+    // The call has its final result, so drop any 1xx response that still arrives.
     client.state.interim.end();
 
     match result {
@@ -252,7 +262,7 @@ impl Exchange<'_> {
     }
 
     /// Passes on the 1xx responses that the instance sends before its final response.
-    fn observe_interim(&mut self, request: &mut Request<RequestBody>) {
+    fn relay_interim_responses(&mut self, request: &mut Request<RequestBody>) {
         let expects_continue =
             !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
         let release_body = if expects_continue {
@@ -327,8 +337,9 @@ impl Exchange<'_> {
         Some(limit)
     }
 
-    /// Returns the 101 response for the client, and starts a task that joins the two connections
-    /// once both have switched protocols.
+    /// Completes an upgrade, such as to a WebSocket, that the instance has accepted with status
+    /// 101. Returns that response for the client, and starts a task that tunnels bytes between the
+    /// two connections. `agreed_protocol` is the `Upgrade` header of the instance's response.
     fn join_upgraded(
         self,
         mut response: Response<UpstreamBody>,
@@ -342,17 +353,19 @@ impl Exchange<'_> {
             return Failure::BadResponse.local_reply(self.format, text);
         };
 
-        // The upgrade headers were removed with the instance's hop, but the client needs them too.
+        // `Connection` and `Upgrade` were removed as hop-by-hop headers. Put them back, because the
+        // client needs them to switch protocols.
         let server_upgrade = hyper::upgrade::on(&mut response);
         set_upgrade(response.headers_mut(), protocol);
         let (head, body) = response.into_parts();
 
         let upstream = Arc::clone(self.upstream);
         let worker = Arc::clone(&self.client.worker);
+        // Track the tunnel, so that a shutdown can close it.
         let state = worker.connections.add(ConnectionKind::Tunnel);
         self.client.worker.tasks.spawn(async move {
-            // The body holds the guard of the pick, which counts the instance as busy while the
-            // tunnel is open.
+            // This task keeps the empty `body`, because the balancer counts a request in flight at
+            // the instance until that body is dropped.
             match tokio::try_join!(client_upgrade, server_upgrade) {
                 Ok((client, server)) => {
                     let links = [&mut Link::upgraded(client), &mut Link::upgraded(server)];

@@ -31,9 +31,9 @@ impl IdleTimeout {
         }
     }
 
-    /// Records a frame.
+    /// Records that a frame has arrived, so that the idle time begins again.
     #[inline]
-    pub(super) fn moved(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.moved = true;
     }
 
@@ -63,7 +63,7 @@ mod tests {
     async fn only_a_body_that_stands_still_is_stopped() {
         let mut pause = IdleTimeout::new(Duration::from_millis(5));
         for _ in 0..3 {
-            pause.moved();
+            pause.restart();
             assert!(
                 std::future::poll_fn(|cx| Poll::Ready(pause.poll(cx)))
                     .await

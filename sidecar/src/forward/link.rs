@@ -20,7 +20,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(10);
 /// A connection, and the bytes that were read from it already.
 pub(crate) struct Link {
     pub(super) transport: Transport,
-    pub(super) ahead: Bytes,
+    pub(super) buffered: Bytes,
 }
 
 pub(super) enum Transport {
@@ -67,22 +67,28 @@ impl Duplex for TokioIo<Upgraded> {
 
 impl Link {
     /// Takes a connection that a port has accepted.
-    pub(crate) fn accepted(stream: ClientStream, ahead: Bytes) -> Link {
+    pub(crate) fn accepted(stream: ClientStream, buffered: Bytes) -> Link {
         let transport = match stream {
             ClientStream::Plain(socket) => Transport::Plain(socket),
             ClientStream::Mesh(stream) => Transport::Layered(Box::new(stream)),
         };
-        Link { transport, ahead }
+        Link {
+            transport,
+            buffered,
+        }
     }
 
     /// Takes a connection that the SDK has opened.
-    pub(crate) fn opened(stream: Stream, ahead: Bytes) -> Link {
+    pub(crate) fn opened(stream: Stream, buffered: Bytes) -> Link {
         let transport = match stream {
             Stream::Tcp(socket) => Transport::Plain(Socket::Tcp(socket)),
             Stream::Unix(socket) => Transport::Plain(Socket::Unix(socket)),
             other => Transport::Layered(Box::new(other)),
         };
-        Link { transport, ahead }
+        Link {
+            transport,
+            buffered,
+        }
     }
 
     /// Takes a connection of either side that has switched protocols. It is unwrapped where
@@ -90,8 +96,8 @@ impl Link {
     pub(crate) fn upgraded(upgraded: Upgraded) -> Link {
         let upgraded = match upgraded.downcast::<ClientIo>() {
             Ok(parts) => {
-                let (stream, ahead) = parts.io.into_stream(parts.read_buf);
-                return Link::accepted(stream, ahead);
+                let (stream, buffered) = parts.io.into_stream(parts.read_buf);
+                return Link::accepted(stream, buffered);
             }
             Err(other) => other,
         };
@@ -101,7 +107,7 @@ impl Link {
             // A stream of an HTTP/2 connection.
             Err(other) => Link {
                 transport: Transport::Layered(Box::new(TokioIo::new(other))),
-                ahead: Bytes::new(),
+                buffered: Bytes::new(),
             },
         }
     }

@@ -30,8 +30,8 @@ pub(crate) struct Report {
     pub(crate) trace: Option<Parent>,
     /// The instance of the latest attempt; only kept for the log.
     last_attempt: Mutex<Option<Arc<Member>>>,
-    /// Counts the request at the inbound port.
-    serving: Option<Serving>,
+    /// On the inbound port: counts the request in the load that is reported to callers.
+    load_guard: Option<Serving>,
     /// None until there is a response.
     status: Option<StatusCode>,
     /// None until it is known, which for gRPC is at the end of the response.
@@ -65,7 +65,7 @@ impl Report {
             log,
             trace: None,
             last_attempt: Mutex::new(None),
-            serving: None,
+            load_guard: None,
             status: None,
             outcome: None,
             grpc_status: None,
@@ -124,13 +124,14 @@ impl Report {
         }
     }
 
-    /// Counts the request at the inbound port until it ends.
-    pub(crate) fn serve(&mut self, serving: Serving) {
-        self.serving = Some(serving);
+    /// Keeps the request in the application's reported load until the request ends.
+    pub(crate) fn hold_load_guard(&mut self, load_guard: Serving) {
+        self.load_guard = Some(load_guard);
     }
 
-    /// Reads the head of the response. `local_reply` has the outcome and the text if this sidecar
-    /// made the response itself.
+    /// Records the status and the outcome of a request from its response head, for the metrics and
+    /// the access log. `local_reply` is set if this sidecar has generated the response itself, and
+    /// has its outcome and its error text.
     #[inline]
     pub(crate) fn record_head<B>(
         &mut self,
@@ -141,8 +142,9 @@ impl Report {
         let (local_outcome, local_text) = local_reply.unzip();
         self.status = Some(response.status());
 
-        // The header may also come from the sidecar in front of the instance. A refusal by that
-        // sidecar is a failure, although other 4xx statuses are not.
+        // A sidecar names the kind of its own errors in the header `x-callboard-error`. That may be
+        // this sidecar, or the one in front of the instance. If the latter has denied or
+        // rate-limited the request, count a failure, although other 4xx responses are no failures.
         let failure =
             find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
         self.outcome = if local_outcome.is_some() {
@@ -154,13 +156,16 @@ impl Report {
                 .head(response)
                 .map(CallOutcome::from)
         };
-        if let Some(serving) = &mut self.serving
+
+        // A local reply says nothing about the application's speed, so `fail` excludes this request
+        // from the latency that the inbound port reports to callers.
+        if let Some(load_guard) = &mut self.load_guard
             && local_outcome.is_some()
         {
-            serving.fail();
+            load_guard.fail();
         }
 
-        // Only the log needs the rest.
+        // Only the access log and the spans need the gRPC status and the error text.
         if self.log.is_none() {
             return;
         }
@@ -203,17 +208,19 @@ impl Report {
         self.failure.get_or_insert((failure, text.into()));
     }
 
-    /// Counts and logs the request; a second call does neither again. `responder` is the id and the
-    /// address of the instance that responded.
+    /// Ends the request: counts its outcome in the metrics, and writes its access log line and its
+    /// span. `responder` is the id and the address of the instance that responded. `Drop` calls
+    /// this too; a second call counts and logs nothing.
     #[inline]
     pub(crate) fn finish(&mut self, responder: Option<(&str, &str)>) {
-        // A head without any of its body is no response.
+        // If the client left after a successful head but before any of the body, it has not
+        // received its response. So do not count a success.
         let has_only_head = !self.complete && self.bytes == 0;
         if has_only_head && self.outcome == Some(CallOutcome::Success) {
             self.outcome = None;
         }
 
-        // Taking the service here, and the log below, is what disarms a second call.
+        // `take` here, and for the log below, leaves nothing to do for a second call.
         let service = self.service.take();
         let outcome = self.outcome.unwrap_or(CallOutcome::Unanswered);
         if let Some(service) = &service {
@@ -223,17 +230,19 @@ impl Report {
                 service.counters().failed(Failure::Cancelled);
             }
         }
-        if let Some(serving) = &mut self.serving
+
+        // Failures are often fast, so exclude them from the latency that is reported to callers.
+        if let Some(load_guard) = &mut self.load_guard
             && outcome == CallOutcome::Failure
         {
-            serving.fail();
+            load_guard.fail();
         }
 
         let Some((log, mut record)) = self.log.take() else {
             return;
         };
         record.trace = self.trace.take();
-        // Every other way to end sets an outcome.
+        // The outcome is unset only if the client has cancelled the request.
         if self.outcome.is_none() {
             let text = Bytes::from_static(
                 b"the client's connection or stream ended before the response did",
@@ -259,8 +268,8 @@ impl Report {
             status: Some(self.status.unwrap_or_else(|| Failure::Cancelled.status())),
             grpc_status: self.grpc_status,
             failure: reason.as_ref().map(|(kind, text)| (*kind, &**text)),
-            bytes: self.bytes,
-            bytes_out: None,
+            bytes_to_client: self.bytes,
+            bytes_from_client: None,
             complete: self.complete,
         };
         log.end(record, &ending);

@@ -28,10 +28,11 @@ pub(crate) struct ResponseBody(Box<Parts>);
 struct Parts {
     kind: Kind,
     /// A frame or an error that the next poll returns. It has been reported already.
-    held: Option<Result<Frame<Bytes>, BodyError>>,
+    buffered: Option<Result<Frame<Bytes>, BodyError>>,
     busy: Option<RequestGuard>,
-    /// Whether the instance is read only while the client reads. HTTP/2 has windows for that.
-    paced: bool,
+    /// Whether reading from the instance pauses while writes to the client are blocked. Set for
+    /// HTTP/1; HTTP/2 has flow control.
+    backpressure: bool,
     /// The outcome of a failure that the sidecar itself reports.
     outcome: Option<CallOutcome>,
     report: Option<Box<Report>>,
@@ -54,9 +55,9 @@ impl ResponseBody {
     fn new(kind: Kind) -> ResponseBody {
         ResponseBody(Box::new(Parts {
             kind,
-            held: None,
+            buffered: None,
             busy: None,
-            paced: false,
+            backpressure: false,
             outcome: None,
             report: None,
             admission: None,
@@ -108,12 +109,11 @@ impl ResponseBody {
         response.body_mut().0.report = Some(report);
     }
 
-    /// Counts the request as in flight until the body is dropped. With `paced`, nothing is read
-    /// from the instance while the client does not take what it is sent; the connection polls
-    /// the body again when it does.
-    pub(crate) fn keep(&mut self, busy: RequestGuard, paced: bool) {
+    /// Counts the request as in flight until the body is dropped. With `backpressure`, nothing is
+    /// read from the instance while writes to the client are blocked.
+    pub(crate) fn hold_request_guard(&mut self, busy: RequestGuard, backpressure: bool) {
         self.0.busy = Some(busy);
-        self.0.paced = paced;
+        self.0.backpressure = backpressure;
     }
 
     /// Lets a short chunked response leave in one write instead of two. Never waits for the
@@ -128,7 +128,7 @@ impl ResponseBody {
         let Some(Some(frame)) = self.frame().now_or_never() else {
             return;
         };
-        self.0.held = Some(frame);
+        self.0.buffered = Some(frame);
         tokio::task::yield_now().await;
     }
 }
@@ -137,18 +137,21 @@ impl http_body::Body for ResponseBody {
     type Data = Bytes;
     type Error = BodyError;
 
-    /// Returns the next frame, and tells the report about it. Fails when the instance breaks off or
-    /// stands still, and when the intentions stop allowing the request.
+    /// Passes the next frame of the response to the client, and records it for the metrics and the
+    /// access log. Fails if the instance's body breaks, times out or stays idle for too long, or if
+    /// a changed intention denies the request.
     #[inline]
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = &mut *self.0;
-        if let Some(held) = this.held.take() {
-            return Poll::Ready(Some(held));
+        // A frame from `read_ahead`, or the error that was delayed below. It is already recorded.
+        if let Some(buffered) = this.buffered.take() {
+            return Poll::Ready(Some(buffered));
         }
 
+        // `admission` resolves when the intentions no longer allow this request.
         if let Some(admission) = &mut this.admission
             && let Poll::Ready(refusal) = admission.poll_unpin(cx)
         {
@@ -158,12 +161,13 @@ impl http_body::Body for ResponseBody {
             return Poll::Ready(Some(Err(refusal.into())));
         }
 
-        // Needs no waker: the connection polls again when the client takes more bytes.
-        if this.paced && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
+        // Do not read from the instance while writes to an HTTP/1 client are blocked. No waker is
+        // needed, because hyper polls the body again when it can write.
+        if this.backpressure && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;
         }
 
-        // How an error is reported, if the frame turns out to be one.
+        // If the frame turns out to be an error, it is recorded as this kind of failure.
         let mut failure = Failure::Reset;
         let frame = match &mut this.kind {
             Kind::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
@@ -172,7 +176,7 @@ impl http_body::Body for ResponseBody {
             } => match Pin::new(&mut *body).poll_frame(cx) {
                 Poll::Ready(frame) => {
                     if let Some(idle_timeout) = idle_timeout {
-                        idle_timeout.moved();
+                        idle_timeout.restart();
                     }
                     if matches!(frame, Some(Err(_))) && is_past_deadline(body) {
                         failure = Failure::Timeout;
@@ -205,10 +209,10 @@ impl http_body::Body for ResponseBody {
         }
 
         match frame {
-            // On an error hyper discards its HTTP/1 write buffer. `Pending` makes it send the
-            // earlier bytes first.
-            Poll::Ready(Some(Err(error))) if this.paced => {
-                this.held = Some(Err(error));
+            // On a body error, hyper discards its HTTP/1 write buffer. So delay the error by one
+            // poll: `Pending` makes hyper send the earlier bytes first.
+            Poll::Ready(Some(Err(error))) if this.backpressure => {
+                this.buffered = Some(Err(error));
                 cx.waker().wake_by_ref();
                 Poll::Pending
             }
@@ -218,7 +222,7 @@ impl http_body::Body for ResponseBody {
 
     #[inline]
     fn is_end_stream(&self) -> bool {
-        if self.0.held.is_some() {
+        if self.0.buffered.is_some() {
             return false;
         }
         match &self.0.kind {

@@ -55,12 +55,13 @@ struct ConnectError {
     reason: String,
 }
 
-/// Serves one raw client connection: connects, copies until both sides have closed, and then counts
-/// and logs the outcome.
+/// Proxies one client connection as plain TCP: connects to an instance of `upstream`, copies bytes
+/// until both sides have closed, and then updates the metrics and the access log.
 pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, worker: &Worker) {
     let counters = upstream.counters();
     let record = Record::new(client.address, client.caller.clone(), Subject::Connection);
     let state = worker.connections.add(ConnectionKind::Tunnel);
+    // `flow` counts the bytes of each side, and notes which side breaks the connection.
     let flow = Flow::new(&state, counters);
 
     let relayed = relay(&mut client, worker, &upstream, &flow).await;
@@ -81,7 +82,8 @@ pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, 
     };
     let outcome = failure.map_or(CallOutcome::Success, |(failure, _)| failure.outcome());
     counters.ended(outcome);
-    // As with HTTP, this counter is for calls without any response from an instance.
+    // `ended` counts every connection. As with HTTP, `failed` counts only those for which no
+    // instance has sent anything.
     if let Some((failure, _)) = failure
         && flow.bytes(Side::Instance) == 0
     {
@@ -98,8 +100,9 @@ pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, 
         status: None,
         grpc_status: None,
         failure: failure.map(|(failure, text)| (failure.name(), text)),
-        bytes: flow.bytes(Side::Instance),
-        bytes_out: Some(flow.bytes(Side::Client)),
+        bytes_to_client: flow.bytes(Side::Instance),
+        bytes_from_client: Some(flow.bytes(Side::Client)),
+        // Only an established connection can be logged as interrupted.
         complete: relayed.is_err() || failure.is_none(),
     };
     worker.log.end(record, &ending);
@@ -203,7 +206,7 @@ async fn open(
     // The client's bytes are only read, not sent, so another instance can still take over.
     let mut client = client.lock().await;
     let mut server = Link::opened(stream, Bytes::new());
-    if client.ahead.is_empty() {
+    if client.buffered.is_empty() {
         tokio::select! {
             biased;
             read = tunnel::read_ahead(&mut server) => read?,

@@ -32,7 +32,9 @@ const STREAM_BUFFER: usize = 16 * 1024;
 
 thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].into_boxed_slice()));
 
-/// Copies in both directions until both have ended, one fails, or the sidecar closes the tunnel.
+/// Runs a tunnel between a client and `instance`: copies bytes both ways until both directions have
+/// ended, one fails, or the sidecar closes the tunnel. `flow` counts the bytes, and notes which
+/// side has failed.
 pub(crate) async fn join(
     [client, server]: [&mut Link; 2],
     worker: &Worker,
@@ -43,13 +45,16 @@ pub(crate) async fn join(
     upstream.counters().tunnels.fetch_add(1, Relaxed);
     client.keep_alive(upstream.shared.timeouts.keepalive);
     server.keep_alive(upstream.shared.timeouts.keepalive);
+    // The worker aborts a tracked tunnel if it stays idle, or if its instance has left the
+    // upstream.
     let tunnel = worker.tunnels.add(upstream, instance, flow.state());
 
     let copied = flow
-        .unless_dropped(pin!(both_ways(client, server, &tunnel, flow)))
+        .run_until_aborted(pin!(copy_both_ways(client, server, &tunnel, flow)))
         .await;
     match copied {
         Some(Ok(())) => return,
+        // The kernel has given up on a peer that acknowledges neither data nor keepalive probes.
         Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => {
             tunnel.log(CloseReason::Unreachable);
         }
@@ -59,6 +64,7 @@ pub(crate) async fn join(
                 "tunnel failed; resetting both sides"
             );
         }
+        // The sidecar has aborted the tunnel, for one of the reasons above or in a shutdown.
         None => {
             tunnel.log(tunnel.close_reason());
             // An idle tunnel gets an orderly close.
@@ -68,46 +74,51 @@ pub(crate) async fn join(
         }
     }
 
-    // A plain close would look like the end of the data.
+    // Reset both connections, because a normal close would look like the complete end of the data.
     client.reset_on_close();
     server.reset_on_close();
 }
 
-/// Copies until both directions have ended. An error in one direction ends both, because half of an
-/// exchange is useless.
-async fn both_ways(
+/// Copies the bytes of a tunnel until both directions have ended. The end of one direction is
+/// passed on as a half-close, but an error in one ends both.
+async fn copy_both_ways(
     client: &mut Link,
     server: &mut Link,
     tunnel: &Tunnel,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let client_ahead = take(&mut client.ahead);
-    let server_ahead = take(&mut server.ahead);
+    // Bytes that were read before the tunnel began, as for protocol detection, are sent first.
+    let client_buffered = take(&mut client.buffered);
+    let server_buffered = take(&mut server.buffered);
     let half_close = |()| tunnel.half_closed();
 
+    // Two plain sockets can use the thread's shared buffer, so an idle tunnel needs none of its
+    // own.
     if let (Transport::Plain(client), Transport::Plain(server)) =
         (&mut client.transport, &mut server.transport)
     {
         return tokio::try_join!(
-            one_way(Side::Client, client, client_ahead, server, flow).map_ok(half_close),
-            one_way(Side::Instance, server, server_ahead, client, flow).map_ok(half_close),
+            copy_one_way(Side::Client, client, client_buffered, server, flow).map_ok(half_close),
+            copy_one_way(Side::Instance, server, server_buffered, client, flow).map_ok(half_close),
         )
         .map(drop);
     }
 
-    // In a box, so that a plain connection keeps no room for it.
+    // TLS and HTTP/2 streams need their own buffers. This future is boxed, so that it does not
+    // enlarge the future of a plain tunnel.
     Box::pin(async move {
+        // For TLS directly over TCP, an end without `close_notify` is tolerated as a normal end.
         let client_is_tcp = client.stream().socket().is_some();
         let server_is_tcp = server.stream().socket().is_some();
         let (from_client, to_client) = tokio::io::split(client.stream());
         let (from_server, to_server) = tokio::io::split(server.stream());
-        let from_client = client_ahead.as_ref().chain(from_client);
-        let from_server = server_ahead.as_ref().chain(from_server);
+        let from_client = client_buffered.as_ref().chain(from_client);
+        let from_server = server_buffered.as_ref().chain(from_server);
 
         tokio::try_join!(
-            one_way_buffered(Side::Client, from_client, client_is_tcp, to_server, flow)
+            copy_one_way_layered(Side::Client, from_client, client_is_tcp, to_server, flow)
                 .map_ok(half_close),
-            one_way_buffered(Side::Instance, from_server, server_is_tcp, to_client, flow)
+            copy_one_way_layered(Side::Instance, from_server, server_is_tcp, to_client, flow)
                 .map_ok(half_close),
         )
         .map(drop)
@@ -115,36 +126,36 @@ async fn both_ways(
     .await
 }
 
-/// Reads the next bytes into `ahead`; none at the end of the stream, which a further read finds
-/// again.
+/// Reads the next bytes into `link.buffered`. At the end of the stream that is left empty, and a
+/// later read sees the end again.
 pub(super) async fn read_ahead(link: &mut Link) -> io::Result<()> {
     poll_fn(|cx| {
         SHARED.with_borrow_mut(|buffer| {
             let mut read = ReadBuf::new(buffer);
             Pin::new(link.stream())
                 .poll_read(cx, &mut read)
-                .map_ok(|()| link.ahead = Bytes::copy_from_slice(read.filled()))
+                .map_ok(|()| link.buffered = Bytes::copy_from_slice(read.filled()))
         })
     })
     .await
 }
 
-/// Copies what `side` sends between plain sockets, until it ends. `ahead` has the bytes that were
-/// read from it already.
-async fn one_way(
+/// Copies what `side` sends between plain sockets, until it ends. `buffered` has the bytes that
+/// were read from it already.
+async fn copy_one_way(
     side: Side,
     from: &Socket,
-    ahead: Bytes,
+    buffered: Bytes,
     to: &Socket,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
     let read_failed = |error| flow.record_error(side, error);
     let write_failed = |error| flow.record_error(side.other(), error);
 
-    if !ahead.is_empty() {
-        to.write_all(&ahead).await.map_err(write_failed)?;
-        flow.moved(side, ahead.len());
-        drop(ahead);
+    if !buffered.is_empty() {
+        to.write_all(&buffered).await.map_err(write_failed)?;
+        flow.moved(side, buffered.len());
+        drop(buffered);
     }
 
     loop {
@@ -211,7 +222,7 @@ fn try_copy(
 
 /// Copies what `side` sends, between streams that are not both plain sockets. `is_tcp` says whether
 /// `from` has a TCP connection of its own.
-async fn one_way_buffered(
+async fn copy_one_way_layered(
     side: Side,
     mut from: impl AsyncRead + Unpin,
     is_tcp: bool,

@@ -44,7 +44,7 @@ pub(crate) struct OpenListener {
 /// An open listener.
 struct Port {
     listener: Listener,
-    is_shared: bool,
+    is_held_by_systemd: bool,
     target: Arc<ListenerTarget>,
     expects_proxy_header: bool,
 }
@@ -52,8 +52,9 @@ struct Port {
 /// The targets of the open listeners, each with the token that is cancelled when it closes.
 type SharedTargets = Arc<Mutex<Vec<(Weak<ListenerTarget>, CancellationToken)>>>;
 
-/// Serves the listeners that a worker receives until the shutdown is complete. Call it on the
-/// worker's own runtime.
+/// The main loop of a worker thread: accepts connections on each listener that it receives from
+/// `listeners`, and drains them when `phase` announces the shutdown. Call it on the worker's own
+/// runtime.
 ///
 /// # Errors
 /// When a listener cannot be registered with the runtime.
@@ -64,9 +65,13 @@ pub(super) async fn run(
 ) -> io::Result<()> {
     let accepting = TaskTracker::new();
     let targets = SharedTargets::default();
+    // This task enforces the timeouts of connections. For the listeners in `targets`, it also
+    // closes pooled connections to removed instances.
     let sweeping = tokio::spawn(sweep(Arc::clone(&worker), Arc::clone(&targets)));
 
-    // A closed channel means that the server was dropped; then every phase counts as reached.
+    // In a hot restart, accept nothing until the services are known and the phase is `Serving`. The
+    // error is ignored: it means that the server was dropped, and then every phase counts as
+    // reached.
     let mut closing = phase.clone();
     let mut closing = pin!(closing.wait_for(|phase| *phase >= ShutdownPhase::Closing));
     let _ = phase
@@ -81,7 +86,7 @@ pub(super) async fn run(
             Some(listener) = listeners.recv() => listener,
         };
         let port = Port {
-            is_shared: open.bound.is_shared,
+            is_held_by_systemd: open.bound.is_shared,
             listener: Listener::open(open.bound)?,
             target: open.target,
             expects_proxy_header: open.expects_proxy_header,
@@ -98,15 +103,15 @@ pub(super) async fn run(
     accepting.close();
     accepting.wait().await;
 
-    // After a replacement the port stays open, so a client may keep its connection until its next
-    // response.
+    // Drain the open connections. After a hot restart there is no hurry, so an HTTP/1 connection
+    // stays open until its next response: its client may be sending a request right now.
     if worker.replaced.load(Relaxed) {
         worker.connections.finish_when_used();
     } else {
         worker.connections.send(ShutdownSignal::Finish);
     }
 
-    // The server sets `Aborting` when the drain time has passed.
+    // Wait for the connections to end, and abort those that outlast the drain time.
     worker.tasks.close();
     tokio::select! {
         () = worker.tasks.wait() => {}
@@ -150,7 +155,8 @@ fn close_stale_connections(targets: &SharedTargets) {
     });
 }
 
-/// Accepts the connections of one listener, until `closed` is cancelled or all listeners close.
+/// Accepts the connections of one listener, and starts a task for each. Stops when `closed` is
+/// cancelled, which closes this listener alone, or when the shutdown reaches `Closing`.
 async fn accept(
     worker: Arc<Worker>,
     port: Port,
@@ -165,7 +171,8 @@ async fn accept(
     });
 
     loop {
-        // The permit comes first, so that connections beyond the limit wait in the kernel's queue.
+        // Each connection needs one of `connections_max` permits. Take it before accepting, so that
+        // connections beyond the limit wait in the kernel's backlog.
         let permit = tokio::select! {
             biased;
             () = &mut closing => break,
@@ -192,8 +199,9 @@ async fn accept(
         }
     }
 
-    if port.is_shared || worker.replaced.load(Relaxed) {
-        // The queue remains, and another process accepts what is in it.
+    if port.is_held_by_systemd || worker.replaced.load(Relaxed) {
+        // systemd or the process that replaces this one also holds the socket. Its backlog
+        // therefore survives, and the next process accepts those connections.
         return;
     }
 

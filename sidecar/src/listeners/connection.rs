@@ -41,7 +41,9 @@ const HEADERS_MAX: u32 = 64 * 1024;
 /// The maximum number of headers of an HTTP/1 request.
 const HEADER_COUNT_MAX: usize = 1_024;
 
-/// Serves a connection until it ends.
+/// Serves one accepted client connection until it ends: as raw TCP, HTTP/1 or HTTP/2. `target` says
+/// where its listener leads: to one upstream, to the shared outbound port, or to the local
+/// application.
 ///
 /// Most connections are idle HTTP/1 connections. The futures of all other cases are boxed, to keep
 /// this one small.
@@ -52,7 +54,7 @@ pub(super) async fn serve(
     target: Arc<ListenerTarget>,
     expects_proxy_header: bool,
 ) -> io::Result<()> {
-    // Behind a load balancer, only the header has the address of the real client.
+    // Behind a load balancer, only the PROXY protocol header has the address of the real client.
     let proxy_addresses = if expects_proxy_header {
         Box::pin(proxy_protocol::read(&mut socket)).await?
     } else {
@@ -60,7 +62,9 @@ pub(super) async fn serve(
     };
     let address = proxy_addresses.map_or(address, |addresses| addresses.source.ip());
 
-    // With raw TCP the server may speak first, so the client's first bytes are not awaited.
+    // `open` performs the mutual TLS handshake if the port needs one. It returns an upstream if
+    // that is known to be raw TCP. Then skip the protocol detection, because the server may speak
+    // first.
     let (stream, tcp_upstream) = Box::pin(target.open(socket, &worker)).await?;
     let caller = stream.caller().cloned();
     if let Some(upstream) = tcp_upstream {
@@ -80,6 +84,7 @@ pub(super) async fn serve(
         return Ok(());
     };
 
+    // A client that does not speak HTTP is proxied as raw TCP, if the port allows that.
     if protocol == ClientProtocol::Other
         && let Some(upstream) = target.tcp_fallback()
     {
@@ -94,7 +99,8 @@ pub(super) async fn serve(
         return Ok(());
     }
 
-    // An HTTP/2 connection exchanges frames without any request, so only its idle time counts.
+    // Track an HTTP/2 connection anew, without the timeout for request heads: it also exchanges
+    // frames that begin no request.
     let state = match protocol {
         ClientProtocol::Http1 | ClientProtocol::Other => state,
         ClientProtocol::Http2 => worker.connections.add(ConnectionKind::Http2),
@@ -119,7 +125,7 @@ pub(super) async fn serve(
         }
     };
 
-    // hyper rejects a malformed head without calling the service, so no report exists for it.
+    // hyper rejects a malformed request head without calling `service`, so count and log it here.
     if let Err(error) = &result
         && error.is_parse()
     {

@@ -40,28 +40,33 @@ pub(super) fn start(
 
     // The report begins outside of the future, which is never polled if the client has closed
     // already.
-    let found = target.find(&request);
-    let report = Report::begin(&client, found.as_ref().ok().cloned(), || Subject::Request {
-        method: request.method().clone(),
-        target: request.uri().path_and_query().cloned(),
+    let routed = target.find(&request);
+    let report = Report::begin(&client, routed.as_ref().ok().cloned(), || {
+        Subject::Request {
+            method: request.method().clone(),
+            target: request.uri().path_and_query().cloned(),
+        }
     });
 
     // Allocating first lets the compiler build the future in place; `Box::pin` would copy its
     // kilobytes.
     Box::into_pin(Box::write(
         Box::new_uninit(),
-        respond(client, target, found, request, busy, report),
+        respond(client, target, routed, request, busy, report),
     ))
 }
 
-/// Returns the response of an instance, or the sidecar's own for a failure.
+/// Produces the response to one HTTP request: an instance's, or an error response of the sidecar.
 ///
-/// This future should stay below 7 KB: from there on it shares the allocator's pages with the read
-/// buffers of hyper, and an idle connection holds 2 KB more.
+/// `routed` is the upstream that the request is for, or why there is none. `busy` keeps the
+/// connection from counting as idle. `report` counts and logs the request when it ends.
+///
+/// Keep this future below 7 KB. A larger one shares the allocator's pages with hyper's read
+/// buffers, which makes each idle connection hold 2 KB more.
 async fn respond(
     client: Arc<Client>,
     target: Arc<ListenerTarget>,
-    found: Result<Arc<WorkerUpstream>, Box<FindError>>,
+    routed: Result<Arc<WorkerUpstream>, Box<FindError>>,
     mut request: Box<Request<RequestBody>>,
     busy: RequestGuard,
     mut report: Box<Report>,
@@ -69,15 +74,18 @@ async fn respond(
     let is_http1 = request.version() <= Version::HTTP_11;
     report.join_trace(request.headers_mut(), client.worker.trace_sample);
 
-    let mut response = match (&*target, found) {
+    let mut response = match (&*target, routed) {
         (_, Err(error)) => error.local_reply(&client, ReplyFormat::of(request.headers())),
         (ListenerTarget::Upstream(_), Ok(upstream)) => {
+            // The metadata of the instances may decide between HTTP/1.1 and HTTP/2.
             upstream.wait_for_protocol().await;
             forward_http::forward(&upstream, &client, request, &report).await
         }
         (ListenerTarget::Outbound(_), Ok(upstream)) => {
             outbound::call(&upstream, &client, request, &report).await
         }
+        // `caller` is the service in a verified client certificate, to which intentions apply.
+        // Without one, `call` decides whether plaintext is allowed.
         (ListenerTarget::Inbound(inbound), Ok(_)) => match &client.caller {
             Some(caller) => {
                 Box::pin(inbound.call_from(caller, &client, request, &mut report)).await
@@ -86,7 +94,7 @@ async fn respond(
         },
     };
 
-    // In a drain, hyper closes the connection after this header, and the client does not reuse it.
+    // During a drain, add `Connection: close`, so that the client does not reuse the connection.
     let is_last_response = is_http1 && client.worker.draining.load(Relaxed);
     if is_last_response && !response.headers().contains_key(CONNECTION) {
         let headers = response.headers_mut();
@@ -95,8 +103,10 @@ async fn respond(
 
     // The request lasts until its response body ends, so the body takes the report and the guard.
     ResponseBody::attach(&mut response, report);
-    response.body_mut().keep(busy, is_http1);
+    let backpressure = is_http1;
+    response.body_mut().hold_request_guard(busy, backpressure);
     if is_http1 {
+        // Fetch the first chunk if it has arrived, so that a short response needs only one write.
         response.body_mut().read_ahead().await;
         client.state.begin_response();
     }

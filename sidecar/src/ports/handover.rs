@@ -50,7 +50,9 @@ pub(crate) struct Successor {
 }
 
 impl Successor {
-    /// Starts the binary again, with the same arguments, and sends it the sockets.
+    /// Begins a hot restart: starts this binary again with the same arguments, and passes it the
+    /// listening `sockets`, each with the name of its port. The two processes talk over a Unix
+    /// socket pair, whose other end is the standard input of the new process.
     pub(crate) fn start<'a>(
         sockets: impl IntoIterator<Item = (String, &'a BoundSocket)>,
     ) -> io::Result<Successor> {
@@ -72,10 +74,12 @@ impl Successor {
             .env(REPLACES, std::process::id().to_string())
             .stdin(Stdio::from(theirs));
         let child = command.spawn()?;
-        // The command holds a copy of the other socket, which would hide the exit of the new
-        // process.
+        // `command` still holds `theirs`. Close that copy, or `ours` would not see the end of the
+        // stream when the new process exits.
         drop(command);
 
+        // Each message has a file descriptor, its name, and a tag that says whether systemd also
+        // holds the socket.
         for (name, socket) in sockets {
             let tag = if socket.is_shared { SHARED } else { OWN };
             let message = [&[tag], name.as_bytes()].concat();
@@ -85,7 +89,7 @@ impl Successor {
 
         Ok(Successor {
             child,
-            link: asynchronous(ours)?,
+            link: into_tokio_stream(ours)?,
             is_ready: false,
         })
     }
@@ -192,7 +196,7 @@ impl Predecessor {
     /// Tells the old process that this process accepts connections, and waits until it accepts no
     /// more. Returns the ID of the instance that it had registered, if there is one.
     pub(crate) async fn take_over(self) -> io::Result<Option<String>> {
-        let mut link = asynchronous(self.link)?;
+        let mut link = into_tokio_stream(self.link)?;
         link.write_all(&[OWN]).await?;
 
         // The response is a tag byte, followed by the ID.
@@ -205,7 +209,7 @@ impl Predecessor {
     }
 }
 
-fn asynchronous(link: OwnedFd) -> io::Result<UnixStream> {
+fn into_tokio_stream(link: OwnedFd) -> io::Result<UnixStream> {
     let link = StdUnixStream::from(link);
     link.set_nonblocking(true)?;
     UnixStream::from_std(link)

@@ -49,7 +49,7 @@ pub(crate) fn rate_limiter(
     directory: &Directory,
     service: &ServiceConfig,
 ) -> Result<Option<RateLimiter>, callboard::Error> {
-    let Some(client) = directory.client(None)? else {
+    let Some(client) = directory.local_client()? else {
         return Ok(None);
     };
     let limiter = client.rate_limiter(&callboard::Service::new(&service.name))?;
@@ -87,7 +87,9 @@ impl Inbound {
         self.mesh.is_none().then(|| Arc::clone(&self.application))
     }
 
-    /// Verifies a caller, if callers need a certificate. A refused caller is disconnected.
+    /// Admits a new connection to the inbound port. In the mesh, this performs the mutual TLS
+    /// handshake, unless the caller may use plaintext. An error means that the connection is
+    /// closed.
     pub(crate) async fn admit(&self, socket: Socket, worker: &Worker) -> io::Result<ClientStream> {
         let Some((mesh, plaintext)) = &self.mesh else {
             return Ok(ClientStream::Plain(socket));
@@ -98,15 +100,21 @@ impl Inbound {
         };
 
         let is_http = !self.application.shared.is_tcp();
+        // Admit a caller without a certificate if it does not begin a TLS handshake, and the
+        // service is in permissive mode or exposes HTTP paths. `call` then checks each plaintext
+        // request.
         if plaintext.accepts(&socket, is_http).await? {
-            // Plaintext HTTP is counted per request, in `call`.
+            // The counter shows what strict mode would refuse. For HTTP, `call` counts each
+            // request.
             if !is_http {
                 worker.counters.plaintext.fetch_add(1, Relaxed);
             }
             return Ok(ClientStream::Plain(Socket::Tcp(socket)));
         }
 
-        // The intentions decide about each HTTP request later, and about a TCP connection here.
+        // `authenticate` only verifies the certificate, because the intentions are applied to each
+        // HTTP request later. Raw TCP has no requests, so `accept_with_alpn` also applies the
+        // intentions to the connection. It offers no ALPN protocol.
         let accepted = if is_http {
             mesh.authenticate(socket).await
         } else {
@@ -170,7 +178,11 @@ impl Inbound {
         )
     }
 
-    /// Forwards one request to the application, unless the mesh, a shutdown or a limit refuses it.
+    /// Forwards one inbound request to the local application, and reports the application's load in
+    /// the response. Refuses the request if it needs a certificate, if the application is shutting
+    /// down, or if a rate or concurrency limit is reached.
+    ///
+    /// For a caller with a certificate, `call_from` has already applied the intentions.
     pub(crate) async fn call(
         &self,
         client: &Client,
@@ -200,21 +212,24 @@ impl Inbound {
             return self.refuse_rate_limited(ReplyFormat::of(request.headers()));
         }
 
-        // A caller can state a bound on concurrent requests that is lower than this port's limit.
+        // In the header `callboard-bound`, a caller can state a lower concurrency limit than this
+        // port's. The guard counts the request as in flight, and `report` holds it until the
+        // response ends.
         let bound = request
             .headers()
             .get(BOUND_HEADER)
             .and_then(load::read_bound);
         let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
-        let Some(serving) = self.reporter.begin_within(max) else {
+        let Some(load_guard) = self.reporter.begin_within(max) else {
             return self.refuse_overloaded(bound, max, ReplyFormat::of(request.headers()));
         };
-        report.serve(serving);
+        report.hold_load_guard(load_guard);
 
         let mut response = forward_http::forward(&self.application, client, request, report).await;
 
         let load = self.reporter.load();
-        // This request will have ended when the caller reads the header.
+        // Leave this request out of the reported count: it will have ended by the time that the
+        // caller uses the report.
         let load = Load {
             in_flight: load.in_flight.saturating_sub(1),
             ..load

@@ -143,17 +143,19 @@ pub(crate) async fn call(
     forward_http::forward(upstream, client, request, report).await
 }
 
-/// Opens a tunnel to an instance. It connects before it responds, so that the client learns of a
-/// failure.
+/// Handles a `CONNECT` request on the shared outbound port: opens a tunnel to an instance of
+/// `upstream`. It connects before it responds, so that a failure reaches the client as an error
+/// response.
 async fn connect(
     upstream: Arc<WorkerUpstream>,
     client: &Client,
     mut request: Box<Request<RequestBody>>,
     report: &Report,
 ) -> Response<ResponseBody> {
-    let pick = upstream.shared.pick_for(client.address);
+    let pick_request = upstream.shared.pick_for(client.address);
     let connector = &upstream.shared.connector;
-    let connecting = connector.connect_with(&pick, Some(client.address), |stream, _| {
+    // The closure could run a handshake on each new connection. A tunnel needs none.
+    let connecting = connector.connect_with(&pick_request, Some(client.address), |stream, _| {
         std::future::ready(Ok(Link::opened(stream, Bytes::new())))
     });
     let (mut server, mut picked) = match connecting.await {
@@ -164,6 +166,7 @@ async fn connect(
             return failure.local_reply(ReplyFormat::of(request.headers()), error);
         }
     };
+    // `picked` counts the tunnel as in flight at its instance. Its latency is the time to connect.
     picked.answered();
     report.record_attempt(picked.member());
 
@@ -194,6 +197,7 @@ async fn connect(
             instance.endpoint(),
             &flow
         ));
+        // This runs the tunnel, and tells the balancer whether the instance has served it well.
         flow.watch(&mut picked, copying).await;
     });
 

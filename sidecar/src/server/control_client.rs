@@ -8,11 +8,13 @@ use crate::config::{Config, EjectionConfig};
 /// An outlier is ejected this many times as long as an instance with failures in a row.
 const OUTLIER_PAUSE_FACTOR: u32 = 5;
 
-/// Returns the builder of the clients for all datacenters.
+/// Converts the sidecar's settings to a builder for the SDK's client of the control nodes. The
+/// sidecar clones it to build one client for each datacenter that it calls.
 pub(super) fn client_builder(config: &Config) -> ClientBuilder {
     let control = &config.control;
     let mut builder = ClientBuilder::default()
-        // The main runtime carries the watches; requests have threads of their own.
+        // The watches need no thread of their own: they run on the main runtime, and requests run
+        // on the worker threads.
         .watch_thread(false)
         .servers(control.servers.iter())
         .ejection(ejection(&config.ejection));
@@ -23,10 +25,12 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
         builder = builder.token_file(path);
     }
     if let Some(service) = &config.service {
+        // The name of this caller in the traffic summaries that are sent to the control nodes.
         builder = builder.caller(&service.name);
     }
 
-    // Consul's environment variables supply the token and TLS, unless the settings do.
+    // Take the token and the TLS options from Consul's environment variables, unless they are set
+    // above.
     builder = builder.or_env();
 
     if let Some((method, file)) = &control.login {
@@ -41,6 +45,7 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(service) = &config.service
         && let Some(node) = &service.node
     {
+        // The application is registered on this node, which needs an address.
         let address = service.node_address.as_ref().or(service.address.as_ref());
         builder = builder.node(node, address.map_or("127.0.0.1", String::as_str));
     }

@@ -57,8 +57,11 @@ pub(super) fn open_outbound(
     distribute(bound, targets, expects_proxy_header, workers);
 }
 
-/// Serves the port in front of the local application, which is bound to `address`, and responds to
-/// load probes. Returns none if the settings have no such port.
+/// Starts to serve the inbound port, through which callers reach the local application, and a UDP
+/// port on which they can probe its load. Returns `None` if no inbound port is configured.
+///
+/// `bound` has the port's listening sockets, which are bound to `address`; they are sent to the
+/// `workers`. `mesh` is the sidecar's identity for mutual TLS, if it has one.
 pub(super) async fn open_inbound(
     config: &Config,
     address: Option<SocketAddr>,
@@ -72,12 +75,14 @@ pub(super) async fn open_inbound(
         return Ok(None);
     };
 
-    // The sidecar may have an identity for its own calls only.
+    // The sidecar may have its identity only for outgoing calls. Callers need a certificate only if
+    // `inbound.mesh` is set.
     let mesh = mesh.filter(|_| inbound.mesh);
-    let client = directory.client(None).map_err(Error::Client)?;
+    let client = directory.local_client().map_err(Error::Client)?;
     let mesh = if let (Some(mesh), Some(client)) = (mesh, client) {
-        // Every request would be refused while the intentions are unknown.
+        // Wait for the intentions, because mutual TLS callers are refused while they are unknown.
         mesh.intentions().await.map_err(Error::Mesh)?;
+        // The exceptions for callers without a certificate: permissive mode and exposed paths.
         let plaintext = Plaintext::new(client.declarations(), &service.name, &inbound.expose).await;
         Some((mesh, plaintext))
     } else {
@@ -88,10 +93,10 @@ pub(super) async fn open_inbound(
     // The load and the rate limits are those of the application, so all workers share them.
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
-    let parts = directory
+    let per_worker = directory
         .open_application(service, inbound)
         .map_err(Error::Client)?;
-    let targets = parts.into_iter().map(|application| {
+    let targets = per_worker.into_iter().map(|application| {
         ListenerTarget::Inbound(Inbound::new(
             application,
             reporter.clone(),

@@ -56,7 +56,9 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Handles reloads and requests for a replacement, until the sidecar has to stop.
+    /// The main loop of a running sidecar: handles reloads and hot restarts. Returns when the
+    /// sidecar has to stop: on the shutdown signal, on `POST /drain`, or when a successor (the new
+    /// process of a hot restart) is ready to take over.
     ///
     /// # Errors
     /// When it has to stop because a worker is lost or the registration is refused.
@@ -65,7 +67,9 @@ impl Running {
             tokio::select! {
                 () = &mut lifecycle.shutdown => return Ok(()),
                 () = self.hooks.requested() => {
-                    self.await_signal_during_drain(lifecycle);
+                    // A pod's `preStop` hook starts the drain before SIGTERM. Make the drain wait
+                    // for that signal, which means that the application has ended.
+                    self.defer_shutdown_signal(lifecycle);
                     return Ok(());
                 }
 
@@ -74,15 +78,17 @@ impl Running {
                     Some(Err(error)) => Err(error),
                     Some(Ok(())) | None => Err(Error::WorkerLost),
                 },
-                error = self.registration.until_refused() => return Err(error),
+                error = self.registration.monitor_until_refused() => return Err(error),
 
                 Some(new) = lifecycle.reloads.recv() => {
+                    // A reload also reopens the access log, for log rotation.
                     self.log.reopen();
                     self.reload(new);
                     *self.settings_json.write() = self.config.to_json();
                 }
 
-                // This process serves on until a successor is ready, and also if that fails.
+                // This process keeps serving while its successor starts, and continues if that
+                // fails.
                 Some(()) = lifecycle.replacements.recv(), if self.successor.is_none() => {
                     self.start_successor();
                 }
@@ -99,7 +105,7 @@ impl Running {
 
     /// The hook of a pod begins the drain before SIGTERM. The signal then marks the end of the
     /// application, for which the drain waits while the upstreams are still open.
-    fn await_signal_during_drain(&self, lifecycle: &mut Lifecycle) {
+    fn defer_shutdown_signal(&self, lifecycle: &mut Lifecycle) {
         let end_application = lifecycle.before_close.take();
         let signal = mem::replace(&mut lifecycle.shutdown, Box::pin(pending()));
         let stopped = self.hooks.clone().until_stopped(end_application, signal);
@@ -118,26 +124,29 @@ impl Running {
         }
     }
 
-    /// Applies all new settings that need no restart, or none of them.
+    /// Applies reloaded settings to the running sidecar. Only the upstreams and most timeouts can
+    /// change; other changes are logged as needing a restart. The change is atomic: after an error,
+    /// all old settings stay in effect.
     fn reload(&mut self, new: Config) {
         let needs_restart = self.config.needs_restart(&new);
 
-        // The workers and the clients of the control nodes took these three at their start.
+        // These three timeouts are read only at startup, so keep their old values.
         let timeouts = Timeouts {
             request_header: self.config.timeouts.request_header,
             idle: self.config.timeouts.idle,
             discover: self.config.timeouts.discover,
             ..new.timeouts
         };
-        let next = Config {
+        let merged = Config {
             upstreams: new.upstreams,
             timeouts,
             ..self.config.clone()
         };
 
-        // The new upstreams must also agree with the settings that stay until a restart.
+        // `new` was valid by itself, but `merged` mixes it with old settings, so validate it again.
+        // Then open and close the ports of the upstreams to match it.
         let applied =
-            check(&next).and_then(|()| self.upstream_ports.reload(&next.upstreams, timeouts));
+            check(&merged).and_then(|()| self.upstream_ports.reload(&merged.upstreams, timeouts));
         if let Err(error) = applied {
             let cause = std::error::Error::source(&error).map(tracing::field::display);
             tracing::error!(
@@ -156,15 +165,19 @@ impl Running {
                 "new settings applied, except those that need a restart"
             );
         }
-        self.config = next;
+        self.config = merged;
     }
 
-    /// Drains, or leaves the ports to a successor that is ready. Then ends the background tasks.
+    /// Stops the sidecar gracefully. In a hot restart, it leaves the ports and the registration to
+    /// the new process, the successor. Otherwise it drains and deregisters the application. Then it
+    /// ends the background tasks.
     pub(super) async fn stop(mut self, lifecycle: Lifecycle) {
+        // From here on, HTTP/1 responses ask their clients to close the connection.
         for worker in &self.workers {
             worker.draining.store(true, Relaxed);
         }
-        // Without these handles, the ports close when the workers close theirs.
+        // Drop the duplicates of the listening sockets that were kept for a hot restart. They would
+        // keep the ports open after the workers have closed their listeners.
         self.fixed_sockets.clear();
         self.upstream_ports.release_sockets();
 
@@ -193,7 +206,7 @@ impl Running {
                 .await;
         }
 
-        // The last requests have ended, so no further span follows.
+        // The last requests have ended, so send their remaining spans to the trace collector.
         if let Some(spans) = &self.log.spans {
             spans.flush().await;
         }

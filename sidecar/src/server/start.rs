@@ -91,8 +91,11 @@ impl Server {
         Server::bind_inheriting(config, source, Inherited::default()).await
     }
 
-    /// Takes the sockets that another process has bound, and binds the other ports. Without a
-    /// `source`, the settings name the control nodes.
+    /// Binds the ports of a sidecar, without serving them yet. A port reuses its sockets from
+    /// `inherited` if there are any: those of systemd, or of the old process in a hot restart.
+    ///
+    /// `source` is where the catalog comes from. With `None`, it comes from the control nodes in
+    /// `config`.
     ///
     /// # Errors
     /// The same as for [`Server::bind`].
@@ -105,6 +108,7 @@ impl Server {
             .into()
             .unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
 
+        // `bind` returns the actual address, and the listening sockets for the worker threads.
         let mut outbound = Vec::new();
         let mut outbound_address = None;
         if let Some(shared) = &config.outbound {
@@ -133,6 +137,7 @@ impl Server {
         // The admin port is served by the main thread alone, so it needs one socket.
         let (admin_address, admin) = bind(ADMIN, &config.admin.into(), 1, &mut inherited)?;
 
+        // Keep the link to the old process, and close inherited sockets that no port has taken.
         let predecessor = inherited.predecessor.take();
         inherited.close_rest();
 
@@ -202,20 +207,25 @@ impl Server {
         outcome
     }
 
-    /// Starts the workers, the ports, the registration and the admin port, in this order. Returns
-    /// none if the shutdown comes while this process is still taking over from another one.
+    /// Starts the workers, the ports, the registration and the admin port, in this order.
+    ///
+    /// In a hot restart, `self.predecessor` is the old process, which this one takes over from.
+    /// Returns `None` if the shutdown signal arrives during that takeover.
     async fn start(self, lifecycle: &mut Lifecycle) -> Result<Option<Running>, Error> {
         let config = self.config;
         let addresses = self.addresses;
+        // The directory holds the upstreams, and the clients of the control nodes.
         let directory = Arc::new(new_directory(&config, self.source));
         let mesh = join_mesh(&config, &directory).await?;
         let log = Arc::new(AccessLog::start(&config.access_log, service_name(&config))?);
 
-        // A process that replaces another one accepts connections once it knows its services.
+        // In a hot restart, the workers accept nothing until `take_over` has discovered the
+        // upstreams and sets `Serving`. The old process serves meanwhile.
         let (phase, _) = watch::channel(match self.predecessor {
             Some(_) => ShutdownPhase::Starting,
             None => ShutdownPhase::Serving,
         });
+        // Keep duplicates of these sockets, to pass them on in a later hot restart.
         let fixed_sockets = clone_sockets(&[
             (ADMIN, &self.admin),
             (OUTBOUND, &self.outbound),
@@ -237,7 +247,8 @@ impl Server {
             Ports::new(Arc::clone(&directory), pool.listeners, config.timeouts);
         upstream_ports.start(&config.upstreams, self.upstreams)?;
 
-        // The registration must wait until the replaced process has given it up.
+        // Register only after the old process has given up its registration, which this one
+        // continues.
         let inherited = match self.predecessor {
             None => None,
             Some(predecessor) => tokio::select! {
@@ -245,7 +256,8 @@ impl Server {
                 () = &mut lifecycle.shutdown => return Ok(None),
             },
         };
-        let client = directory.client(None).map_err(Error::Client)?;
+        let client = directory.local_client().map_err(Error::Client)?;
+        // The admin port streams user events to the application, until this token is cancelled.
         let end_events = CancellationToken::new();
         let events = Events::new(client.clone(), end_events.clone());
         let inbound_ports = inbound.as_ref().map(OpenInbound::ports);

@@ -30,7 +30,7 @@ const ABORT_MAX: Duration = Duration::from_secs(5);
 /// How often the requests in flight at the application are counted.
 const POLL: Duration = Duration::from_millis(20);
 /// One part in this many of the drain time is reserved for the shutdown of the application.
-const APPLICATION_SHARE: u32 = 6;
+const APPLICATION_SHARE_DIVISOR: u32 = 6;
 
 /// The workers to end.
 pub(crate) struct Stop<'a> {
@@ -61,14 +61,19 @@ impl Stop<'_> {
             .await;
     }
 
-    /// Ends the inbound port, then the application, then the other ports. The three steps share the
-    /// drain time.
+    /// Shuts down in the order that loses no request: drains the inbound port, stops the
+    /// application, and then drains the outbound ports. The three steps share one timeout,
+    /// `self.drain`.
+    ///
+    /// `end_application` resolves when the application has ended. It is `None` if the sidecar does
+    /// not wait for the application.
     async fn close_ports(&mut self, end_application: Option<impl Future<Output = ()>>) {
         let deadline = Instant::now() + self.drain;
 
-        // A stream that never ends must leave the application some time for its own shutdown.
+        // Reserve a part of the time for the application's own shutdown. Otherwise an endless
+        // inbound stream would use all of it.
         let inbound_deadline = match end_application {
-            Some(_) => deadline - self.drain / APPLICATION_SHARE,
+            Some(_) => deadline - self.drain / APPLICATION_SHARE_DIVISOR,
             None => deadline,
         };
         let inbound_finished = timeout_at(inbound_deadline, self.finish_inbound()).await;
@@ -81,7 +86,8 @@ impl Stop<'_> {
             self.refuse_inbound();
         }
 
-        // The application may call its upstreams until it has ended.
+        // The outbound ports are still open here, because the application may call its upstreams
+        // while it shuts down.
         if let Some(end_application) = end_application {
             let application_ended = timeout_at(deadline, end_application).await;
             if application_ended.is_err() {
@@ -93,7 +99,8 @@ impl Stop<'_> {
         }
 
         self.phase.send_replace(ShutdownPhase::Closing);
-        self.finish(deadline).await;
+        // The workers now close their listeners. Requests that outlast the deadline are aborted.
+        self.wait_for_workers(deadline).await;
     }
 
     /// Closes the inbound port, and waits for its requests. Open connections are served until none
@@ -124,9 +131,11 @@ impl Stop<'_> {
         }
     }
 
-    /// Leaves new connections to another process. The open ones end when their clients close them
-    /// or have a response, or by the time limits of a shutdown once `handover` has passed or
-    /// this process is told to stop.
+    /// The old process's part of a hot restart: stops accepting, passes the registration to
+    /// `successor`, the new process, and keeps serving the open connections.
+    ///
+    /// Each of them ends when its client closes it, or after its next response. When `handover` has
+    /// passed or `shutdown` resolves, the remaining ones are drained as in a normal shutdown.
     pub(crate) async fn hand_over(
         &mut self,
         successor: Successor,
@@ -139,8 +148,11 @@ impl Stop<'_> {
         }
         self.phase.send_replace(ShutdownPhase::Closing);
 
-        // The successor registers the instance only after this process has given it up.
-        let instance = registration.hand_over().await;
+        // Give up the registration without deregistering. `release` below sends the instance's ID
+        // to the successor, which only then registers it.
+        let instance_id = registration.hand_over().await;
+        // Tell systemd the new main process, or it would take this one's exit for the service's
+        // end.
         if let Some(pid) = successor.pid()
             && let Err(error) = sd_notify::notify(&[NotifyState::MainPid(pid)])
         {
@@ -150,12 +162,12 @@ impl Stop<'_> {
             pid = successor.pid(),
             "replaced by a new process; ending with the last connection"
         );
-        if let Err(error) = successor.release(&instance).await {
+        if let Err(error) = successor.release(&instance_id).await {
             tracing::error!(%error, "the new process has ended");
         }
 
         tokio::select! {
-            () = ended(&mut self.running) => return,
+            () = all_workers_ended(&mut self.running) => return,
             () = shutdown => {}
             () = tokio::time::sleep(handover) => {
                 tracing::warn!(
@@ -168,19 +180,19 @@ impl Stop<'_> {
         for worker in self.workers {
             worker.connections.send(ShutdownSignal::Finish);
         }
-        self.finish(Instant::now() + self.drain).await;
+        self.wait_for_workers(Instant::now() + self.drain).await;
     }
 
     /// Waits for the requests in flight, and aborts those that take too long.
-    async fn finish(&mut self, deadline: Instant) {
-        let drained = timeout_at(deadline, ended(&mut self.running)).await;
+    async fn wait_for_workers(&mut self, deadline: Instant) {
+        let drained = timeout_at(deadline, all_workers_ended(&mut self.running)).await;
         if drained.is_ok() {
             return;
         }
 
         tracing::warn!(after = ?self.drain, "drain time exceeded; aborting requests in flight");
         self.phase.send_replace(ShutdownPhase::Aborting);
-        let aborted = tokio::time::timeout(ABORT_MAX, ended(&mut self.running)).await;
+        let aborted = tokio::time::timeout(ABORT_MAX, all_workers_ended(&mut self.running)).await;
         if aborted.is_err() {
             tracing::error!("a worker thread did not stop; exiting without it");
         }
@@ -188,6 +200,6 @@ impl Stop<'_> {
 }
 
 /// Resolves when every worker thread has ended.
-async fn ended(running: &mut RunningWorkers) {
+async fn all_workers_ended(running: &mut RunningWorkers) {
     while running.next().await.is_some() {}
 }

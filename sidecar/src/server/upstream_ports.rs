@@ -17,7 +17,7 @@ use crate::ports::bind::bind;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::BoundSocket;
 use crate::routing::listener_target::ListenerTarget;
-use crate::upstreams::directory::{Directory, Parts};
+use crate::upstreams::directory::{Directory, PerWorker};
 use crate::upstreams::upstream::WorkerUpstream;
 
 /// The instances of a service are still unknown after the time that a first request would wait.
@@ -172,7 +172,7 @@ impl Ports {
         port: Option<&Port>,
         config: &UpstreamConfig,
         timeouts: Timeouts,
-    ) -> Result<Parts, Error> {
+    ) -> Result<PerWorker, Error> {
         if let Some(port) = port
             && port.config == *config
             && timeouts == self.timeouts

@@ -54,8 +54,8 @@ struct Line {
     status: u16,
     grpc_status: Option<u16>,
     failure: Option<(&'static str, String)>,
-    bytes: u64,
-    bytes_out: Option<u64>,
+    bytes_to_client: u64,
+    bytes_from_client: Option<u64>,
     complete: bool,
 }
 
@@ -147,8 +147,8 @@ impl AccessLog {
             failure: ending
                 .failure
                 .map(|(kind, text)| (kind, text.trim_end().to_owned())),
-            bytes: ending.bytes,
-            bytes_out: ending.bytes_out,
+            bytes_to_client: ending.bytes_to_client,
+            bytes_from_client: ending.bytes_from_client,
             complete: ending.complete,
         };
 
@@ -260,13 +260,23 @@ impl Line {
         parent.split('-').nth(1)
     }
 
-    /// Formats the line as text: the request, and then `key=value` for each field that applies.
+    /// Formats one line of the access log as text: time, method, target and status, and then
+    /// `key=value` for each field that applies.
+    ///
+    /// `bytes` counts what the client has received, without a response head. `bytes_out` counts
+    /// what the client has sent, and exists only for a raw TCP connection. `cut_off` marks a
+    /// response or a connection that was interrupted before its end.
     fn text(&self) -> String {
         let time = humantime::format_rfc3339_millis(self.time);
         let method = self.record.method();
         let target = self.target();
+        // Writing to a `String` cannot fail, so the results of `write!` are ignored.
         let mut text = format!("{time} {method} {target:?} {}", self.status);
-        _ = write!(text, " took={:.1?} bytes={}", self.took, self.bytes);
+        _ = write!(
+            text,
+            " took={:.1?} bytes={}",
+            self.took, self.bytes_to_client
+        );
         _ = write!(
             text,
             " client={} service={}",
@@ -289,7 +299,7 @@ impl Line {
         if let Some((kind, reason)) = &self.failure {
             _ = write!(text, " error={kind} reason={reason:?}");
         }
-        if let Some(bytes) = self.bytes_out {
+        if let Some(bytes) = self.bytes_from_client {
             _ = write!(text, " bytes_out={bytes}");
         }
         if let Some(status) = self.grpc_status {
@@ -299,7 +309,11 @@ impl Line {
         text
     }
 
-    /// Formats the line as a JSON object. Fields that do not apply are left out.
+    /// Formats one line of the access log as a JSON object. Fields that do not apply are left out.
+    ///
+    /// `client` is an IP address, and `caller` is the service in the client's certificate. `bytes`
+    /// counts what the client has received, and `bytes_out` what it has sent on a raw TCP
+    /// connection. `cut_off` marks a response or a connection that was interrupted before its end.
     fn json(&self) -> String {
         let mut line = json!({
             "time": humantime::format_rfc3339_millis(self.time).to_string(),
@@ -310,7 +324,7 @@ impl Line {
             "status": self.status,
             "outcome": self.outcome.name(),
             "took_ms": self.took.as_secs_f64() * 1e3,
-            "bytes": self.bytes,
+            "bytes": self.bytes_to_client,
             "cut_off": !self.complete,
         });
 
@@ -329,7 +343,7 @@ impl Line {
             line["error"] = json!(kind);
             line["reason"] = json!(reason);
         }
-        if let Some(bytes) = self.bytes_out {
+        if let Some(bytes) = self.bytes_from_client {
             line["bytes_out"] = json!(bytes);
         }
         if let Some(status) = self.grpc_status {

@@ -69,17 +69,18 @@ enum Attempt {
     },
 }
 
-/// Sends a batch with a number of spans. Once `ending` is cancelled, the next attempt is the last.
+/// Sends a batch that has `spans` spans, with retries. Once `shutdown` is cancelled, the next
+/// attempt is the last.
 pub(super) async fn deliver(
     collector: &Collector,
     batch: Bytes,
     spans: u64,
-    ending: &CancellationToken,
+    shutdown: &CancellationToken,
 ) -> Result<(), Lost> {
     let begun = Instant::now();
     let mut failures = 0;
     loop {
-        let is_last = ending.is_cancelled();
+        let is_last = shutdown.is_cancelled();
         let (reason, retry_after) = match attempt(collector, batch.clone(), spans).await {
             Attempt::Final(result) => return result,
             Attempt::Retryable {
@@ -102,12 +103,14 @@ pub(super) async fn deliver(
             ?wait,
             "could not send spans; retrying"
         );
-        ending.run_until_cancelled(sleep(wait)).await;
+        shutdown.run_until_cancelled(sleep(wait)).await;
     }
 }
 
-/// Sends a batch once, and decides whether OTLP allows a retry.
-async fn attempt(collector: &Collector, batch: Bytes, spans: u64) -> Attempt {
+/// Sends a batch of spans to the OpenTelemetry collector once, and classifies the result as final
+/// or retryable, as OTLP specifies. `span_count` is the number of spans in `batch`, for the report
+/// of how many are lost.
+async fn attempt(collector: &Collector, batch: Bytes, span_count: u64) -> Attempt {
     let response = match timeout(SEND_MAX, send(collector, batch)).await {
         Ok(sent) => sent,
         Err(_elapsed) => Err(anyhow::anyhow!("no response within {SEND_MAX:?}")),
@@ -125,10 +128,11 @@ async fn attempt(collector: &Collector, batch: Bytes, spans: u64) -> Attempt {
     // A successful response can still reject some of the spans.
     let status = response.status();
     if status.is_success() {
-        return Attempt::Final(rejected(response.body(), spans).map_or(Ok(()), Err));
+        return Attempt::Final(rejected_spans(response.body(), span_count).map_or(Ok(()), Err));
     }
 
     let mut reason = format!("status {status}");
+    // OTLP allows a retry only after these statuses.
     if matches!(status.as_u16(), 429 | 502..=504) {
         let retry_after = retry_after(response.headers());
         return Attempt::Retryable {
@@ -139,7 +143,10 @@ async fn attempt(collector: &Collector, batch: Bytes, spans: u64) -> Attempt {
     if status == StatusCode::NOT_FOUND {
         reason.push_str(": is it the port for OTLP over HTTP, usually 4318?");
     }
-    Attempt::Final(Err(Lost { spans, reason }))
+    Attempt::Final(Err(Lost {
+        spans: span_count,
+        reason,
+    }))
 }
 
 /// Posts a batch to the collector, and returns its response.
@@ -173,7 +180,7 @@ async fn send(collector: &Collector, batch: Bytes) -> anyhow::Result<Response<By
 }
 
 /// Returns the spans that a partial success rejects, if any. They are never retried.
-fn rejected(body: &[u8], sent: u64) -> Option<Lost> {
+fn rejected_spans(body: &[u8], sent: u64) -> Option<Lost> {
     let response: Value = serde_json::from_slice(body).ok()?;
     let partial = &response["partialSuccess"];
 

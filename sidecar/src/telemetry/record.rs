@@ -82,9 +82,9 @@ pub(crate) struct Ending<'a> {
     /// The kind of failure and its text, if a sidecar ended the call.
     pub(crate) failure: Option<(&'static str, &'a str)>,
     /// Bytes to the client, without the head of a response.
-    pub(crate) bytes: u64,
+    pub(crate) bytes_to_client: u64,
     /// Bytes from the client of a raw connection.
-    pub(crate) bytes_out: Option<u64>,
+    pub(crate) bytes_from_client: Option<u64>,
     /// Whether the response was sent to its end.
     pub(crate) complete: bool,
 }

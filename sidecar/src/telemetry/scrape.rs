@@ -63,7 +63,8 @@ impl Scrape {
         Ok(text)
     }
 
-    /// Encodes the metrics of the whole process.
+    /// Writes the Prometheus metrics that concern the whole sidecar, not one service, to the
+    /// `/metrics` page. `family` begins a metric, and `single` gives it one value without labels.
     fn process(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         self.family(page, "callboard_build_info", "Version of the sidecar.")?
             .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1_u64)?;
@@ -171,7 +172,9 @@ impl Scrape {
             .of_calls(|calls| calls.refused_by_budget)
     }
 
-    /// Encodes the endpoints and the tunnels of each service.
+    /// Writes the Prometheus metrics about the endpoints and the tunnels of each upstream service
+    /// to the `/metrics` page. `family` begins a metric. `by_service` gives it one value for each
+    /// service, and `by_service_and` splits that value by a second label.
     fn services(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Ejections of endpoints by this process.";
         self.family(page, "callboard_client_ejections_total", help)?

@@ -38,7 +38,7 @@ pub(crate) struct Spans {
 struct Shared {
     dropped: AtomicU64,
     /// Cancelled in a shutdown, which does not wait for a collector to recover.
-    ending: CancellationToken,
+    shutdown: CancellationToken,
 }
 
 enum Message {
@@ -61,7 +61,7 @@ impl Spans {
 
     /// Ends a span. Never waits.
     pub(crate) fn end(&self, span: &Span, record: &Record, ending: &Ending<'_>) {
-        let message = Message::Span(describe(span, record, ending));
+        let message = Message::Span(to_otlp_json(span, record, ending));
         if self.sender.try_send(message).is_err() {
             self.shared.dropped.fetch_add(1, Relaxed);
         }
@@ -74,7 +74,7 @@ impl Spans {
 
     /// Sends the last spans, in a shutdown.
     pub(crate) async fn flush(&self) {
-        self.shared.ending.cancel();
+        self.shared.shutdown.cancel();
         let (ack, acknowledged) = oneshot::channel();
         let flushing = async {
             if self.sender.send(Message::Flush(ack)).await.is_ok() {
@@ -88,7 +88,9 @@ impl Spans {
     }
 }
 
-/// Sends the queued spans in batches, until [`Spans`] is dropped.
+/// The background task that exports the queued spans to the OpenTelemetry collector in batches,
+/// until [`Spans`] is dropped. `resource` is the OTLP resource, which names this service. A batch
+/// that cannot be delivered is counted as dropped.
 async fn send_all(
     mut receiver: mpsc::Receiver<Message>,
     collector: Collector,
@@ -103,7 +105,8 @@ async fn send_all(
             let count = spans.len() as u64;
             let scope = json!({"scope": {"name": "callboard-sidecar"}, "spans": spans});
             let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [scope]}]});
-            let sent = deliver(&collector, body.to_string().into(), count, &shared.ending).await;
+            // `deliver` retries with backoff, but gives up early once the sidecar is shutting down.
+            let sent = deliver(&collector, body.to_string().into(), count, &shared.shutdown).await;
 
             // Only the first of several failures in a row is logged.
             if let Err(Lost { spans, reason }) = &sent {
@@ -121,7 +124,7 @@ async fn send_all(
         }
 
         if let Some(ack) = flush_ack {
-            // The caller may have stopped waiting.
+            // Tell `flush` that its spans are handled. That fails only if it has stopped waiting.
             let _ = ack.send(());
         }
     }
@@ -160,13 +163,15 @@ async fn collect_batch(first: Message, receiver: &mut mpsc::Receiver<Message>) -
     }
 }
 
-/// Describes a span as OTLP does.
-fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
+/// Encodes the span of a finished request as OTLP JSON. `span` has its ids, `record` has what was
+/// known when the request arrived, and `ending` has its result.
+fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     // The record has only a monotonic start, so the wall time is counted back from the end.
     let end = SystemTime::now();
     let start = end.checked_sub(record.begun.elapsed()).unwrap_or(end);
 
-    // At the inbound port, the sidecar stands for the server.
+    // On the inbound port the sidecar acts for the called application, so its span is a server
+    // span. The service label of such a request begins with `INBOUND_PREFIX`.
     let is_server = ending.service.starts_with(INBOUND_PREFIX);
     let kind = if is_server {
         SPAN_KIND_SERVER
@@ -195,7 +200,9 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     described
 }
 
-/// Returns the attributes of a span, with the names of OpenTelemetry's conventions for HTTP.
+/// Returns the attributes of a request's span, named by OpenTelemetry's conventions for HTTP.
+/// `record` describes the request, and `ending` its result. `is_server` is true for a request to
+/// the inbound port; only client spans get `url.full`.
 fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Value> {
     // Without the query, which may contain secrets.
     let path = record.target().map_or("", |target| target.path());
@@ -222,7 +229,8 @@ fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Valu
     }
 
     if !is_server {
-        // The path of a Unix socket cannot be the authority of a URL.
+        // An address with a `/` is the path of a Unix socket, which cannot be the authority of a
+        // URL. Use the service name then, and also if no instance was tried.
         let authority = match ending.instance {
             Some((_, address)) if !address.contains('/') => address,
             _ => ending.service,
@@ -291,11 +299,11 @@ mod tests {
             status: Some(StatusCode::BAD_GATEWAY),
             grpc_status: None,
             failure: None,
-            bytes: 0,
-            bytes_out: None,
+            bytes_to_client: 0,
+            bytes_from_client: None,
             complete: true,
         };
-        let span = describe(
+        let span = to_otlp_json(
             &Span {
                 trace: 1,
                 id: 2,

@@ -82,14 +82,14 @@ pub(crate) struct Directory {
     workers: usize,
 }
 
-/// An upstream as its parts, one for each worker. There is at least one.
-pub(crate) type Parts = Vec<Arc<WorkerUpstream>>;
+/// The handles to one upstream, indexed by worker. There is at least one.
+pub(crate) type PerWorker = Vec<Arc<WorkerUpstream>>;
 
 struct Open {
     /// The upstreams of the settings.
-    configured: Vec<Parts>,
+    configured: Vec<PerWorker>,
     /// The upstreams that were opened because a request on the shared port named them.
-    named: HashMap<Host, Parts>,
+    by_host: HashMap<Host, PerWorker>,
     timeouts: Timeouts,
 }
 
@@ -108,7 +108,7 @@ impl Directory {
             clients: Mutex::default(),
             open: Mutex::new(Open {
                 configured: Vec::new(),
-                named: HashMap::new(),
+                by_host: HashMap::new(),
                 timeouts,
             }),
             mesh: OnceLock::new(),
@@ -122,9 +122,14 @@ impl Directory {
 
     /// Obtains the identity of a service, for mutual TLS.
     pub(crate) async fn join_mesh(&self, service: &str) -> Result<Mesh, SdkError> {
-        let client = self.client(None)?.ok_or(SdkError::Closed)?;
+        let client = self.local_client()?.ok_or(SdkError::Closed)?;
         let mesh = client.mesh(service).await?;
         Ok(self.mesh.get_or_init(|| mesh).clone())
+    }
+
+    /// Returns the client of the control node's own datacenter; `None` for a fixed catalog.
+    pub(crate) fn local_client(&self) -> Result<Option<Client>, SdkError> {
+        self.client(None)
     }
 
     /// Returns the client of a datacenter, which is built on first use. Without a name, that is the
@@ -151,7 +156,7 @@ impl Directory {
             builder = builder.datacenter(datacenter);
         }
         // The caller may be a worker, whose runtime must not get the client's tasks.
-        let _inside = self.runtime.enter();
+        let _runtime_guard = self.runtime.enter();
         let client = builder.build()?;
         clients.insert(key, client.clone());
         Ok(Some(client))
@@ -162,7 +167,7 @@ impl Directory {
         &self,
         config: &UpstreamConfig,
         timeouts: Timeouts,
-    ) -> Result<Parts, SdkError> {
+    ) -> Result<PerWorker, SdkError> {
         let settings = Settings {
             protocol: config.protocol,
             policy: config.policy.clone(),
@@ -181,12 +186,12 @@ impl Directory {
 
     /// Replaces the configured upstreams. Those of the shared port that this outdates open again on
     /// their next use.
-    pub(crate) fn configure(&self, configured: Vec<Parts>, timeouts: Timeouts) {
+    pub(crate) fn configure(&self, configured: Vec<PerWorker>, timeouts: Timeouts) {
         let open = &mut *self.open.lock();
 
         // A configured upstream takes the place of one that was opened under the same name.
         let timeouts_changed = timeouts != open.timeouts;
-        open.named.retain(|_, parts| {
+        open.by_host.retain(|_, parts| {
             let shared = &parts[0].shared;
             let is_outdated = timeouts_changed || find(&configured, &shared.label).is_some();
             if is_outdated {
@@ -205,14 +210,16 @@ impl Directory {
         open.timeouts = timeouts;
     }
 
-    /// Opens the local application behind the inbound port. Returns its parts, one for each worker.
+    /// Builds the upstream through which the inbound port calls the local application. It is an
+    /// ordinary upstream with one fixed endpoint, so that the same code forwards inbound and
+    /// outbound requests. Returns a handle to it for each worker.
     pub(crate) fn open_application(
         &self,
         service: &ServiceConfig,
         inbound: &InboundConfig,
-    ) -> Result<Parts, SdkError> {
+    ) -> Result<PerWorker, SdkError> {
         let calls = CallConfig {
-            // Only the caller retries, so that its `attempts` bounds the deliveries.
+            // Do not retry here. The remote caller does, and retries on both sides would multiply.
             attempts: 1,
             send_proxy_protocol: inbound.send_proxy_protocol,
             ..CallConfig::default()
@@ -224,7 +231,7 @@ impl Directory {
             calls,
         };
 
-        // There is no other instance to call, so the application is tried again at once.
+        // There is no other instance to call, so an ejection of the application must end at once.
         let pause = Duration::from_millis(1);
         let ejection = Ejection {
             pause_base: pause,
@@ -233,16 +240,17 @@ impl Directory {
             ..Ejection::default()
         };
 
-        // The only endpoint comes from the settings, not from the registry.
+        // The only endpoint comes from the settings, not from the registry. The balancer gets its
+        // own snapshot of it, to which the ejection settings above apply.
         let label = format!("{INBOUND_PREFIX}{}", service.name);
         let endpoint = application_endpoint(service, inbound);
-        let _inside = self.runtime.enter();
+        let _runtime_guard = self.runtime.enter();
         let watch = Catalog::fixed([(&*service.name, [endpoint.clone()])]).watch(&service.name);
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
 
         // The registry may still declare the protocol, in `service-defaults`.
-        let declarations = self.client(None)?.as_ref().map(Client::declarations);
+        let declarations = self.local_client()?.as_ref().map(Client::declarations);
         let timeouts = self.open.lock().timeouts;
         let upstream = Upstream::new(
             label,
@@ -254,6 +262,7 @@ impl Directory {
             &|settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget)),
         )?;
         let upstream = Arc::new(upstream.into_application());
+        // Kept for the admin port, and for the drain, which waits for its requests.
         *self.application.lock() = Some(Arc::clone(&upstream));
         Ok(upstream.parts())
     }
@@ -267,7 +276,9 @@ impl Directory {
             .map_or(0, |application| application.in_flight())
     }
 
-    /// Returns one worker's part of the upstream for a host, and opens the upstream if needed.
+    /// Finds the upstream for a host that a request on the shared outbound port names. If no
+    /// configured or earlier opened upstream matches, this starts to watch the service. Returns the
+    /// handle for the worker with the index `worker`.
     pub(crate) fn get_or_open(
         &self,
         host: &Host,
@@ -277,14 +288,14 @@ impl Directory {
         let mut open = self.open.lock();
         let label = label(host);
         let existing = open
-            .named
+            .by_host
             .get(host)
             .or_else(|| find(&open.configured, &label));
         if let Some(parts) = existing {
             return Ok(Arc::clone(&parts[worker]));
         }
 
-        if open.named.len() >= self.on_demand_max {
+        if open.by_host.len() >= self.on_demand_max {
             return Err(OpenError::Services {
                 max: self.on_demand_max,
                 service: label,
@@ -308,12 +319,15 @@ impl Directory {
                 service: label,
                 error,
             })?;
-        let parts = open.named.entry(host.clone()).or_insert(parts);
+        let parts = open.by_host.entry(host.clone()).or_insert(parts);
         Ok(Arc::clone(&parts[worker]))
     }
 
-    /// Starts to watch a service, and builds the upstream that calls its selected instances.
-    /// Returns its parts, one for each worker.
+    /// Starts to watch a service, and builds the upstream that balances calls over its instances.
+    /// Returns a handle to it for each worker.
+    ///
+    /// `selection` has the optional tag, filter, prepared query and named port. `label` names the
+    /// upstream in logs and metrics.
     fn open_upstream(
         &self,
         service: &str,
@@ -322,8 +336,9 @@ impl Directory {
         label: String,
         settings: Settings,
         timeouts: Timeouts,
-    ) -> Result<Parts, SdkError> {
-        // Both the selection and the name, such as `primary.pg`, can narrow the instances.
+    ) -> Result<PerWorker, SdkError> {
+        // The instances can be narrowed in two ways: by the tag and the filter of `selection`, and
+        // by a tag in the name of the service, as in `primary.pg`.
         let filter = selection
             .condition(service)
             .map_err(|error| SdkError::Config {
@@ -333,14 +348,15 @@ impl Directory {
         let selector = Selector::parse(&service.to_ascii_lowercase())?;
         let balancing = selector.narrow(settings.balancing(filter));
 
-        // Certificates name the service, even if a prepared query or a named port is watched.
+        // Certificates are verified against the plain service name. The name that is watched,
+        // below, differs from it for a prepared query or a named port.
         let mesh = settings.calls.mesh;
         let tls = match mesh {
             Some(true) => Some(self.mesh_tls(&selector.service)?),
             Some(false) | None => None,
         };
         let service = &*selection.source(&selector.service);
-        let _inside = self.runtime.enter();
+        let _runtime_guard = self.runtime.enter();
         let (watch, client) = self.watch(service, datacenter, tls.is_some())?;
 
         let declarations = client.as_ref().map(Client::declarations);
@@ -353,6 +369,7 @@ impl Directory {
             self.workers,
             &|http: HttpSettings, budget| {
                 let balancing = balancing.clone();
+                // A fixed catalog has no client, and so no routing rules.
                 let Some(client) = &client else {
                     return Ok(HttpService::with(watch.balancer(balancing), http, budget));
                 };
@@ -362,16 +379,17 @@ impl Directory {
                     let balancer = client.plaintext_balancer(service, balancing)?;
                     Ok(HttpService::with(balancer, http, budget))
                 } else {
-                    // Without the setting, each instance declares whether it needs mutual TLS.
+                    // `mesh` is unset, so each instance declares whether it needs mutual TLS.
                     client.http_with(service, balancing, http, budget)
                 }
             },
         )?);
 
         if let Some(client) = &client {
+            // Include this upstream in the traffic summaries that are sent to the control nodes.
             client.summarize(service, Arc::downgrade(&upstream) as _);
-            // From here on the service is watched as long as the upstream exists, not as long as
-            // the client.
+            // The client would keep the watch for its own lifetime. Make it drop its handle, so
+            // that the watch ends when the upstream is dropped.
             client.forget(service);
         }
         Ok(upstream.parts())
@@ -418,7 +436,7 @@ impl Directory {
     /// All open upstreams, by name.
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
         let open = self.open.lock();
-        let parts = open.configured.iter().chain(open.named.values());
+        let parts = open.configured.iter().chain(open.by_host.values());
         let mut all: Vec<_> = parts.map(|parts| Arc::clone(&parts[0].shared)).collect();
         all.extend(self.application.lock().clone());
         all.sort_by(|a, b| a.label.cmp(&b.label));
@@ -428,7 +446,7 @@ impl Directory {
     /// Closes upstreams that were unused for `idle_ticks`. Those without instances close earlier,
     /// so that misspelt names do not fill the directory.
     pub(crate) fn close_unused(&self, now_ticks: u64, idle_ticks: u64) {
-        self.open.lock().named.retain(|_, parts| {
+        self.open.lock().by_host.retain(|_, parts| {
             let upstream = &parts[0].shared;
             let is_empty = upstream.targets().members().next().is_none();
             let idle_max = if is_empty {
@@ -479,7 +497,7 @@ fn application_endpoint(service: &ServiceConfig, inbound: &InboundConfig) -> End
 }
 
 /// Finds an upstream by its name, in any case.
-fn find<'a>(upstreams: &'a [Parts], label: &str) -> Option<&'a Parts> {
+fn find<'a>(upstreams: &'a [PerWorker], label: &str) -> Option<&'a PerWorker> {
     upstreams
         .iter()
         .find(|parts| parts[0].shared.label.eq_ignore_ascii_case(label))

@@ -49,9 +49,12 @@ pub(crate) async fn run(directory: Arc<Directory>) {
     }
 }
 
-/// Adds the ejected instances of an upstream to `current`, and logs those that `previous` lacks.
+/// Logs the instances of an upstream that the balancer has ejected since the last poll. `previous`
+/// has the instances that were ejected at that poll; those that are ejected now are added to
+/// `current`.
 fn collect_ejected(upstream: &Upstream, previous: &Ejected, current: &mut Ejected) {
-    // Usually no instance is ejected, which is known without visiting each.
+    // The targets are the services that the routing rules lead to. Usually none has an ejected
+    // instance, and then the loop over all instances can be skipped.
     let targets = upstream.targets();
     let has_ejections = targets
         .snapshots()

@@ -75,9 +75,9 @@ impl Tunnel {
 
 /// The tunnels of one worker.
 #[derive(Default)]
-pub(crate) struct Tunnels(Mutex<Vec<Row>>);
+pub(crate) struct Tunnels(Mutex<Vec<TrackedTunnel>>);
 
-struct Row {
+struct TrackedTunnel {
     tunnel: Weak<Tunnel>,
     activity: u32,
     idle_since: Instant,
@@ -101,24 +101,26 @@ impl Tunnels {
             close_reason: OnceLock::new(),
         });
 
-        let row = Row {
+        let tracked = TrackedTunnel {
             tunnel: Arc::downgrade(&tunnel),
             activity: 0,
             idle_since: Instant::now(),
             removal: Removal::of(instance),
         };
-        self.0.lock().push(row);
+        self.0.lock().push(tracked);
         tunnel
     }
 
-    /// Signals the tunnels that have to close, and forgets them and those that have ended.
+    /// Closes the tunnels that have been idle for too long, or whose instance has been out of their
+    /// upstream for `removed_grace`. Stops tracking those, and the tunnels that have ended by
+    /// themselves. The worker calls this once a second, so that tunnels need no timers.
     pub(crate) fn sweep(&self) {
         let now = Instant::now();
-        // Many tunnels share an upstream, whose time limits and targets are read once per sweep.
+        // Many tunnels share an upstream, so cache its timeouts and its instances for this sweep.
         let mut upstreams = HashMap::new();
 
-        self.0.lock().retain_mut(|row| {
-            let Some(tunnel) = row.tunnel.upgrade() else {
+        self.0.lock().retain_mut(|tracked| {
+            let Some(tunnel) = tracked.tunnel.upgrade() else {
                 return false;
             };
             let entry = upstreams.entry(Arc::as_ptr(&tunnel.upstream));
@@ -128,23 +130,25 @@ impl Tunnels {
                 (current.timeouts, current.connector.known_targets())
             });
 
-            if row.activity != tunnel.state.activity() {
-                row.activity = tunnel.state.activity();
-                row.idle_since = now;
+            // `activity` is a counter that changes whenever the tunnel copies bytes.
+            if tracked.activity != tunnel.state.activity() {
+                tracked.activity = tunnel.state.activity();
+                tracked.idle_since = now;
             }
 
-            let reason = if row
+            let reason = if tracked
                 .removal
                 .is_due(targets.as_deref(), timeouts.removed_grace)
             {
                 CloseReason::Removed(timeouts.removed_grace)
             } else if let Some(idle_max) = tunnel.idle_max(timeouts)
-                && now - row.idle_since >= idle_max
+                && now - tracked.idle_since >= idle_max
             {
                 CloseReason::Idle(idle_max)
             } else {
                 return true;
             };
+            // The tunnel's own task closes it on this signal, and logs the reason.
             tunnel.close_reason.get_or_init(|| reason);
             tunnel.state.send(ShutdownSignal::Drop);
             false

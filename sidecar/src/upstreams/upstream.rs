@@ -68,10 +68,13 @@ impl Settings {
         settings
     }
 
-    /// Converts the settings to those of the SDK's calls.
+    /// Builds the settings of the SDK's HTTP client for this upstream: its connection pool for
+    /// `protocol`, timeouts, retries, hedging and circuit breaker.
     fn http_settings(&self, protocol: PoolProtocol, timeouts: &Timeouts) -> HttpSettings {
         let calls = &self.calls;
-        // Zero lifts the limit for tunnels only; pooled connections always have one.
+        // `idle_timeout` also applies to tunnels, where zero means no limit. A pooled HTTP
+        // connection is idle for at most `POOL_IDLE` in any case, so that it closes before most
+        // servers close it.
         let idle_timeout = match calls.idle_timeout {
             Some(time) if !time.is_zero() => time.min(POOL_IDLE),
             _ => POOL_IDLE,
@@ -130,8 +133,11 @@ pub(crate) struct Upstream {
 }
 
 impl Upstream {
-    /// Makes the clients of all workers for a watched service. `timeouts` are the general time
-    /// limits, which the settings of this upstream override.
+    /// Builds an upstream: a service that the sidecar calls. `make_client` is called twice for each
+    /// worker, to build its SDK clients for HTTP/1.1 and for HTTP/2.
+    ///
+    /// `watch` keeps the instances current. `declarations` has the protocols that services declare
+    /// in `service-defaults`. `timeouts` are the global ones, which `settings` can override.
     pub(crate) fn new(
         label: String,
         watch: Watch,
@@ -139,7 +145,7 @@ impl Upstream {
         settings: Settings,
         timeouts: Timeouts,
         workers: usize,
-        make: &MakeService<'_>,
+        make_client: &MakeService<'_>,
     ) -> Result<Upstream, SdkError> {
         let calls = &settings.calls;
         let timeouts = Timeouts {
@@ -162,13 +168,15 @@ impl Upstream {
             let http1 = settings.http_settings(PoolProtocol::Http1, &timeouts);
             let http2 = settings.http_settings(PoolProtocol::Http2, &timeouts);
             services.push([
-                make(http1, Arc::clone(&budget))?,
-                make(http2, Arc::clone(&budget))?,
+                make_client(http1, Arc::clone(&budget))?,
+                make_client(http2, Arc::clone(&budget))?,
             ]);
         }
 
         Ok(Upstream {
             label,
+            // Raw TCP connections use no pool, so the connector of any one client serves all
+            // workers.
             connector: services[0][0].connector(),
             timeouts,
             is_application: false,
@@ -271,7 +279,8 @@ impl Upstream {
         ))
     }
 
-    /// The values for `/metrics`.
+    /// Takes a snapshot of this upstream for `/metrics`: the states of its instances, its call
+    /// counters, and the age of its catalog data.
     pub(crate) fn view(&self) -> UpstreamView {
         let targets = self.targets();
         let instances = targets.instances();
@@ -280,7 +289,8 @@ impl Upstream {
             .filter(|(.., member)| is_healthy(member))
             .count();
 
-        // The SDK may count the calls of one service together.
+        // Each worker has two SDK clients, and they may all share one set of counters. Remove the
+        // duplicates, so that no call is counted twice.
         let mut calls: Vec<_> = self
             .services
             .iter()

@@ -41,8 +41,11 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    /// Starts the application in a process group of its own. It gets the `forwarded` signals of
-    /// this process, and SIGQUIT and SIGUSR1.
+    /// Starts the application of `callboard-sidecar run -- COMMAND` as a child process. It gets its
+    /// own process group, so that a shutdown can signal all of its processes.
+    ///
+    /// SIGQUIT, SIGUSR1 and the signals in `forwarded` are passed on to it when the sidecar
+    /// receives them.
     pub(crate) fn start(
         command: &[String],
         forwarded: &[OwnSignal],
@@ -50,12 +53,14 @@ impl Application {
         let (program, arguments) = command
             .split_first()
             .context("no command for the application")?;
-        // A terminal stops any other group than its foreground one that reads from it.
+        // The new group is in the background, so reading from the terminal would suspend it
+        // (SIGTTIN). Give it no input in that case.
         let stdin = if std::io::stdin().is_terminal() {
             Stdio::null()
         } else {
             Stdio::inherit()
         };
+        // The sidecar has raised its own limit on open files; this command gets the original limit.
         let child = open_files::command(program)
             .args(arguments)
             .process_group(0)
@@ -68,6 +73,7 @@ impl Application {
             .id()
             .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
             .context("no process id")?;
+        // A watchdog process kills the group if the sidecar dies, even by SIGKILL.
         let group = ProcessGroup::watch(pid).context("starting the watchdog of the application")?;
         let status = watch_exit(child);
         let application = Application { group, status };

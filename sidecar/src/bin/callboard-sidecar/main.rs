@@ -242,47 +242,56 @@ fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::R
     single_thread_runtime()?.block_on(serve(config, flags, command, forwarded))
 }
 
-/// Serves until a signal or the end of the application has drained the sidecar. Returns the exit
-/// code of the application, if there is one.
+/// Runs the sidecar until it has drained after SIGTERM, SIGINT or the exit of the application.
+/// Returns the application's exit code, or success without an application.
+///
+/// `command` starts the application as a child process, and is empty if the sidecar runs alone.
+/// `forwarded` are the signals to pass on to it. `flags` are kept to reload the settings.
 async fn serve(
     config: Config,
     flags: Flags,
     command: &[String],
     forwarded: &[OwnSignal],
 ) -> anyhow::Result<ExitCode> {
-    // Without a handler, each of these signals would end the process at once.
+    // Install the signal handlers first, because these signals would otherwise kill the process.
+    // SIGHUP reloads the settings, and SIGUSR2 requests a hot restart: a replacement by a new
+    // process.
     let terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
     let interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
     let reloads = reload::follow(flags)?;
-    let is_alone = command.is_empty();
-    let replacements = replacements(is_alone)?;
-    ignore_unused_signal(is_alone, forwarded)?;
+    let runs_alone = command.is_empty();
+    let replacements = replacement_requests(runs_alone)?;
+    ignore_unused_signal(runs_alone, forwarded)?;
 
-    // The ports are bound first, so that the application can call them as soon as it starts.
+    // Bind the ports before the application starts, so that it can call them at once. Sockets can
+    // be inherited from systemd, or from the old process in a hot restart.
     let inherited = Inherited::from_environment().map_err(Error::Replace)?;
     let server = Server::bind_inheriting(config, None, inherited).await?;
     print_addresses(&server)?;
-    let application = if is_alone {
+    let application = if runs_alone {
         None
     } else {
         Some(Arc::new(Application::start(command, forwarded)?))
     };
-    notify(&[NotifyState::Ready]);
+    notify_systemd(&[NotifyState::Ready]);
 
     let (begin_drain, drain_begun) = oneshot::channel();
     let mut lifecycle = Lifecycle {
         shutdown: Box::pin(async move {
-            // A closed channel is a shutdown as well.
+            // A dropped sender starts the shutdown too, so the error is ignored.
             let _ = drain_begun.await;
         }),
         reloads,
         replacements,
         before_close: None,
     };
+    // The drain stops the application after its inbound requests, and before the outbound ports
+    // close.
     if let Some(application) = application.clone() {
         lifecycle.before_close = Some(Box::pin(async move { application.terminate().await }));
     }
 
+    // `follow_stop_signals` starts the drain, and returns only if a SIGINT follows during it.
     tokio::select! {
         stopped = server.run_with(lifecycle) => stopped?,
         () = follow_stop_signals(terminate, interrupt, application.as_deref(), begin_drain) => {
@@ -316,7 +325,7 @@ async fn follow_stop_signals(
     tracing::info!(
         "draining; a further SIGINT stops immediately, a further SIGTERM changes nothing"
     );
-    notify(&[NotifyState::Stopping]);
+    notify_systemd(&[NotifyState::Stopping]);
     // The server may have stopped already.
     let _ = begin_drain.send(());
 
@@ -324,8 +333,8 @@ async fn follow_stop_signals(
 }
 
 /// Ignores SIGUSR1 or SIGUSR2, where neither the sidecar nor an application takes it.
-fn ignore_unused_signal(is_alone: bool, forwarded: &[OwnSignal]) -> anyhow::Result<()> {
-    if is_alone {
+fn ignore_unused_signal(runs_alone: bool, forwarded: &[OwnSignal]) -> anyhow::Result<()> {
+    if runs_alone {
         let hint = "SIGHUP opens the access log again";
         ignore(SignalKind::user_defined1(), "SIGUSR1", hint)?;
     } else if !forwarded.contains(&OwnSignal::Usr2) {
@@ -338,9 +347,9 @@ fn ignore_unused_signal(is_alone: bool, forwarded: &[OwnSignal]) -> anyhow::Resu
 
 /// The requests for a replacement by a new process: SIGUSR2. With an application there are none,
 /// because it could not change its parent.
-fn replacements(is_alone: bool) -> anyhow::Result<mpsc::Receiver<()>> {
+fn replacement_requests(runs_alone: bool) -> anyhow::Result<mpsc::Receiver<()>> {
     let (sender, receiver) = mpsc::channel(1);
-    if is_alone {
+    if runs_alone {
         let mut requests = signal(SignalKind::user_defined2()).context("listening for SIGUSR2")?;
         tokio::spawn(async move {
             while requests.recv().await.is_some() && sender.send(()).await.is_ok() {}
@@ -369,7 +378,7 @@ async fn ended(application: Option<&Application>) {
 }
 
 /// Tells systemd about the state, if it has started this process.
-fn notify(state: &[NotifyState<'_>]) {
+fn notify_systemd(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         tracing::warn!(%error, "could not notify the service manager");
     }

@@ -24,9 +24,11 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
     Ok(receiver)
 }
 
-/// Sends the settings after each SIGHUP and each change of their file, until the receiver is gone.
+/// Loads the settings again after each SIGHUP and each change of the settings file, and sends them
+/// to the running server. Invalid settings are logged and skipped. Returns when the server has
+/// dropped its receiver.
 async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Config>) {
-    let mut loaded = FileVersion::of(&flags);
+    let mut loaded_version = FileVersion::of(&flags);
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
 
@@ -34,14 +36,15 @@ async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Con
         tokio::select! {
             _ = hangup.recv() => {}
             _ = interval.tick() => {
-                if !has_changed(&flags, loaded).await {
+                if !has_changed(&flags, loaded_version).await {
                     continue;
                 }
             }
         }
 
-        // The version is taken before the file is read, so that a change meanwhile is not missed.
-        loaded = FileVersion::of(&flags);
+        // Note the file's version (inode, size, modification time) before reading it, so that a
+        // write during the read causes another reload.
+        loaded_version = FileVersion::of(&flags);
         notify_reloading();
         match Config::load(flags.clone()) {
             Ok(config) => {
@@ -58,7 +61,8 @@ async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Con
                 );
             }
         }
-        super::notify(&[NotifyState::Ready]);
+        // systemd waits for the end of the reload, whether or not it has succeeded.
+        super::notify_systemd(&[NotifyState::Ready]);
     }
 }
 
@@ -78,8 +82,8 @@ async fn has_changed(flags: &Flags, loaded: Option<FileVersion>) -> bool {
 /// Tells systemd that a reload begins, with the time if the clock can be read.
 fn notify_reloading() {
     match NotifyState::monotonic_usec_now() {
-        Ok(now) => super::notify(&[NotifyState::Reloading, now]),
-        Err(_) => super::notify(&[NotifyState::Reloading]),
+        Ok(now) => super::notify_systemd(&[NotifyState::Reloading, now]),
+        Err(_) => super::notify_systemd(&[NotifyState::Reloading]),
     }
 }
 
