@@ -102,7 +102,8 @@ impl Balancer {
         Self::with_seed(settings, snapshot, fastrand::u64(..))
     }
 
-    /// Builds a balancer whose picks follow from `seed`, the requests and the threads alone.
+    /// Builds a balancer with reproducible picks, for tests and simulations. The picks follow from
+    /// `seed`, the requests and the calling threads alone.
     #[must_use]
     pub fn with_seed(
         settings: impl Into<BalancerSettings>,
@@ -113,11 +114,14 @@ impl Balancer {
         let mut zone_policies = settings.zone_policies.iter().map(|(_, policy)| policy);
         let has_bounds = settings.policy.may_bound() || zone_policies.any(Policy::may_bound);
 
+        // Picks count their turns, as for round robin. With several counters per processor, threads
+        // rarely contend for one.
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let counters = (processors * 4).clamp(*COUNTERS.start(), *COUNTERS.end());
         let counters = (0..counters).map(|_| Counter(AtomicU64::new(0))).collect();
 
-        // The balancer starts without a picker, and gets its first one as it gets all later ones.
+        // The balancer starts without a picker. `build_picker` below builds the first one, in the
+        // same way as after an update.
         let current = Current {
             snapshot: Arc::clone(&snapshot),
             localities: None,

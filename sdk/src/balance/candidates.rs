@@ -15,23 +15,27 @@ use crate::snapshot::{Member, Snapshot};
 /// A position in the snapshot with its endpoint.
 type Row<'a> = (u32, &'a Arc<Member>);
 
-/// Returns the endpoints that the settings allow, with their effective weights. Also updates
-/// `subset` to the servers of this snapshot.
+/// Returns the endpoints over which a balancer builds its pickers, with their weights.
+///
+/// The filter `settings.only` applies first. Subsetting then keeps the endpoints assigned to the
+/// client with the ordinal `client`. If too few of the rest are healthy, panic mode adds the
+/// critical ones, as in Envoy. `subset` holds the assignment, and is updated to this snapshot.
 pub(super) fn candidates(
     settings: &BalancerSettings,
     snapshot: &Arc<Snapshot>,
     subset: &mut Subset,
     client: Ordinal,
 ) -> EndpointSet {
-    // The usual case visits no endpoint. `order` counts drained endpoints too, so this estimate
-    // errs only by falling through to the exact count below.
+    // Fast path: without a restriction or panic mode, no endpoint has to be visited. `order`
+    // includes drained endpoints, so this test may suspect panic mode wrongly. The exact count
+    // below corrects that.
     let is_restricted = settings.only.is_some() || settings.subset.is_some();
     let eligible = snapshot.eligible_len() as usize;
     if !is_restricted && !is_below_panic_threshold(settings, eligible, snapshot.order().len()) {
         return EndpointSet::whole(Arc::clone(snapshot));
     }
 
-    // Critical endpoints are still among the rows, so that health does not change the subset.
+    // Keep critical endpoints for now, so that a change of health does not change the subset.
     let mut rows: Vec<Row<'_>> = snapshot
         .order()
         .iter()
@@ -50,6 +54,7 @@ pub(super) fn candidates(
         return EndpointSet::whole(Arc::clone(snapshot));
     }
 
+    // A critical endpoint has an effective weight of 0. Panic mode gives it its configured weight.
     let weighted = rows.into_iter().map(|(at, member)| {
         let weight = match member.endpoint().weight_effective() {
             0 if is_panic => member.endpoint().weight(),

@@ -75,7 +75,9 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Reports whether the endpoint at a position may be picked.
+    /// Reports whether this pick may return the endpoint at `position`. It may not if the endpoint
+    /// is ejected, loses the random draw for slow start or for a lowered weight, was already tried
+    /// by this call, or is not callable in the newest snapshot.
     #[cold]
     pub(super) fn allows(
         &self,
@@ -90,7 +92,8 @@ impl<'a> Filter<'a> {
             return false;
         }
 
-        // Slow start and a lowered weight each let only a share of the calls through.
+        // Slow start and a weight that outlier detection has lowered (0 to 1) each let only a share
+        // of the calls through. `salt`, the call's hash or a random number, decides which calls.
         if let Some(slow_start) = self.slow_start
             && !slow_start.accepts(position, self.salt, self.now_ms)
         {
@@ -111,7 +114,8 @@ impl<'a> Filter<'a> {
             return false;
         }
 
-        // Last, because it takes a search in the newest snapshot.
+        // `newest` is set if `set` belongs to an older snapshot, so the endpoint may have left
+        // since. This test comes last because it needs a search.
         self.newest.is_none() || self.find(set, position).is_some()
     }
 

@@ -1,14 +1,14 @@
 //! The pickers of one snapshot, one for each locality, and how calls are shared among localities.
 //!
-//! Usually there is one locality with all endpoints. With a zone in the settings, the caller's own
-//! zone comes first. Built when the service changes; the shares of zones are updated by ticks as
-//! well.
+//! A locality is a group of endpoints with its own picker: the caller's zone, a zone with its own
+//! policy, or all remaining zones together. Usually there is one locality with all endpoints. The
+//! pickers are built when the service changes; the shares are also updated by periodic ticks.
 //!
 //! The shares divide the range of a `u32`. A pick draws a number, and begins with the locality in
 //! whose part it lies:
 //!
 //! ```text
-//! 0                           ends[0]      ends[1]        2^32
+//! 0                        share_ends[0]  share_ends[1]   2^32
 //! |      first (local zone)      | others[0]  |  others[1]  |
 //! ```
 
@@ -29,7 +29,7 @@ use crate::snapshot::{Member, Snapshot};
 
 /// The maximum age of a load report that counts for its zone.
 const REPORT_AGE_MAX_MS: u32 = 10_000;
-/// All calls, in the unit of [`ZoneShares::ends`].
+/// All calls, in the unit of [`ZoneShares::share_ends`].
 const ALL_CALLS: u64 = 1 << 32;
 /// Makes the choice of a zone independent of other uses of a key or a turn.
 const ZONE_SALT: u64 = 0x05EE_D20E;
@@ -51,10 +51,10 @@ struct ZoneShares {
     zone_of: Box<[u32]>,
     zones_len: usize,
     /// Where the share of each locality but the last ends, in 1 / 2^32 of the calls.
-    ends: Box<[AtomicU32]>,
-    /// The share of calls that stays in the local zone according to load reports, as the bits of
-    /// an `f64`.
-    relief: AtomicU64,
+    share_ends: Box<[AtomicU32]>,
+    /// Scales down the share of the local zone while its servers report more load than the others;
+    /// 1 has no effect. Holds the bits of an `f64`.
+    load_factor: AtomicU64,
 }
 
 /// What an update of the zones' shares takes into account.
@@ -67,22 +67,28 @@ pub(super) enum ShareBasis {
 }
 
 impl Localities {
-    /// Builds the pickers for the candidates of a snapshot; `None` when there is no endpoint to
-    /// call. `before` passes on slow starts and what was learnt of the zones' load.
+    /// Sets up zone-aware routing for a snapshot: groups `candidates` into localities, builds a
+    /// picker for each, and divides the calls among them. Returns `None` if there is no endpoint to
+    /// call.
+    ///
+    /// A locality is the caller's own zone, a zone with its own policy, or all remaining zones
+    /// together. `previous` is the value that this one replaces. Its running slow starts and its
+    /// load factor are carried over, so that an update of the service does not reset them.
     pub(super) fn build(
         settings: &BalancerSettings,
         candidates: EndpointSet,
         seed: u64,
-        before: Option<&Self>,
+        previous: Option<&Self>,
     ) -> Option<Self> {
         let panic_threshold = settings.panic_threshold.min(100);
         let slow_start = settings.slow_start.as_ref();
-        let earlier_starts: Vec<_> = before
+        let previous_slow_starts: Vec<_> = previous
             .into_iter()
             .flat_map(Self::all)
             .filter_map(LocalityPicker::slow_start)
             .collect();
 
+        // Without zone settings, all endpoints form one locality.
         if settings.zone.is_none() && settings.zone_policies.is_empty() {
             let policy = &settings.policy;
             return Some(Self {
@@ -91,7 +97,7 @@ impl Localities {
                     candidates,
                     seed,
                     slow_start,
-                    &earlier_starts,
+                    &previous_slow_starts,
                 )?,
                 others: Box::default(),
                 zones: None,
@@ -99,14 +105,21 @@ impl Localities {
             });
         }
 
-        // The local zone comes first, unless it has no endpoint.
-        let parts = split_by_zone(settings, &candidates);
-        let local_endpoint = match parts.first() {
-            Some(part) if part.is_local => Some(part.set.at(0)),
+        // The caller's zone is the first locality, unless it has no endpoint. One of its endpoints
+        // is remembered, to look up the number of that zone below.
+        let localities = split_into_localities(settings, &candidates);
+        let any_local_position = match localities.first() {
+            Some(locality) if locality.is_local => Some(locality.set.at(0)),
             _ => None,
         };
-        let mut pickers = parts.into_iter().filter_map(|part| {
-            LocalityPicker::build(part.policy, part.set, seed, slow_start, &earlier_starts)
+        let mut pickers = localities.into_iter().filter_map(|locality| {
+            LocalityPicker::build(
+                locality.policy,
+                locality.set,
+                seed,
+                slow_start,
+                &previous_slow_starts,
+            )
         });
         let first = pickers.next()?;
         let others: Box<[_]> = pickers.collect();
@@ -114,26 +127,30 @@ impl Localities {
         // A single locality gets all calls, and needs no shares.
         let zones = (!others.is_empty()).then(|| {
             let (zone_of, zones_len) = number_zones(candidates.snapshot());
-            let earlier_zones = before.and_then(|before| before.zones.as_ref());
-            let relief = earlier_zones.map_or(1.0, ZoneShares::relief);
+            let previous_shares = previous.and_then(|previous| previous.zones.as_ref());
+            // This factor shrinks the local share while the local servers report more load than the
+            // others. 1 has no effect.
+            let load_factor = previous_shares.map_or(1.0, ZoneShares::load_factor);
             ZoneShares {
                 spillover: settings.spill.clone(),
-                local_zone: local_endpoint.and_then(|at| zone_of.get(at)).copied(),
+                local_zone: any_local_position.and_then(|at| zone_of.get(at)).copied(),
                 zone_of,
                 zones_len,
-                ends: others.iter().map(|_| AtomicU32::new(u32::MAX)).collect(),
-                relief: AtomicU64::new(relief.to_bits()),
+                // The cumulative shares of the localities. These are placeholders until
+                // `update_shares` below computes them.
+                share_ends: others.iter().map(|_| AtomicU32::new(u32::MAX)).collect(),
+                load_factor: AtomicU64::new(load_factor.to_bits()),
             }
         });
 
-        let localities = Self {
+        let built = Self {
             first,
             others,
             zones,
             panic_threshold,
         };
-        localities.update_shares(ShareBasis::Health);
-        Some(localities)
+        built.update_shares(ShareBasis::Health);
+        Some(built)
     }
 
     /// Returns all endpoints that calls may go to.
@@ -167,7 +184,11 @@ impl Localities {
 
     /// Returns the share of calls, from 0 to 1, of the localities up to and including the `nth`.
     fn share_end(&self, nth: usize) -> f64 {
-        match self.zones.as_ref().and_then(|zones| zones.ends.get(nth)) {
+        match self
+            .zones
+            .as_ref()
+            .and_then(|zones| zones.share_ends.get(nth))
+        {
             Some(end) => f64::from(end.load(Relaxed)) / f64::from(u32::MAX),
             None => 1.0,
         }
@@ -226,10 +247,12 @@ impl Localities {
         self.pick_filtered(preferred, newer, request, counter)
     }
 
-    /// Picks where not every endpoint is allowed. If that leaves none, the rules of ejection are
-    /// relaxed step by step, because calling an avoided endpoint is better than calling none.
+    /// Picks an endpoint on the slow path, where some must be skipped: ejected ones, those that the
+    /// call has tried, and the like. If that leaves none, ejections are ignored step by step,
+    /// because calling a suspect endpoint is better than calling none.
     ///
-    /// `newer` is the current snapshot, if the pickers were built for an earlier one.
+    /// `preferred` is the index of the locality that is searched first. `newer` is the current
+    /// snapshot, if the pickers were built for an earlier one.
     #[cold]
     fn pick_filtered<'a>(
         &'a self,
@@ -241,6 +264,9 @@ impl Localities {
         let snapshot = newer.unwrap_or(self.first.set().snapshot());
         let ejections = snapshot.ejections();
 
+        // In panic mode (too many endpoints are ejected) and under overload, every reachable
+        // endpoint is needed. So soft ejections, those for failed calls and not for refused
+        // connections, are ignored.
         let eligible = u64::from(snapshot.eligible_len());
         let healthy = eligible.saturating_sub(ejections.marked().into());
         let is_panic = healthy * 100 < eligible * u64::from(self.panic_threshold);
@@ -254,12 +280,14 @@ impl Localities {
         if let Some(member) = self.search(preferred, filter, request, counter) {
             return Some(member);
         }
+        // The relaxed rules below help only if an endpoint is ejected or has a lowered weight.
         if !ejections.any_avoided() {
             return None;
         }
 
-        // A failed search takes the same number of turns each time, so the next turn would meet the
-        // same few endpoints again and again: go on from a random place.
+        // A failed search advances the round-robin counter by the same amount each time, so the
+        // searches below would keep meeting the same few endpoints. Use a private counter with a
+        // random start instead.
         let random_turn = AtomicU64::new(hash::mix(counter.peek()));
         let counter = PickCounter::exclusive(&random_turn);
         let relaxed_rules = [
@@ -287,7 +315,9 @@ impl Localities {
             .find_map(|nth| self.get(nth).pick_filtered(filter, request, counter))
     }
 
-    /// Updates the shares of the zones by the endpoints that are in use now. Visits every endpoint.
+    /// Recomputes which share of the calls each locality (group of zones with one picker) gets.
+    /// Ejected endpoints and those with a very low weight do not count, so calls spill over from a
+    /// zone that loses endpoints. Visits every endpoint.
     pub(super) fn update_shares(&self, basis: ShareBasis) {
         let Some(zones) = &self.zones else { return };
 
@@ -323,9 +353,9 @@ impl Localities {
         }
 
         if basis == ShareBasis::HealthAndLoad {
-            zones.update_relief(&locality_loads);
+            zones.update_load_factor(&locality_loads);
         }
-        zones.update_ends(&locality_weights, zone_weights);
+        zones.update_share_ends(&locality_weights, zone_weights);
     }
 }
 
@@ -351,8 +381,8 @@ impl ZoneLoad {
 }
 
 impl ZoneShares {
-    fn relief(&self) -> f64 {
-        f64::from_bits(self.relief.load(Relaxed))
+    fn load_factor(&self) -> f64 {
+        f64::from_bits(self.load_factor.load(Relaxed))
     }
 
     /// Chooses the locality that a pick begins with.
@@ -364,44 +394,44 @@ impl ZoneShares {
 
         if self.local_zone.is_some() && request.prefers_other_zone() {
             // Scale the draw to the share of the other zones.
-            let local_end = u64::from(self.ends.first().map_or(0, |end| end.load(Relaxed)));
+            let local_end = u64::from(self.share_ends.first().map_or(0, |end| end.load(Relaxed)));
             let beyond_local = u64::from(draw) * (ALL_CALLS - local_end) / ALL_CALLS;
             draw = (local_end + beyond_local) as u32;
         }
 
-        self.ends
+        self.share_ends
             .iter()
             .position(|end| draw < end.load(Relaxed))
-            .unwrap_or(self.ends.len())
+            .unwrap_or(self.share_ends.len())
     }
 
     /// Moves calls away from the local zone, or back to it, by one step. `loads` has the load of
     /// each locality.
-    fn update_relief(&self, loads: &[ZoneLoad]) {
+    fn update_load_factor(&self, loads: &[ZoneLoad]) {
         if self.local_zone.is_none() {
             return;
         }
 
         let local = ZoneLoad::per_weight(&loads[..1]);
         let others = ZoneLoad::per_weight(&loads[1..]);
-        let relief = zone::relief(self.relief(), local.zip(others));
-        self.relief.store(relief.to_bits(), Relaxed);
+        let load_factor = zone::relief(self.load_factor(), local.zip(others));
+        self.load_factor.store(load_factor.to_bits(), Relaxed);
     }
 
     /// Divides the calls among the localities, given the weight in use in each locality and in
     /// each zone.
-    fn update_ends(&self, locality_weights: &[f64], mut zone_weights: Vec<f64>) {
+    fn update_share_ends(&self, locality_weights: &[f64], mut zone_weights: Vec<f64>) {
         let shares = match self.local_zone {
             Some(local_zone) => {
                 let local_weight = zone_weights.swap_remove(local_zone as usize);
                 let stays = zone::stays(&self.spillover, local_weight, &zone_weights);
-                zone::split(Some(stays * self.relief()), &locality_weights[1..])
+                zone::split(Some(stays * self.load_factor()), &locality_weights[1..])
             }
             None => zone::split(None, locality_weights),
         };
 
         let mut sum = 0.0;
-        for (end, share) in self.ends.iter().zip(shares) {
+        for (end, share) in self.share_ends.iter().zip(shares) {
             sum += share;
             end.store((sum * ALL_CALLS as f64) as u32, Relaxed);
         }
@@ -409,15 +439,18 @@ impl ZoneShares {
 }
 
 /// The endpoints of one zone, or of all zones that the settings do not name, with their policy.
-struct ZonePart<'a> {
+struct Locality<'a> {
     is_local: bool,
     policy: &'a Policy,
     set: EndpointSet,
 }
 
-/// Splits a set: the local zone, each zone with a policy of its own, and all others. Empty parts
-/// are left out.
-fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<ZonePart<'a>> {
+/// Splits a set: the local zone, each zone with a policy of its own, and all others. Empty
+/// localities are left out.
+fn split_into_localities<'a>(
+    settings: &'a BalancerSettings,
+    set: &EndpointSet,
+) -> Vec<Locality<'a>> {
     let named = named_zones(settings);
 
     // One list for each named zone, and a last one for all other endpoints.
@@ -429,7 +462,7 @@ fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<Z
         lists[index.unwrap_or(named.len())].push((position, weight));
     }
 
-    let mut parts = Vec::new();
+    let mut localities = Vec::new();
     for (index, endpoints) in lists.into_iter().enumerate() {
         if endpoints.is_empty() {
             continue;
@@ -438,13 +471,13 @@ fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<Z
             Some((name, policy)) => (settings.zone.as_deref() == Some(name), *policy),
             None => (false, &settings.policy),
         };
-        parts.push(ZonePart {
+        localities.push(Locality {
             is_local,
             policy,
             set: EndpointSet::part(Arc::clone(set.snapshot()), endpoints),
         });
     }
-    parts
+    localities
 }
 
 /// Returns the zones that the settings name, each with its policy. The local zone comes first.

@@ -221,8 +221,10 @@ impl Policy {
         }
     }
 
-    /// Builds the picker of a set; `None` when the set is empty. Clients with different seeds go
-    /// round in different orders; hash policies ignore the seed, since all clients must agree.
+    /// Builds the picker that applies this policy to `set`; `None` when the set is empty.
+    ///
+    /// `seed` gives each client its own round-robin order. Hash policies ignore it, because all
+    /// clients must map a key to the same endpoint.
     #[must_use]
     pub fn build(&self, set: &EndpointSet, seed: u64) -> Option<Box<dyn Picker>> {
         if set.is_empty() {

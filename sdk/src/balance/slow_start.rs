@@ -162,16 +162,20 @@ impl SlowStartState {
     }
 }
 
-/// Returns the endpoints of a set whose slow start began less than `window_ms` ago.
+/// Returns the endpoints of `set` that are in slow start, because they started less than
+/// `window_ms` ago. `previous` has the slow starts of the pickers that are being replaced.
+///
+/// The registry lists a start as wall-clock time (`started_s`). It is converted to this process's
+/// monotonic clock (`began_ms`).
 fn new_endpoints(
     set: &EndpointSet,
     window_ms: i64,
-    before: &[&SlowStartState],
+    previous: &[&SlowStartState],
 ) -> Vec<NewEndpoint> {
     let clock = set.snapshot().ejections().clock();
     let now_ms = clock.exact() as i64;
     let wall_ms = clock.wall() as i64;
-    let earlier: HashMap<EndpointKey, &NewEndpoint> = before
+    let earlier: HashMap<EndpointKey, &NewEndpoint> = previous
         .iter()
         .flat_map(|state| &state.endpoints)
         .map(|endpoint| (endpoint.key, endpoint))

@@ -42,40 +42,44 @@ impl Balancer {
         true
     }
 
-    /// Builds the picker of the newest snapshot, unless it is already built. May take milliseconds,
-    /// for a large ring seconds.
+    /// Builds and publishes the pickers for the newest snapshot, unless that is already done.
+    /// Repeats if another update arrives during the build. May take milliseconds, or seconds for a
+    /// large hash ring.
     pub(crate) fn build_picker(&self) {
         let shared = &self.shared;
+        // This lock allows one build at a time. It also holds the state of subsetting between
+        // builds.
         let mut subset = shared.building.lock();
         loop {
             // The inputs are copied, so that updates need not wait for the build.
-            let target = shared.newest.lock().clone();
-            if target.is_built {
+            let inputs = shared.newest.lock().clone();
+            if inputs.is_built {
                 return;
             }
 
             let candidates = candidates(
                 &shared.settings,
-                &target.snapshot,
+                &inputs.snapshot,
                 &mut subset,
-                target.client,
+                inputs.client,
             );
-            let before = shared.current.load_full();
+            let previous = shared.current.load_full();
             let localities = Localities::build(
                 &shared.settings,
                 candidates,
                 shared.seed,
-                before.localities.as_deref(),
+                previous.localities.as_deref(),
             )
             .map(Arc::new);
 
-            // If the inputs have changed meanwhile, these pickers serve until the next round.
+            // If the inputs have changed during the build, the new pickers are already outdated.
+            // They are still offered for use with the newest snapshot while the loop builds again.
             let mut newest = shared.newest.lock();
             newest.is_built =
-                Arc::ptr_eq(&newest.snapshot, &target.snapshot) && newest.client == target.client;
+                Arc::ptr_eq(&newest.snapshot, &inputs.snapshot) && newest.client == inputs.client;
             if newest.is_built {
                 shared.current.store(Arc::new(Current {
-                    snapshot: target.snapshot,
+                    snapshot: inputs.snapshot,
                     localities,
                 }));
             } else {

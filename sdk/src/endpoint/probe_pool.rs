@@ -274,8 +274,12 @@ impl ProbePool {
         })
     }
 
-    /// Ranks results as they are at `now_ms`. Between two rankings the order changes only by what
-    /// picks count: ageing affects all results alike.
+    /// Precomputes the order in which picks prefer the probe results, so that a pick only has to
+    /// find the lowest rank. `fresh` has the usable result, if any, in each place (array slot) of
+    /// the pool.
+    ///
+    /// Overloaded and slow endpoints come last. Otherwise fewer requests in flight rank better. The
+    /// ranks stay valid until the oldest result expires, because all results age alike.
     fn rank(&self, fresh: &Fresh, now_ms: u64) {
         let threshold = self.threshold.load(Relaxed);
 
@@ -309,7 +313,8 @@ impl ProbePool {
                 is_overloaded || is_slow,
             );
             if rank != usable.rank {
-                // A pick that came in between has counted its call, which matters more.
+                // If a concurrent pick has changed the rank, the exchange fails. That is fine: the
+                // pick has counted its call there, which matters more than this update.
                 let _ = stored_rank.compare_exchange(usable.rank.0, rank.0, Relaxed, Relaxed);
             }
         }
@@ -335,15 +340,21 @@ impl ProbePool {
         self.stand_in(position, stats, load, now_ms);
     }
 
-    /// Records an estimate for an endpoint that reports nothing itself; as [`Self::note`], without
-    /// changing its statistics.
+    /// Adds a load to the pool as the probe result of the endpoint at `position`, and ranks all
+    /// results again.
+    ///
+    /// Unlike [`Self::note`], this does not store the load in `stats` as the endpoint's own report.
+    /// So the prober can call it with a local estimate for an endpoint that does not reply.
     pub fn stand_in(&self, position: usize, stats: &EndpointStats, load: Load, now_ms: u64) {
-        // The coarse clock must run until the result has expired.
+        // The coarse clock ticks only on demand. Keep it ticking until this result has expired.
         stats.clock().keep_until(now_ms + AGE_MAX_MS + 1);
+        // A result is packed into one word, which has no room for a larger position.
         if position >= POSITIONS_MAX {
             return;
         }
 
+        // `arrival` numbers the results. They also update the overload threshold, and how many
+        // picks may use one result.
         let arrival = self.arrivals.fetch_add(1, Relaxed);
         self.update_threshold(arrival, load.in_flight);
         if arrival.is_multiple_of(BUDGET_EVERY) {
@@ -356,13 +367,15 @@ impl ProbePool {
 
         let previous_arrival_ms = self.newest_ms.fetch_max(now_ms, Relaxed);
         if now_ms.saturating_sub(previous_arrival_ms) > AGE_MAX_MS {
-            // All results are too old, and by the wrapped times some might look recent.
+            // All stored results have expired. Remove them, because their timestamps wrap around
+            // and could look recent again.
             for rank in &self.ranks {
                 rank.store(Rank::NONE.0, Relaxed);
             }
         }
 
-        // The first rank only marks the place as used. The ranking below corrects it.
+        // This provisional rank only marks the place as used. `self.rank` below computes the real
+        // one.
         let mut fresh = self.fresh(now_ms);
         let place = self.place_for(position, arrival, &fresh);
         let comes_last = false;
@@ -392,14 +405,17 @@ impl ProbePool {
             .saturating_mul(2 << failures)
     }
 
-    /// Returns the place for a new result of the endpoint at `position`: that of its earlier
-    /// result, else an empty one, else that of the oldest or the worst result.
+    /// Chooses the place (array slot) of the pool in which a new probe result of the endpoint at
+    /// `position` is stored: that of its earlier result, or else an empty one.
+    ///
+    /// A full pool evicts its oldest and its worst result alternately, as in Prequal. `arrival`,
+    /// the sequence number of the new result, decides which.
     fn place_for(&self, position: usize, arrival: u64, fresh: &Fresh) -> usize {
         let threshold = self.threshold.load(Relaxed);
 
         let mut same_endpoint = None;
         let mut empty = None;
-        // Each is a measure, and the place at which it is highest.
+        // The highest `(age, place)` and `(badness, place)` so far.
         let mut oldest = (0, 0);
         let mut worst = (0, 0);
         for (place, usable) in fresh.iter().enumerate() {

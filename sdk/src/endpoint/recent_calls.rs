@@ -190,12 +190,17 @@ impl RecentCalls {
         (small.strength >= odds.ln()).then_some(small)
     }
 
-    /// Counts the calls to the candidate's peers, without the broken peers.
+    /// Computes the baseline for outlier detection: how often the recent calls to the other
+    /// endpoints (the peers) were bad, that is, ended in `candidate.class`. `peers` is the number
+    /// of those endpoints. Peers that are broken themselves may be left out.
     fn baseline(&self, candidate: OutlierCandidate, peers: u32) -> Baseline {
         let is_left_out = self.broken_peers(candidate, peers);
 
         let mut all = PeerCalls::default();
+        // The rate over the newest `WINDOW` calls only, which shows a shared failure that has just
+        // begun.
         let mut latest_rate = 0.0;
+        // `since[n]` counts the calls to peers after the candidate's n-th newest call.
         let mut since = [PeerCalls::default(); u64::BITS as usize];
         let mut candidate_calls = 0;
         for entry in self.newest_first() {
@@ -212,7 +217,8 @@ impl RecentCalls {
             }
         }
 
-        // The endpoint's own history may reach further back than the ring buffer.
+        // The candidate's own history may reach further back than the ring buffer. All calls that
+        // were counted came after those older calls.
         for since_older_call in since.iter_mut().skip(candidate_calls) {
             *since_older_call = all;
         }
@@ -224,8 +230,12 @@ impl RecentCalls {
         }
     }
 
-    /// Returns which peers to leave out of the baseline, by [`Entry::bucket`]. Broken peers are
-    /// left out, or they would excuse each other.
+    /// Returns which of the other endpoints (the peers) outlier detection leaves out when it judges
+    /// `candidate`. A peer is broken if its last [`BROKEN`] calls all ended in `candidate.class`.
+    /// If broken peers counted, several broken endpoints would make each other look normal.
+    ///
+    /// The result is indexed by [`Entry::bucket`], the low byte of an endpoint's key. `peers` is
+    /// the number of peers.
     fn broken_peers(&self, candidate: OutlierCandidate, peers: u32) -> [bool; BUCKETS] {
         let class = candidate.class;
 
@@ -250,8 +260,10 @@ impl RecentCalls {
             }
         }
 
-        // Where all endpoints fail alike, chance spares a few, which would be a false baseline. So
-        // the broken peers must be a failing minority, or the last calls to the others be good.
+        // If the whole service fails at some rate, a few endpoints look healthy by chance, and
+        // comparing with only those would eject the rest. So leave the broken peers out only if
+        // they are at most half of the peers and really fail, or if the latest calls to the others
+        // were all good.
         let is_failing_minority =
             class == Class::Failed && broken * 2 <= peers.min(KEPT as u32 / 2);
         let others_succeed = other_peers.calls == WINDOW && other_peers.bad == 0;

@@ -156,7 +156,9 @@ impl ResponseTimes {
         }
     }
 
-    /// Moves the mean, the deviation and the usual time towards the time of a good response.
+    /// Updates the latency estimates by which the default policy compares endpoints, with the time
+    /// of one good response. They are a moving average, its mean deviation, and the "usual" time: a
+    /// much slower average that shows how fast the endpoint is when it is well. 0 means unknown.
     fn add_sample(&self, took_us: u32) {
         let is_among_first_two = self.before_last_us.load(Relaxed) == 0;
         self.push(took_us);
@@ -169,19 +171,20 @@ impl ResponseTimes {
             mean_us = took_us;
             deviation_us = 0;
         } else if is_among_first_two {
-            // The first call also opened a connection, so a long one says little.
+            // The first call also opened a connection, so cap its time at twice that of the second.
             let first_us = old_mean_us.min(took_us.saturating_mul(2));
             mean_us = first_us.midpoint(took_us);
             deviation_us = distance_us.min(took_us);
         } else {
             mean_us = moving_mean(old_mean_us, took_us);
-            // `moving_mean` would take a deviation of 0 for unknown.
+            // Pass at least 1, because `moving_mean` treats 0 as unknown.
             deviation_us = moving_mean(self.deviation_us.load(Relaxed).max(1), distance_us);
         }
         self.mean_us.store(mean_us, Relaxed);
         self.deviation_us.store(deviation_us, Relaxed);
 
-        // Below `USUAL_SAMPLES`, the steps of the slow average would be rounded away.
+        // The slow average divides by `USUAL_SAMPLES`, so below that many microseconds its steps
+        // would round to 0. Use the mean then, as for the first samples.
         let old_usual_us = self.usual();
         let usual_us = if is_among_first_two || old_usual_us < USUAL_SAMPLES {
             mean_us

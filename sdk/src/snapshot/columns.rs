@@ -1,7 +1,8 @@
 //! Arrays of numbers by position: the values that policies read without following a pointer to each
 //! endpoint.
 //!
-//! Successive snapshots share an array until one of its numbers changes. Used by `service_snapshot` only.
+//! Successive snapshots share an array until one of its numbers changes. Used by `service_snapshot`
+//! only.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -143,9 +143,15 @@ impl Snapshot {
         self.apply(upserts, &removed, index)
     }
 
-    /// Builds the successor with `upserts`, and without the endpoints at the positions `removed`.
-    /// The upserts are in the order of identities, and no identity occurs twice.
+    /// Builds the next snapshot from a delta: the new or changed endpoints `upserts`, and the
+    /// positions `removed`. `upserts` must be sorted by identity (ID and node), without duplicates.
+    /// `index` is the registry's index.
+    ///
+    /// A position is an endpoint's index in the snapshot's arrays. It stays the same from snapshot
+    /// to snapshot, unless so many are vacant that the arrays are compacted.
     fn apply(&self, upserts: Vec<Upsert>, removed: &[u32], index: u64) -> Self {
+        // `chunks` holds the endpoints, and `columns` the numbers that picks read, such as weights.
+        // Both are copy-on-write, so what does not change stays shared with this snapshot.
         let mut chunks = self.chunks.clone();
         let mut loads = self.loads.clone();
         let mut columns = self.columns.draft();
@@ -176,6 +182,7 @@ impl Snapshot {
         // The positions of removed endpoints become free only now, because `reorder` needs each
         // position to name one endpoint: a removed one or an added one.
         vacant.extend(removed);
+        // Descending, so that `pop` reuses the lowest position first.
         vacant.sort_unstable_by(|a, b| b.cmp(a));
 
         let order = self.reorder(&added, removed);
@@ -193,7 +200,9 @@ impl Snapshot {
         self.successor(index, layout, loads)
     }
 
-    /// Assembles the next snapshot, which shares the state of the service with this one.
+    /// Assembles the next snapshot from its `layout`, which says which endpoint is at which
+    /// position. The ejection state and the probe results belong to the service, so both snapshots
+    /// share them.
     fn successor(&self, index: u64, layout: Layout, loads: LoadTable) -> Self {
         let Layout {
             chunks,
@@ -202,7 +211,8 @@ impl Snapshot {
             vacant,
         } = layout;
 
-        // If every position is eligible, `eligible_at` needs no list.
+        // List the positions that may be picked, those with a weight. If that is all of them, the
+        // list stays empty, which `eligible_at` takes to mean every position.
         let weights = columns.weights();
         let eligible_len = weights.iter().filter(|weight| **weight > 0).count();
         let eligible = if eligible_len == weights.len() {
@@ -214,7 +224,8 @@ impl Snapshot {
                 .map(|(at, _)| at)
                 .collect()
         };
-        // The limit on soft ejections is a share of this number.
+        // Only a share of the eligible endpoints may be ejected for failed calls, so update their
+        // number in the shared state.
         self.ejections.set_eligible(eligible_len as u32);
 
         Self {

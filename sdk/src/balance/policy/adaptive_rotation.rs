@@ -64,7 +64,9 @@ impl AdaptiveRotation {
 }
 
 impl Picker for AdaptiveRotation {
-    /// Takes turns until an endpoint keeps its turn against a random sample of its peers.
+    /// Picks by weighted round robin, but skips an endpoint that is clearly slower or busier than a
+    /// random sample of the others (its peers). After [`TURNS_MAX`] skips, returns the peer that
+    /// beat the last candidate.
     fn pick(
         &self,
         set: &EndpointSet,
@@ -77,7 +79,8 @@ impl Picker for AdaptiveRotation {
         for _ in 0..TURNS_MAX {
             let position = self.0.pick(set, request, context)?;
 
-            // Peek, because taking a turn would make the rotation skip an endpoint.
+            // Sample the peers from a random position on. The random number is only peeked at:
+            // drawing it would advance the round-robin counter and skip an endpoint.
             let random = context.peek_random();
             let allowed_peers = set
                 .around(hash::below(random as u32, set.len()))
@@ -104,8 +107,11 @@ impl Picker for AdaptiveRotation {
     }
 }
 
-/// Returns the peer to which an endpoint loses its turn, for being slower or busier; `None` if it
-/// keeps the turn. `peers` are sorted, and `draw` is random, from 0 to 1.
+/// Decides whether round robin skips the endpoint at `position`. Returns a peer that should get the
+/// call because it is clearly faster or less busy; `None` if the endpoint keeps the call.
+///
+/// `peers` is a sample of the other endpoints, fastest first. `draw` is a random number from 0 to
+/// 1.
 fn better_peer(
     set: &EndpointSet,
     position: usize,
@@ -115,26 +121,30 @@ fn better_peer(
 ) -> Option<usize> {
     let stats = set.stats(position)?;
 
-    // Peers that have never responded sort first, and are no standard of speed.
+    // Compare latency first. Peers that have never responded sort first, with a time of 0, and are
+    // left out.
     let measured = &peers[peers.partition_point(|peer| peer.expected_us == 0)..];
     if let Some(quickest) = measured.first() {
         let median = measured[measured.len() / 2];
         let median_us = set.stats(median.position)?.response_times().mean()?;
-        // Where most endpoints have become slow, the median is no standard, but the endpoint's
-        // usual time is.
-        let standard_us = match stats.response_times().usual() {
+        // The baseline is the peers' median. If most endpoints have become slow, the median would
+        // hide that, so the endpoint's own long-term response time caps it.
+        let baseline_us = match stats.response_times().usual() {
             0 => median_us,
             usual_us => usual_us.min(median_us),
         };
 
-        // No peer can be expected to respond sooner than the quickest one.
-        let ratio = latency_ratio(stats, standard_us.max(quickest.expected_us), now_us);
+        // Skipping gains at most the speed of the quickest peer, so the baseline is not lower than
+        // that. The chance is 1 or more up to a ratio of `SLOWER_MIN`, and then falls steeply.
+        let ratio = latency_ratio(stats, baseline_us.max(quickest.expected_us), now_us);
         let chance_to_keep_turn = (SLOWER_MIN / ratio).powi(SLOWER_EXPONENT);
         if draw >= chance_to_keep_turn {
             return Some(quickest.position);
         }
     }
 
+    // Then compare the calls in flight. `may_relieve` excludes a peer that is idle for a bad
+    // reason, such as failing fast.
     for peer in peers {
         let Some(peer_stats) = set.stats(peer.position) else {
             continue;
@@ -186,13 +196,13 @@ pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now_us
         && latency_ratio(helper, busier_times.expected(now_us), now_us) <= SLOWER_MIN
 }
 
-/// Returns how many times slower than `standard_us` an endpoint is at least; 1 if it is not clearly
+/// Returns how many times slower than `baseline_us` an endpoint is at least; 1 if it is not clearly
 /// slower, or the standard is 0, which means unknown.
-fn latency_ratio(stats: &EndpointStats, standard_us: u32, now_us: u64) -> f32 {
+fn latency_ratio(stats: &EndpointStats, baseline_us: u32, now_us: u64) -> f32 {
     let times = stats.response_times();
     let at_least_us = times.at_least(now_us) as f32;
-    let ratio = (at_least_us + LATENCY_NOISE_US) / (standard_us as f32 + LATENCY_NOISE_US);
-    if standard_us == 0 || ratio <= SLOWER_MIN {
+    let ratio = (at_least_us + LATENCY_NOISE_US) / (baseline_us as f32 + LATENCY_NOISE_US);
+    if baseline_us == 0 || ratio <= SLOWER_MIN {
         return 1.0;
     }
 

@@ -30,10 +30,14 @@ struct Column {
 }
 
 impl AliasTable {
-    /// Builds columns of equal height, of at most two positions each: the excess of a tall column
-    /// fills up a short one. Takes the weights by position, of which one at least is above 0.
+    /// Builds the table for weighted random picks in constant time, by Vose's alias method.
+    /// `weights` has the weight of each position; at least one must be above 0.
+    ///
+    /// Each position starts with a column as high as its weight. Tall columns then fill up short
+    /// ones until all are equally high. A draw below a column's `threshold` selects the column's
+    /// own position, and any other draw selects its `alias`, the donor.
     pub(super) fn new(weights: &[u32]) -> Self {
-        // The mean weight is a full column. Heights are rounded to 2^-32 of it, as thresholds are.
+        // Scale the weights so that their mean is `FULL`, the final height of every column.
         let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
         let scale = FULL as f64 * weights.len() as f64 / total.max(1) as f64;
         let mut heights: Vec<u64> = weights

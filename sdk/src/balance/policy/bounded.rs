@@ -189,8 +189,12 @@ fn rehash(key: u64, nth: u64) -> u64 {
 }
 
 impl Picker for Bounded {
-    /// Picks the first endpoint in the key's order that has room, else the least loaded of those
-    /// that were tried.
+    /// Picks by consistent hashing with bounded loads: rehashes the key until it leads to an
+    /// endpoint below its capacity, which is a share of all calls in flight. If no try finds one,
+    /// returns the least loaded endpoint that was tried.
+    ///
+    /// The total of calls in flight is a running sum, so that no pick visits all endpoints. Each
+    /// pick recounts the endpoints that it visits, and corrects the sum by the difference.
     fn pick(
         &self,
         set: &EndpointSet,
@@ -201,14 +205,14 @@ impl Picker for Bounded {
         let key = request.hashed().unwrap_or_else(|| hash::mix(golden_turn));
         let now_ms = set.snapshot().ejections().clock().coarse();
 
-        // Recount one endpoint in turn, so that the totals also follow those that no key leads to.
-        // Multiples of the golden ratio visit every endpoint within three rounds, whatever their
-        // number (Steinhaus).
+        // Also recount one endpoint in rotation, so that the sum follows endpoints to which no key
+        // leads. Multiples of the golden ratio visit every endpoint within three rounds, whatever
+        // their number (Steinhaus).
         let in_turn = set.at(hash::below((golden_turn >> 32) as u32, set.len()));
         let (_, mut pending_correction) = self.recount(set, in_turn, now_ms);
         let mut totals = self.totals();
         totals += pending_correction.unwrap_or_default();
-        let mut total = totals.in_flight(self.all_shares);
+        let mut total_in_flight = totals.in_flight(self.all_shares);
 
         let mut with_room = None;
         let mut least_loaded: Option<(u64, usize)> = None;
@@ -222,10 +226,10 @@ impl Picker for Bounded {
             if let Some(correction) = correction {
                 *pending_correction.get_or_insert_default() += correction;
                 totals += correction;
-                total = totals.in_flight(self.all_shares);
+                total_in_flight = totals.in_flight(self.all_shares);
             }
 
-            if in_flight < self.capacity(position, total) {
+            if in_flight < self.capacity(position, total_in_flight) {
                 with_room = Some(position);
                 break;
             }
@@ -234,7 +238,7 @@ impl Picker for Bounded {
             }
         }
 
-        // The shared totals are written once for the whole pick.
+        // Atomic additions are costly, so the shared totals get all corrections at once.
         if let Some(correction) = pending_correction {
             self.correct(correction);
         }

@@ -99,7 +99,11 @@ pub(super) struct DxHash {
 }
 
 impl DxHash {
-    /// Builds the picker for a set in which each endpoint has a slot of its own; otherwise `None`.
+    /// Builds the lookup table of this consistent hash: an array from slot to endpoint. A slot is a
+    /// small number that the registry assigns to an instance, so all clients build the same array.
+    ///
+    /// Returns `None` if the set is empty, or if an endpoint has no slot, a slot that is too large,
+    /// or the same slot as another one.
     pub(super) fn new(set: &EndpointSet) -> Option<Self> {
         let snapshot = set.snapshot();
 
@@ -115,7 +119,8 @@ impl DxHash {
         }
         let highest_slot = highest_slot?;
 
-        // A step may stop at any slot of the highest level, so the array holds that whole level.
+        // The array consists of levels that double in size (slot 0, 1, 2-3, 4-7, …). A lookup may
+        // land on any slot of the highest level, so the size is rounded up to a power of two.
         let size = (highest_slot as usize + 1).next_power_of_two();
         let mut slots = vec![EMPTY; size];
         let has_weights = highest_weight > 1;
@@ -137,7 +142,9 @@ impl DxHash {
         Some(Self {
             slots: slots.into(),
             weights: weights.into(),
+            // One bit for each level in use.
             level_mask: (1 << (highest_level + 1)) - 1,
+            // Reduces a random `u64` to the bits needed to compare it with a weight.
             weight_shift: u64::BITS - weight_bits,
         })
     }
@@ -158,41 +165,53 @@ impl DxHash {
         self.quick_steps(key, allows)
     }
 
-    /// As [`Self::walk`], but takes the first steps without going down level by level.
+    /// Returns the position of the endpoint that owns `key`: the first one in the key's
+    /// pseudo-random sequence of slots that accepts the key and that `allows` permits. This is an
+    /// optimization of [`Self::walk`] and must return the same result, or clients would disagree
+    /// about the owner.
     ///
-    /// From the second step on, the levels have had different numbers of visits, so their coins are
-    /// in different words. Masks with one bit for each level gather them into one word.
+    /// The slots are grouped into *levels* of doubling size (slot 0, 1, 2-3, 4-7, …). One *step*
+    /// chooses one slot: it *visits* the levels from the top down, and stops at the first whose
+    /// *coin*, a pseudo-random bit, is 1. On visit n (from 0) to level l, the coin is bit l of the
+    /// hash `word(key, n)`. `walk` tosses the coins one at a time. This function gathers the coins
+    /// of all levels in one integer, whose highest set bit is the level that stops.
+    ///
+    /// Never inlined, so that [`Self::owner`], which settles most keys in one step, stays small.
     #[inline(never)]
     fn quick_steps(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
         let mut words = [0; QUICK_STEPS];
-        // The levels that have been visited at least once, twice and three times.
-        let mut once = 0u32;
-        let mut twice = 0u32;
-        let mut thrice = 0u32;
+        // Bit l of each mask is set if level l has been visited at least that often.
+        let mut visited_once = 0u32;
+        let mut visited_twice = 0u32;
+        let mut visited_thrice = 0u32;
 
         for step in 0..QUICK_STEPS {
             words[step] = word(key, step as u8);
 
-            // A level with n visits so far takes its coin from word n.
-            let coins = (words[0] as u32 & !once)
-                | (words[1] as u32 & once & !twice)
-                | (words[2] as u32 & twice & !thrice)
-                | (words[3] as u32 & thrice);
+            // A level with n visits so far takes its coin from `words[n]`.
+            let coins = (words[0] as u32 & !visited_once)
+                | (words[1] as u32 & visited_once & !visited_twice)
+                | (words[2] as u32 & visited_twice & !visited_thrice)
+                | (words[3] as u32 & visited_thrice);
             let level = self.stopping_level(coins);
-            let visits = ((once >> level) & 1) + ((twice >> level) & 1) + ((thrice >> level) & 1);
+            let visits = ((visited_once >> level) & 1)
+                + ((visited_twice >> level) & 1)
+                + ((visited_thrice >> level) & 1);
+            // The hash that supplied the coin also selects the slot within the level.
             if let Some(position) = self.accepting_endpoint(level, words[visits as usize])
                 && allows(position)
             {
                 return Some(position);
             }
 
-            // The step has visited the level at which it stopped, and all above it.
+            // That slot gave no endpoint. Count a visit to its level and to all levels above it.
             let visited = u32::MAX << level;
-            thrice |= twice & visited;
-            twice |= once & visited;
-            once |= visited;
+            visited_thrice |= visited_twice & visited;
+            visited_twice |= visited_once & visited;
+            visited_once |= visited;
         }
 
+        // Few keys get this far. `walk` starts over, and so repeats the steps above.
         self.walk(key, allows)
     }
 

@@ -39,6 +39,8 @@ fn answers_probes(set: &EndpointSet, position: usize) -> bool {
 }
 
 impl Picker for Prequal {
+    /// Picks for the default policy. Adaptive round robin proposes an endpoint. If recent load
+    /// probes show a better one, as `choose_result` decides, that one gets the call instead.
     #[inline]
     fn pick(
         &self,
@@ -56,7 +58,9 @@ impl Picker for Prequal {
         let now_us = proposed_stats.clock().micros();
         let now_ms = now_us / 1000;
 
-        // Good reports are not enough: an endpoint that hangs or fails reports little load too.
+        // Find the best probe result. The closure returns an endpoint's weight, or 0 to exclude it.
+        // An endpoint that hangs or fails reports little load too, so `may_relieve` checks it
+        // against this client's own calls.
         let best = pool.best(now_ms, |position| {
             let may_take_call = position == proposed
                 || set
@@ -75,6 +79,8 @@ impl Picker for Prequal {
         let Some(chosen) = choose_result(set, pool, proposed, best) else {
             return Some(proposed);
         };
+        // Add this call to the probed load, so that the next picks do not all choose the same
+        // endpoint.
         pool.count(chosen, now_ms);
         Some(chosen.position())
     }

@@ -93,14 +93,16 @@ impl EndpointStats {
         self.outlier.is_cleared.store(false, Relaxed);
     }
 
-    /// Compares the endpoint with its peers after a call that was not good, and lowers its weight
-    /// or ejects it if it is worse.
+    /// Runs outlier detection after a call that was not good: compares the endpoint with the others
+    /// of its service (its peers), and lowers its weight or ejects it if it is worse. `key_hash` is
+    /// the call's key for consistent hashing, if it has one.
     ///
     /// Returns whether the call counts as a failure. A call of [`Class::Failed`] always does. Any
     /// other class, such as a 404, may be the right response: it counts only at an endpoint that is
     /// an outlier or that the registry suspects.
     pub(super) fn judge(&self, failure: Failure, class: Class, key_hash: Option<u64>) -> bool {
         let shared = self.shared();
+        // The endpoint's ejection state, before this call changes it.
         let mark = self.load().mark();
         let is_certain_failure = class == Class::Failed;
 
@@ -111,11 +113,15 @@ impl EndpointStats {
             return true;
         }
 
+        // `bad_calls` has a bit for each recent call, set if it had this class. The newest is bit
+        // 0.
         let Some(bad_calls) = self.remember(class, key_hash) else {
             // The call's key is at fault, not the endpoint.
             return is_certain_failure;
         };
         shared.bad_calls.fetch_add(1, Relaxed);
+        // The registry compares this count between endpoints. Calls with a key are left out,
+        // because each endpoint gets different keys.
         if key_hash.is_none() {
             self.counts.bad.fetch_add(1, Relaxed);
         }
@@ -142,6 +148,8 @@ impl EndpointStats {
             bad_calls,
             has_lowered_weight: self.outlier.weight.is_lowered(now_ms),
         });
+        // For the same reason, a status such as 404 to calls with a key counts only after a long
+        // run.
         let may_be_due_to_keys =
             !is_certain_failure && key_hash.is_some() && bad_calls.trailing_ones() < KEYED_IN_ROW;
         if let PeerComparison::Outlier { weight } = comparison
@@ -152,11 +160,14 @@ impl EndpointStats {
             return true;
         }
 
+        // The endpoint is no outlier, so take the status as the right response to the request.
         if !is_certain_failure {
             self.note_success();
             return self.is_suspect();
         }
 
+        // Fall back on counting consecutive failures. A trial is the one call that tests an
+        // endpoint after its ejection time.
         let is_trial = mark.has(EjectionMark::TRIAL);
         if comparison == PeerComparison::PeersFailToo {
             // Avoiding the endpoint would gain nothing, so even a failed trial brings it back.
@@ -250,16 +261,21 @@ impl EndpointStats {
         }
     }
 
-    /// Ejects the endpoint, for longer with each ejection in a row. Does nothing if the ejection is
-    /// soft and the service has reached its limit of those.
+    /// Takes the endpoint out of load balancing for a time that grows with each ejection in a row.
+    /// Afterwards one trial call decides whether it returns.
+    ///
+    /// `cause` is `CONNECT_REFUSED` for a hard ejection, or `FAILURES_IN_ROW` or `WORSE_THAN_PEERS`
+    /// for a soft one. Only a share of a service may be softly ejected; at that limit this does
+    /// nothing.
     fn eject(&self, cause: u64) {
         let load = self.load();
         let shared = self.shared();
         let now_ms = self.clock().exact();
         let seen = load.mark();
 
-        // Calls that began before the ejection fail together: one event, which does not lengthen
-        // the ejection. But a refused connection turns a soft ejection into a hard one.
+        // Calls that were in flight at the ejection often fail too. They belong to the same
+        // incident, so they do not lengthen it. But a refused connection turns a soft ejection into
+        // a hard one.
         let is_already_ejected = !seen.has(EjectionMark::TRIAL) && seen.until_ms() > now_ms;
         if is_already_ejected {
             if cause == CONNECT_REFUSED {
@@ -269,7 +285,7 @@ impl EndpointStats {
             return;
         }
 
-        // After a failed trial the first cause still holds.
+        // After a failed trial, keep the cause of the earlier ejection: a hard one stays hard.
         let was_hard = seen != EjectionMark::NONE && !seen.has(EjectionMark::SOFT);
         let flags = if cause == CONNECT_REFUSED || was_hard {
             CONNECT_REFUSED
@@ -286,6 +302,8 @@ impl EndpointStats {
         };
 
         let ejected = EjectionMark::new(now_ms + pause_ms, flags);
+        // This is a compare-and-swap. It fails if another thread was first, or at the limit of soft
+        // ejections.
         if shared.replace_mark(load, seen, ejected) {
             self.outlier.ejections_in_row.store(level, Relaxed);
             // The ejection takes the place of the lowered weight.
