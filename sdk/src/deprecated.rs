@@ -1,5 +1,5 @@
-//! Former public names, by the module in which they stood. Programs written against earlier releases
-//! compile with them.
+//! Former public names, by the module in which they stood. Programs written against earlier
+//! releases compile with them.
 //!
 //! An enum keeps its former name as a re-export without a warning, because variants cannot be
 //! imported through a type alias.

@@ -131,9 +131,12 @@ impl<T> AttemptSettings<'_, T> {
         }
     }
 
-    /// Gets a connection, sends the request and waits for the response headers. If a reused
-    /// connection breaks, does all that once more on a new one, and describes the first send in
-    /// `resent` unless it sent nothing.
+    /// Does the I/O of one attempt: gets a connection, sends the request and waits for the response
+    /// headers.
+    ///
+    /// If a reused connection breaks, the request may be sent once more on a new one. If the first
+    /// send may have reached the server, it is stored in `resent`, so that the caller counts it as
+    /// an attempt.
     async fn send<B: RequestBody>(
         &self,
         open: &OpenAttempt,
@@ -147,6 +150,7 @@ impl<T> AttemptSettings<'_, T> {
         let mut is_second_send = false;
 
         loop {
+            // The second send asks for a new connection instead of a pooled one.
             let mut connection = match self.connect(&open.picked, limit, is_second_send).await {
                 Ok(connection) => connection,
                 Err(failure) => return Err(failure.with_request(request)),
@@ -154,13 +158,14 @@ impl<T> AttemptSettings<'_, T> {
             let is_reused = connection.is_reused();
 
             self.write_headers(open, &mut request);
+            // Sending consumes the request, so first keep what is needed to send it again.
             let backup = self.back_up(&mut request);
 
             let result = {
                 let upload = backup.upload.as_ref();
                 let sending = pin!(self.transport.send(&mut connection, request, upload));
-                // Opening a connection does not use up the response timeout. A reused one took no
-                // time, which saves reading the clock.
+                // The response timeout starts once there is a connection. Getting a reused one took
+                // no time, so the clock need not be read again.
                 let sent_at = if is_reused {
                     open.begun
                 } else {
@@ -175,7 +180,8 @@ impl<T> AttemptSettings<'_, T> {
             };
 
             // The server may have closed a reused connection while it was idle, which is no failure
-            // of the endpoint. Only a request that may have been delivered needs a spare attempt.
+            // of the endpoint, so try a new one. That is free if nothing was sent. Otherwise it
+            // uses up an attempt, and `may_resend` says whether the call has one left.
             let is_unsent = failure.reason.is_unsent();
             let sends_again = is_reused && !is_second_send && (is_unsent || self.may_resend);
             let Some(again) = failure.request.take_if(|_| sends_again) else {

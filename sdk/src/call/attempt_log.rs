@@ -304,7 +304,8 @@ impl<'a> AttemptLog<'a> {
     }
 
     /// Tries `next` and further endpoints until `open` succeeds at one. `open` must deliver
-    /// nothing, so that any failure may be retried. Its error contains the outcome for the endpoint.
+    /// nothing, so that any failure may be retried. Its error contains the outcome for the
+    /// endpoint.
     pub(crate) async fn connect<T, F>(
         &mut self,
         mut next: Option<PickGuard>,

@@ -110,7 +110,8 @@ fn record_retryable_response<B, C: Connection>(
     } else if plan.follows_response(status, headers) {
         Reason::Status
     } else {
-        // This reason rules out a second round, which would add to the load of servers that shed it.
+        // This reason rules out a second round, which would add to the load of servers that shed
+        // it.
         Reason::Overloaded
     };
     let cause = undelivered.to_string();
@@ -120,8 +121,12 @@ fn record_retryable_response<B, C: Connection>(
     log.record_unsent(picked.key(), attempt);
 }
 
-/// Records that a server refused the request because of its capacity bound. Returns the copy of the
-/// request, which every request with a bound has.
+/// Ends an attempt that the server refused for being full. Under hashing with bounded loads, a
+/// request carries a bound, and a server with too many requests in flight for it refuses the
+/// request unprocessed.
+///
+/// Adds the endpoint to `refusals`, from which the call takes the least loaded one if no other has
+/// room. Returns the saved copy of the request, for the next endpoint.
 #[cold]
 pub(super) fn record_capacity_refusal<B, C: Connection>(
     refusal: AttemptResponse<B, C>,

@@ -53,8 +53,11 @@ impl ResponseClassifier {
         }
     }
 
-    /// Records what the head of a response says about its endpoint, and returns what is still
-    /// missing.
+    /// Classifies a response by its status and headers, for outlier detection. If they settle the
+    /// outcome, records it in `picked` and returns [`Awaited::Nothing`]. Otherwise returns the part
+    /// of the response that will settle it.
+    ///
+    /// `undelivered` is set if the server says that the request did not reach its application.
     pub(crate) fn judge<B>(
         self,
         response: &Response<B>,
@@ -69,6 +72,7 @@ impl ResponseClassifier {
             picked.record(Outcome::ConnectFailed);
             return Awaited::Nothing;
         }
+        // The call's latency is the time to the headers, however long the body takes.
         picked.answered();
 
         let is_grpc = self == ResponseClassifier::Grpc || is_grpc(headers);
@@ -82,15 +86,16 @@ impl ResponseClassifier {
             return Awaited::Nothing;
         }
 
-        // A good head is a success only if nothing follows it: after an upgrade, and in a gRPC
-        // response that has its status in the headers.
+        // Good headers are not yet a success, because the gRPC trailers or the body may still fail.
+        // The exceptions are an upgrade, and a gRPC response with its status in the headers.
         if is_grpc && !headers.contains_key(GRPC_STATUS) {
             return Awaited::Status;
         }
         if !is_grpc && status != StatusCode::SWITCHING_PROTOCOLS {
             return Awaited::Body;
         }
-        picked.end(None);
+        let no_failure = None;
+        picked.end(no_failure);
         Awaited::Nothing
     }
 }

@@ -24,9 +24,11 @@ pub(super) struct Hedge<B> {
     pub(super) request: BoxedRequest<B>,
 }
 
-/// Runs the attempt `open`, and a second one if it has no result after the delay of the hedge.
-/// Returns the first good response and cancels the other attempt; without a good response, returns
-/// the more useful of the two results.
+/// Runs an attempt with request hedging, to cut tail latency. If the attempt `open` has no result
+/// after `hedge.delay`, a copy of the request goes to a second endpoint.
+///
+/// Returns the first response that needs no retry, and cancels the other attempt. If the first
+/// result is not such a response, waits for the other one, and prefers a response to a failure.
 pub(super) async fn run<B: RequestBody, T: Transport<B>>(
     settings: AttemptSettings<'_, T>,
     mut open: OpenAttempt,
@@ -35,7 +37,8 @@ pub(super) async fn run<B: RequestBody, T: Transport<B>>(
     log: &mut AttemptLog<'_>,
     refusals: &mut CapacityRefusals<Arc<Member>>,
 ) -> AttemptResult<B, T::Connection> {
-    // An attempt that is cancelled after this flag is set does not count against its endpoint.
+    // `race` gives this flag to both attempts. Once it is set, cancelling the loser does not count
+    // as a failure of its endpoint.
     let has_winner = Arc::new(AtomicBool::new(false));
     let stats = &settings.plan.destination.stats;
 
@@ -52,7 +55,8 @@ pub(super) async fn run<B: RequestBody, T: Transport<B>>(
     picked.race(&has_winner);
     stats.hedged();
 
-    // The capacity bound in the copy is that of the first endpoint.
+    // The header with the limit on requests in flight was computed for the first endpoint, so the
+    // second request goes without it.
     hedge.request.headers_mut().remove(&BOUND_HEADER);
     let unbounded = AttemptSettings {
         is_bounded: false,

@@ -1,7 +1,8 @@
 //! A histogram of recent latencies, without a lock: two windows that take turns.
 //!
-//! Buckets work like floating-point numbers: the highest set bit of a sample selects a power of two,
-//! and the three bits below it select one of eight steps. So percentiles are accurate to about 12 %.
+//! Buckets work like floating-point numbers: the highest set bit of a sample selects a power of
+//! two, and the three bits below it select one of eight steps. So percentiles are accurate to about
+//! 12 %.
 //!
 //! The older window is cleared when the newer one is full of samples or too old. Pure: time is an
 //! argument. Used by `hedge`.

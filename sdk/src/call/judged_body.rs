@@ -1,9 +1,9 @@
 //! Judges a call by how the body of its response ends.
 //!
 //! A body that is cut is a failure. So is a body of a declared length that its reader gave up
-//! waiting for. A body without a length may be a stream that never ends. It counts as a success once
-//! it has delivered data for a while. If its reader leaves before that, the call is recorded as
-//! silent, which counts against the endpoint only where other endpoints do respond.
+//! waiting for. A body without a length may be a stream that never ends. It counts as a success
+//! once it has delivered data for a while. If its reader leaves before that, the call is recorded
+//! as silent, which counts against the endpoint only where other endpoints do respond.
 
 use std::task::Poll;
 

@@ -70,7 +70,8 @@ fn normalize_for_http2<B>(request: &mut Request<B>) -> Result<bool, Cause> {
     };
     let lacks_host = authority.is_none();
 
-    // A URI with a scheme needs an authority. Each attempt replaces the placeholder by its endpoint.
+    // A URI with a scheme needs an authority. Each attempt replaces the placeholder by its
+    // endpoint.
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
     parts.scheme = Some(Scheme::HTTP);
     parts.authority = Some(authority.unwrap_or_else(|| Authority::from_static("localhost")));
@@ -128,8 +129,11 @@ fn copy_head<A, B>(from: &Request<A>, to: &mut Request<B>) {
     *to.extensions_mut() = from.extensions().clone();
 }
 
-/// Reads a request body of at most `bytes_max` ahead, so that it can be sent again. Fails at the
-/// deadline, and when the pause between two frames exceeds the response timeout.
+/// Buffers a request body of up to `bytes_max` bytes, so that a retry can send it again. A body
+/// that cannot be buffered stays streamed.
+///
+/// Fails if the body fails, if the call's deadline passes, or if the pause between two frames
+/// exceeds the response timeout.
 pub(super) async fn buffer_body<B: RequestBody>(
     request: BoxedRequest<B>,
     bytes_max: usize,
@@ -138,7 +142,8 @@ pub(super) async fn buffer_body<B: RequestBody>(
     let (head, body) = request.into_parts();
     let pause_max = limits.response_timeout;
 
-    // Behind a lock, because the future that writes it stays borrowed while the loop reads it.
+    // The mutex only provides interior mutability: `buffering` writes this time through `on_frame`,
+    // while the loop below reads it.
     let last_frame_at = Mutex::new(Instant::now());
     let mut on_frame = || *last_frame_at.lock() = Instant::now();
     let mut buffering = pin!(body.keep_observed(bytes_max, &mut on_frame));
@@ -157,7 +162,7 @@ pub(super) async fn buffer_body<B: RequestBody>(
             let cause = "the request body did not arrive in time";
             return Err((Reason::Deadline, cause.into()));
         }
-        // A frame that arrived during the wait has moved the limit, and the wait goes on.
+        // The body has stalled only if no frame arrived during the wait. Otherwise keep waiting.
         if let Some(pause_max) = pause_max
             && last_frame_at.lock().elapsed() >= pause_max
         {

@@ -87,7 +87,11 @@ pub(crate) struct CallPlan<'a> {
 }
 
 impl<'a> CallPlan<'a> {
-    /// Plans a call by the rules that [`Destination::begin`] returned.
+    /// Decides what holds for all attempts of one call: its target, hash key, retry policy and time
+    /// limits.
+    ///
+    /// `rules` are the service's routing rules from the registry, if it has any. They override the
+    /// application's `settings`, and may rewrite the path and headers of the request in `subject`.
     pub(crate) fn new(
         destination: &'a Destination,
         rules: Option<&'a ResolvedRules>,
@@ -131,12 +135,14 @@ impl<'a> CallPlan<'a> {
 
         // This comes after the rules, because a route may bring a retry policy of its own.
         if let Subject::Request(head) = subject {
-            // A call on behalf of a retry is part of that retry.
+            // If the request that this process is serving is itself a retry, mark this call as one
+            // too.
             if PropagatedContext::current().retry {
                 let second_attempt = HeaderValue::from_static("2");
                 head.headers.entry(ATTEMPT).or_insert(second_attempt);
             }
-            // A retry is not repeated again, so that retries do not multiply from hop to hop.
+            // A request that is marked as a retry must not be delivered twice, so that retries do
+            // not multiply from hop to hop.
             plan.repeatable = !is_retry(&head.headers) && plan.retry.repeats(&head.method);
         }
         plan

@@ -19,7 +19,8 @@ use crate::net::{Protocol, RequestBody, has_header};
 const READY_BODY_MAX: usize = 16 * 1024;
 
 impl<P> Upstream<P> {
-    /// Prepares a call for its first attempt, and returns the loop that makes the attempts.
+    /// Prepares a call for its first attempt: admits it under the concurrency limit, and brings
+    /// `request` into the form that the protocol needs. Returns the retry loop that sends it.
     ///
     /// # Errors
     /// When its deadline has passed, the concurrency limit is reached, or the request cannot be
@@ -31,6 +32,7 @@ impl<P> Upstream<P> {
         request: &mut BoxedRequest<B>,
         observer: Option<AttemptObserver<'a>>,
     ) -> Result<RetryLoop<'a, T>, Box<CallError>> {
+        // This fails if the deadline has already passed.
         let mut log = AttemptLog::new(plan)?;
 
         // One permit covers all attempts of the call.
@@ -43,11 +45,13 @@ impl<P> Upstream<P> {
         }
 
         let protocol = transport.protocol();
+        // `sets_host`: the application set no host, so each attempt sets that of its endpoint.
         let sets_host = normalize_request(request, protocol)
             .map_err(|cause| log.refuse(Reason::Request, cause))?;
 
-        // A body that has already arrived is sent in one piece with the head. With `Expect`, the
-        // caller sends its body only after the endpoint has seen the head.
+        // Buffer a small body that is available now, so that it is sent in one piece with the
+        // headers. Not with `Expect`: that caller sends its body only after the endpoint has seen
+        // the headers.
         let has_body = !request.body().is_end_stream();
         if protocol == Protocol::Http1 && has_body && !has_header(request.headers(), &EXPECT) {
             let bytes_max = READY_BODY_MAX.min(plan.retry.body_max);

@@ -167,8 +167,8 @@ impl ResolvedRules {
         self.turn.fetch_add(1, Relaxed)
     }
 
-    /// Takes over the reduced shares of the targets that earlier rules had too. Otherwise any change
-    /// of the rules would return all calls at once to a target that is still recovering.
+    /// Takes over the reduced shares of the targets that earlier rules had too. Otherwise any
+    /// change of the rules would return all calls at once to a target that is still recovering.
     pub(super) fn resume(&self, earlier: &Self) {
         for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
             let mut earlier_rules = earlier.rules.targets().iter();
@@ -382,8 +382,8 @@ impl ResolvedRules {
 }
 
 impl ResolvedTarget {
-    /// Divides calls among this target and its failover targets, by their `capacities`. Calls return
-    /// to a target that has recovered only as fast as `spill` allows.
+    /// Divides calls among this target and its failover targets, by their `capacities`. Calls
+    /// return to a target that has recovered only as fast as `spill` allows.
     fn shares_by_capacity(&self, spill: &Spill, capacities: &[Capacity]) -> Vec<f64> {
         let snapshot = self.balancer.snapshot();
         let mut reduced = self.reduced.lock();
@@ -404,15 +404,18 @@ impl ResolvedTarget {
         shares
     }
 
-    /// Returns the weight of the usable endpoints beside that of all endpoints of the target.
+    /// Measures how much of this routing target is usable: the weight of its usable endpoints, and
+    /// that of all its endpoints. The failover rule `spill` decides from these how many calls go to
+    /// other targets. The sums may be partial where `spill` needs no more.
     fn capacity(&self, spill: &Spill) -> Capacity {
         let snapshot = self.balancer.snapshot();
 
-        // Ejections begin and end without a new snapshot, so a capacity with them cannot be cached.
+        // The result is cached per snapshot. Ejections begin and end without a new snapshot, so the
+        // cache is bypassed while there are any.
         let has_ejected = snapshot.ejections().any_avoided();
-        let measured = *self.measured.lock();
-        if !has_ejected && measured.generation == snapshot.generation() {
-            return measured.capacity;
+        let cached = *self.measured.lock();
+        if !has_ejected && cached.generation == snapshot.generation() {
+            return cached.capacity;
         }
 
         let now_ms = snapshot.ejections().clock().coarse();
@@ -432,8 +435,8 @@ impl ResolvedTarget {
             };
             capacity.add(usable_weight, endpoint.weight());
 
-            // This runs for each call while endpoints are ejected, and without a threshold one
-            // usable endpoint decides.
+            // Without the cache this loop runs for each call, so stop early if possible. A rule
+            // without a threshold only asks whether there is any usable endpoint.
             if has_ejected && !spill.has_threshold() && spill.room(&capacity) > 0.0 {
                 break;
             }

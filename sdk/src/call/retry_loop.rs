@@ -55,7 +55,9 @@ pub(crate) struct RetryLoop<'a, T> {
 }
 
 impl<T> RetryLoop<'_, T> {
-    /// Sends the request until there is a response to return or no further attempt is allowed.
+    /// Runs one HTTP call with its retries: sends the request to one endpoint after another, until
+    /// a response is final or no further attempt is allowed. In the latter case, returns the last
+    /// retryable response, such as a 503, or else an error that lists the attempts.
     pub(crate) async fn run<B: RequestBody>(
         &mut self,
         mut request: BoxedRequest<B>,
@@ -70,15 +72,16 @@ impl<T> RetryLoop<'_, T> {
 
         // The last response that allowed a retry. The caller gets it if no better one arrives.
         let mut fallback: Option<AttemptResponse<B, T::Connection>> = None;
-        // What that response said about the time of a retry.
+        // What that response's headers said about whether and when to retry.
         let mut advice = Advice::default();
 
         let mut next_endpoint = self.pick();
         while let Some(picked) = next_endpoint {
             let result = self.attempt(picked, request).await;
 
-            // A caller that is told "undelivered" may safely send the request again. That must not
-            // be the last word about a request that an application may have processed since.
+            // A response marked "undelivered" tells the caller that no application saw the request,
+            // so that it is safe to repeat. If this attempt may have reached one, that is not true
+            // any more, so discard such a fallback.
             if may_have_been_delivered(&result) {
                 fallback.take_if(|response| response.sent.undelivered.is_some());
             }
@@ -273,8 +276,9 @@ impl<T> RetryLoop<'_, T> {
         false
     }
 
-    /// Ends the call with a response for the application. Its body holds the connection, the
-    /// endpoint and the permit, so the call stays in flight until the body ends.
+    /// Ends the retry loop: records the statistics of the response, and converts it into the one
+    /// that the application gets. Its body owns the connection, the picked endpoint and the
+    /// concurrency permit, so the call counts as in flight until the body ends.
     fn respond<B: RequestBody>(
         &mut self,
         received: AttemptResponse<B, T::Connection>,
@@ -297,7 +301,8 @@ impl<T> RetryLoop<'_, T> {
         } = *sent;
         let status = response.status();
 
-        // The server's load report is for this hop only, so the application does not see it.
+        // The server's load report is for this hop only. `end_hop` removes it from the headers, and
+        // the balancer gets it.
         if let Some(load) = load::end_hop(&mut response) {
             self.log.target().balancer.note_load(&picked, load);
         }
@@ -315,6 +320,7 @@ impl<T> RetryLoop<'_, T> {
             permit.done(is_overloaded);
         }
 
+        // This records the call's metrics, and applies the route's changes to the response headers.
         self.plan.answered(Some((status, response.headers_mut())));
 
         // After an upgrade the connection speaks another protocol, and cannot return to the pool.

@@ -267,7 +267,8 @@ impl RulesWatch {
         Some(Store::new(cache_dir?, &self.datacenter.borrow(), name))
     }
 
-    /// Lets the cached entries apply if the registry stays silent, while the first calls still wait.
+    /// Lets the cached entries apply if the registry stays silent, while the first calls still
+    /// wait.
     async fn fall_back_to_cache(&self, is_cached: bool) {
         if !is_cached {
             return;
@@ -376,8 +377,11 @@ impl RulesWatch {
         }
     }
 
-    /// Compiles the rules after each change, one service after the other, so that the latest rules
-    /// win. Also keeps the cache file current.
+    /// Recompiles the routing rules of every called service whenever the config entries (routers,
+    /// splitters, resolvers and defaults) change. Never returns. All compiling happens in this one
+    /// loop, so older rules cannot overwrite newer ones.
+    ///
+    /// `writer` saves the entries to the cache file, for a start without the registry.
     async fn follow_changes(&self, writer: Option<Writer>) {
         let mut saved: Option<EntriesByKind> = None;
 
@@ -390,12 +394,14 @@ impl RulesWatch {
                 let mut inputs = self.inputs.lock();
                 inputs.services.retain(|rules| rules.strong_count() > 0);
 
-                // Entries refer to those of other kinds, so a part of them would give wrong rules.
+                // Each kind of entry has its own query, and entries refer to other kinds. Wait for
+                // the first result of every query, because a partial set would give wrong rules.
                 if inputs.progress.contains(&Progress::Waiting) {
                     continue;
                 }
 
-                // A file without the entries of a kind would pass for complete at the next start.
+                // Do not save while a kind is missing because its query failed: the next start
+                // would take the file for complete.
                 if let Some(writer) = &writer
                     && !inputs.progress.contains(&Progress::Failed)
                     && saved.as_ref() != Some(&inputs.entries)
@@ -408,11 +414,13 @@ impl RulesWatch {
                 services = inputs.services.iter().filter_map(Weak::upgrade).collect();
             }
 
+            // Subscribers of `declarations` read the entries themselves, not the compiled rules.
             self.published.send_modify(|published| {
                 published.entries = Arc::clone(&entries);
                 published.version += 1;
             });
 
+            // Rules may name a datacenter, so wait briefly for the name of the client's own.
             self.settle_datacenter().await;
             for service in services {
                 self.compile(&entries, &service).await;

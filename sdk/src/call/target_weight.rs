@@ -2,8 +2,8 @@
 //!
 //! An endpoint is compared with the other endpoints of its service, and loses weight if it does
 //! worse. That finds nothing when all of them fail, so the same test compares the endpoints of a
-//! target with its failover target. A failover target usually gets no calls, so it is presumed to be
-//! fairly well. If it then fails too, the calls return at once. Used by `resolved_rules`.
+//! target with its failover target. A failover target usually gets no calls, so it is presumed to
+//! be fairly well. If it then fails too, the calls return at once. Used by `resolved_rules`.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -48,8 +48,12 @@ impl TargetWeight {
         self.weight.lower(earlier.weight.at(now_ms), now_ms);
     }
 
-    /// Updates the weight of a target, and returns where its calls are diverted; none if it keeps
-    /// all of them. `failover` has the position and the balancer of each usable failover target.
+    /// Runs outlier detection for a whole routing target, whose endpoints are those of `balancer`.
+    /// If they fail clearly more calls than the best failover target, lowers the target's weight,
+    /// which is the share of calls that it keeps.
+    ///
+    /// Returns that share and the failover target for the rest; `None` if the target keeps all
+    /// calls. `failover` yields the position and the balancer of each usable failover target.
     pub(super) fn judge<'a>(
         &self,
         balancer: &Balancer,
@@ -59,7 +63,8 @@ impl TargetWeight {
         let ejections = snapshot.ejections();
         let now_ms = ejections.clock().coarse();
 
-        // This runs for every call, so a healthy target has to be recognized cheaply.
+        // This runs for every call, so return early unless the service has new bad calls or the
+        // weight is already lowered. `compares` is false if outlier detection is off.
         let bad_calls_before = self.service_bad_calls.swap(ejections.bad_calls(), Relaxed);
         let has_new_bad_calls = bad_calls_before != ejections.bad_calls();
         let is_suspect = has_new_bad_calls || self.weight.is_lowered(now_ms);
@@ -67,6 +72,8 @@ impl TargetWeight {
             return None;
         }
 
+        // A failover target usually gets no calls, so it is presumed to have a small rate of bad
+        // calls.
         let (best_failover, failover_rate) = failover
             .map(|(position, balancer)| (position, bad_rate(balancer).max(RATE_PRESUMED)))
             .min_by(|(_, one), (_, other)| one.total_cmp(other))?;
@@ -76,11 +83,14 @@ impl TargetWeight {
             let weight = deserved_weight(balancer, &snapshot, failover_rate);
             let mark = failure_mark(balancer, &snapshot);
 
+            // If the failover target is no better, diverting gains nothing, so all calls return at
+            // once.
             if weight >= 1.0 && failover_fails_too {
                 self.weight.restore();
             } else {
-                // The new bad calls may be those of another subset or have a harmless status, and
-                // old evidence must not keep a target low.
+                // `mark` rises with each bad call to this target. Lower the weight only if it has
+                // risen: the service's new bad calls may belong to another subset or have a
+                // harmless status, and old failures must not keep the weight low.
                 let mark_before = self.failure_mark.swap(mark, Relaxed);
                 if mark > mark_before {
                     self.weight.lower(weight, now_ms);

@@ -43,7 +43,8 @@ pub(super) struct Base {
 }
 
 impl Base {
-    /// Builds the shared state from the settings. Opens no connection.
+    /// Builds what all parts of a client share: its access to the registry, its identity as a
+    /// caller, and its budgets. May start the thread for watches, but opens no connection.
     ///
     /// # Errors
     /// [`Error::Config`] when a setting cannot be used.
@@ -68,7 +69,8 @@ impl Base {
             follow_max: config.watches_max,
         };
 
-        // Summaries and the certificate share the caller's name. A registration may set it later.
+        // Traffic summaries and the client's mTLS certificate use the same service name. If none is
+        // configured, the first registration sets it for both.
         let traffic = Arc::new(Traffic::new(config.caller.clone()));
         let identity = Arc::new(CallerIdentity {
             name: Arc::clone(&traffic.caller),

@@ -14,10 +14,13 @@ use crate::net::Dialer;
 /// The least time between two attempts.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Tries to obtain the certificate whenever it is needed, until there is one.
+/// Obtains the client certificate with which this client calls mesh instances over mutual TLS. A
+/// background task: it tries each time `identity.needed` is notified, and ends at the first
+/// success. Until then calls use plaintext.
 pub(super) async fn obtain(base: Arc<Base>) {
     let identity = &base.identity;
-    // Calls wait for the first attempt. The guard releases them however this task ends.
+    // Calls wait for the first attempt, until the token `tried` is cancelled. This guard cancels it
+    // however the task ends.
     let _tried = identity.tried.drop_guard_ref();
 
     loop {
@@ -27,7 +30,8 @@ pub(super) async fn obtain(base: Arc<Base>) {
             continue;
         };
 
-        // A handle without the client, which the certificate must not keep alive.
+        // This gets the registry handle and not the `Client`, so that the certificate does not keep
+        // the client alive.
         let mesh = Mesh::start(
             base.registry.clone(),
             caller,
@@ -35,7 +39,8 @@ pub(super) async fn obtain(base: Arc<Base>) {
             base.config.request_timeout,
         );
 
-        // The service named here does not matter: the pool sets that of each endpoint.
+        // `calls_to` takes the service that the peer must prove to be. `caller` is only a
+        // placeholder: the pool sets the real service for each endpoint.
         match mesh.await.and_then(|mesh| mesh.calls_to(caller)) {
             Ok(tls) => {
                 info!(
@@ -54,7 +59,8 @@ pub(super) async fn obtain(base: Arc<Base>) {
             }
         }
 
-        // Calls go on in plaintext, and wait for no later attempt.
+        // Release the waiting calls. They continue in plaintext, and do not wait for later
+        // attempts.
         identity.tried.cancel();
         tokio::time::sleep(RETRY).await;
     }

@@ -33,16 +33,18 @@ impl Client {
         let caller = &self.base.traffic.caller;
         caller.get_or_init(|| service.name().to_owned());
 
-        // The ID of a presence travels with heartbeats, which only a service with a TTL sends.
+        // A presence is a request that stays open, so that the registry notices at once when this
+        // process dies. Heartbeats carry its ID, and only a service with a TTL sends them.
         let heartbeats = self.heartbeat_thread();
         let presence = match service.ttl {
             Some(_) => self.hold_presence().map(|held| held.id),
             None => None,
         };
 
-        // Weak, because the registration must not keep the client's watches alive.
+        // If the client watches this service too, the registration uses that watch to notice wrong
+        // data in the registry. The reference is weak, so that it does not keep the watches alive.
         let started = Arc::downgrade(&self.started);
-        let key = (Listing::Plain, service.name().to_ascii_lowercase());
+        let watch_key = (Listing::Plain, service.name().to_ascii_lowercase());
 
         let context = RegistrationContext {
             api: Arc::clone(heartbeats.map_or(self.api(), |thread| &thread.api)),
@@ -53,11 +55,12 @@ impl Client {
             thread: heartbeats.map(|thread| &thread.tasks),
             presence,
             find_watch: Box::new(move || {
-                let handle = started.upgrade()?.watched.find(&key)?;
+                let handle = started.upgrade()?.watched.find(&watch_key)?;
                 Some(handle.shared.clone())
             }),
             node: config.node.as_ref().map(|(name, _)| name.clone()),
-            // A healthy watch is confirmed at least once per blocking query.
+            // A healthy watch gets a response within the timeout of a blocking query. After a
+            // longer silence it is not trusted.
             silence_max: self.api().blocking_timeout(config.wait),
         };
         crate::registration::register(context, service).await

@@ -36,11 +36,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct Traffic {
     /// The service that makes the calls.
     pub(super) caller: Arc<OnceLock<String>>,
-    sources: Mutex<Vec<Source>>,
+    service_baselines: Mutex<Vec<ServiceBaseline>>,
 }
 
 /// Counters of a service, with their values at the last summary.
-struct Source {
+struct ServiceBaseline {
     service: String,
     totals: Weak<dyn CallTotals>,
     without_endpoint: u64,
@@ -50,16 +50,16 @@ struct Source {
 /// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that
 /// has left counts as ejected until it is dropped.
 #[derive(Default)]
-struct WatchCounters {
+struct WatchBaseline {
     /// The service state that the endpoint keys belong to. Keys restart when the service is
     /// watched again.
     state: Weak<EjectionState>,
-    endpoints: HashMap<EndpointKey, EndpointCounters>,
+    endpoints: HashMap<EndpointKey, EndpointBaseline>,
 }
 
 /// The counters of one endpoint at the last summary.
 #[derive(Clone, Copy, Default)]
-struct EndpointCounters {
+struct EndpointBaseline {
     calls: u64,
     errors: u64,
     unanswered: u64,
@@ -72,15 +72,15 @@ impl Traffic {
     pub(super) fn new(caller: Option<String>) -> Self {
         Self {
             caller: Arc::new(caller.map(OnceLock::from).unwrap_or_default()),
-            sources: Mutex::default(),
+            service_baselines: Mutex::default(),
         }
     }
 
     /// Includes counters in the summaries for as long as they exist.
     pub(super) fn add(&self, service: &str, totals: Weak<dyn CallTotals>) {
-        let mut sources = self.sources.lock();
-        sources.retain(|source| source.totals.strong_count() > 0);
-        sources.push(Source {
+        let mut service_baselines = self.service_baselines.lock();
+        service_baselines.retain(|baseline| baseline.totals.strong_count() > 0);
+        service_baselines.push(ServiceBaseline {
             service: service.to_owned(),
             totals,
             without_endpoint: 0,
@@ -88,14 +88,16 @@ impl Traffic {
         });
     }
 
-    /// Sends summaries until it is dropped. `snapshots` returns the snapshot of every watch.
+    /// Sends the registry a periodic summary of this client's calls, for the console and `callboard
+    /// top`. Runs until the future is dropped. `snapshots` returns the current snapshot of every
+    /// watched service.
     pub(super) async fn run(
         self: Arc<Self>,
         api: Arc<Api>,
         snapshots: impl Fn() -> Vec<Arc<Snapshot>>,
     ) {
-        let process = format!("{:016x}", fastrand::u64(..));
-        let mut counters = HashMap::new();
+        let process_id = format!("{:016x}", fastrand::u64(..));
+        let mut baselines = HashMap::new();
         let mut period_start = Instant::now();
         let mut pause_ms = INTERVAL_MS;
         let mut was_idle = true;
@@ -103,15 +105,16 @@ impl Traffic {
         let mut had_bad_calls = false;
 
         loop {
-            // The first bad call is reported early, so that other callers are warned, unless the
-            // leader has asked for fewer summaries.
+            // When calls begin to fail, report that before the interval is over, so that other
+            // callers are warned. Not if the last period had bad calls too, or if the registry has
+            // asked for a longer pause.
             let may_send_early = !had_bad_calls && pause_ms == INTERVAL_MS;
             let is_urgent = || may_send_early && bad_calls(&snapshots()) > reported_bad_calls;
             pause(pause_ms, is_urgent).await;
             had_bad_calls = increase(&mut reported_bad_calls, bad_calls(&snapshots())) > 0;
 
-            let mut summary = self.summarize(&snapshots(), &mut counters);
-            summary.process.clone_from(&process);
+            let mut summary = self.summarize(&snapshots(), &mut baselines);
+            summary.process.clone_from(&process_id);
             summary.period_ms = u32::try_from(period_start.elapsed().as_millis())
                 .unwrap_or(u32::MAX)
                 .max(1);
@@ -125,46 +128,55 @@ impl Traffic {
                 continue;
             }
 
-            // Consul has no route for summaries.
+            // Only Callboard's control nodes accept summaries; Consul does not. The response sets
+            // the next pause.
             if api.transport.is_callboard(api.request_timeout).await {
                 pause_ms = deliver(&api, &summary, pause_ms).await;
             }
         }
     }
 
-    /// Returns the calls since the last summary, within the size limits of a summary. `counters`
-    /// holds the values of the last summary by watch, and is advanced.
+    /// Builds the next traffic summary for the registry: the calls to each service since the last
+    /// summary, cut to the size limits. `snapshots` has one snapshot for each watch of a service.
+    ///
+    /// The call counters are cumulative. `baselines` holds their values at the last summary, by
+    /// watch. This function reports the growth since then, and stores the new values there.
     fn summarize(
         &self,
         snapshots: &[Arc<Snapshot>],
-        counters: &mut HashMap<usize, WatchCounters>,
+        baselines: &mut HashMap<usize, WatchBaseline>,
     ) -> TrafficSummary {
         let mut summary = TrafficSummary::default();
         summary.caller = self.caller.get().map_or(UNNAMED, String::as_str).to_owned();
 
-        // The counters of watches that have ended stay behind in `previous`, and are dropped.
-        let mut previous = std::mem::take(counters);
+        // Only the baselines of current watches are moved back, so those of ended watches are
+        // dropped.
+        let mut previous = std::mem::take(baselines);
         let mut services: BTreeMap<String, ServiceCalls> = BTreeMap::new();
         for snapshot in snapshots {
-            // A service has two watches if it is called through the mesh. The address of the
-            // ejection state tells them apart.
+            // A service that is called through the mesh has two watches, so its name is no key for
+            // a baseline. All snapshots of one watch share one `EjectionState`, so the memory
+            // address of that value identifies the watch.
             let watch_id = Arc::as_ptr(snapshot.ejections()).addr();
-            let calls = services
+            let report = services
                 .entry(snapshot.service().to_ascii_lowercase())
                 .or_default();
-            counters
+            baselines
                 .entry(watch_id)
                 .or_insert(previous.remove(&watch_id).unwrap_or_default())
-                .advance(snapshot, calls);
+                .report_growth(snapshot, report);
         }
 
-        // Durations, and calls that found no endpoint, are not counted at any endpoint.
-        for mut calls in services.into_values() {
-            for source in self.sources.lock().iter_mut() {
-                source.advance(&mut calls);
+        // Add what is counted per service and not per endpoint: the histogram of durations, and the
+        // calls that found no endpoint.
+        for mut report in services.into_values() {
+            for baseline in self.service_baselines.lock().iter_mut() {
+                baseline.report_growth(&mut report);
             }
-            if calls.calls > 0 || calls.errors + calls.unanswered > 0 {
-                summary.services.push(calls);
+            // A call is counted when it begins, and its failure when it ends. So a period can have
+            // failures without any new call.
+            if report.calls > 0 || report.errors + report.unanswered > 0 {
+                summary.services.push(report);
             }
         }
 
@@ -176,20 +188,21 @@ impl Traffic {
 /// Keeps the most called services, and gives each an equal share of the rows for endpoints.
 fn limit_size(summary: &mut TrafficSummary) {
     let services = &mut summary.services;
-    services.sort_unstable_by_key(|calls| Reverse(calls.calls));
+    services.sort_unstable_by_key(|report| Reverse(report.calls));
     summary.omitted = services.len().saturating_sub(SERVICES_MAX) as u32;
     services.truncate(SERVICES_MAX);
 
     let endpoints_per_service = ENDPOINTS_MAX / services.len().max(1);
-    for calls in services {
-        calls.endpoints.truncate(endpoints_per_service);
+    for report in services {
+        report.endpoints.truncate(endpoints_per_service);
     }
 }
 
-impl Source {
-    /// Adds what was counted since the last summary, if the calls are those of its service.
-    fn advance(&mut self, calls: &mut ServiceCalls) {
-        if !self.service.eq_ignore_ascii_case(&calls.service) {
+impl ServiceBaseline {
+    /// Adds the growth of the counters to `report` and stores the new baseline, if `report` is for
+    /// the same service.
+    fn report_growth(&mut self, report: &mut ServiceCalls) {
+        if !self.service.eq_ignore_ascii_case(&report.service) {
             return;
         }
         let Some(totals) = self.totals.upgrade() else {
@@ -197,20 +210,24 @@ impl Source {
         };
 
         let failed = increase(&mut self.without_endpoint, totals.without_endpoint());
-        calls.calls += failed;
-        calls.errors += failed;
+        report.calls += failed;
+        report.errors += failed;
 
         for (bucket, total) in totals.durations().into_iter().enumerate() {
-            calls.durations[bucket] += increase(&mut self.durations[bucket], total);
+            report.durations[bucket] += increase(&mut self.durations[bucket], total);
         }
     }
 }
 
-impl WatchCounters {
-    /// Adds the calls since the last summary to `service`: their totals, and a row for each
-    /// endpoint with something to report.
-    fn advance(&mut self, snapshot: &Snapshot, service: &mut ServiceCalls) {
-        // Keys restart when a service is watched again, so the old ones mean other endpoints.
+impl WatchBaseline {
+    /// Adds the calls to the endpoints of one watch to `service`, its part of the traffic summary:
+    /// the totals, and a row for each endpoint with something to report.
+    ///
+    /// The endpoints' counters are cumulative. This reports their growth since the last summary,
+    /// and stores the new baseline in `self`.
+    fn report_growth(&mut self, snapshot: &Snapshot, service: &mut ServiceCalls) {
+        // A new `EjectionState` means that the service is watched anew. Endpoint keys then start
+        // over, so the old baselines would be matched with the wrong endpoints.
         let mut previous = std::mem::take(&mut self.endpoints);
         let state = Arc::downgrade(snapshot.ejections());
         if !state.ptr_eq(&self.state) {
@@ -228,11 +245,11 @@ impl WatchCounters {
             let mut row = EndpointCalls::default();
             row.ejected = stats.ejection_cause();
 
-            // An endpoint that was never called needs no counters.
+            // An endpoint that was never called needs no baseline.
             if stats.calls() > 0 {
-                let mut counters = previous.get(&stats.key()).copied().unwrap_or_default();
-                counters.advance(member, &mut row, service);
-                self.endpoints.insert(stats.key(), counters);
+                let mut baseline = previous.get(&stats.key()).copied().unwrap_or_default();
+                baseline.report_growth(member, &mut row, service);
+                self.endpoints.insert(stats.key(), baseline);
             }
 
             let has_calls = row.calls > 0 || row.errors + row.unanswered > 0 || row.bad.is_some();
@@ -241,8 +258,8 @@ impl WatchCounters {
             }
         }
 
-        // The list is cut at its end, so ejected endpoints come first, then the failing and the
-        // most called ones.
+        // Only the first rows fit into a summary, so put the most important first: ejected
+        // endpoints, then those with the most failures, then those with the most calls.
         rows.sort_unstable_by_key(|(row, _)| {
             (
                 row.ejected.is_none(),
@@ -258,10 +275,15 @@ impl WatchCounters {
     }
 }
 
-impl EndpointCounters {
+impl EndpointBaseline {
     /// Writes the calls to an endpoint since the last summary into `row`, and adds them to the
     /// totals of `service`.
-    fn advance(&mut self, member: &Member, row: &mut EndpointCalls, service: &mut ServiceCalls) {
+    fn report_growth(
+        &mut self,
+        member: &Member,
+        row: &mut EndpointCalls,
+        service: &mut ServiceCalls,
+    ) {
         let stats = member.stats();
         let (total_refused, total_bad) = stats.refused_and_bad();
 

@@ -92,7 +92,9 @@ impl ClientBuilder {
         }
     }
 
-    /// Takes from the variables each setting that the program has not set.
+    /// Fills in the settings that the application has not set from environment variables, as
+    /// Consul's clients do. Names such as `HTTP_ADDR` are looked up with the prefix `CALLBOARD_` or
+    /// `CONSUL_`. `read` returns the value of one variable.
     fn fill_in(&mut self, read: Read<'_>) -> Result<(), EnvironmentError> {
         let requires_tls = flag(read, "HTTP_SSL")?.unwrap_or(false);
         let verifies = flag(read, "HTTP_SSL_VERIFY")?.unwrap_or(true);
@@ -128,7 +130,7 @@ impl ClientBuilder {
         if self.token.is_none() {
             let (token, file) = token(read)?;
             self.token = token;
-            // A file that the program has set stays, although it has no token yet.
+            // Keep a token file that the application has set, even if it contains no token yet.
             if self.token_file.is_none() {
                 self.token_file = file.map(Arc::new);
             }

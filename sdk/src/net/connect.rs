@@ -120,8 +120,12 @@ pub(super) async fn http1<B: RequestBody>(
     Ok(sender)
 }
 
-/// Starts HTTP/2 with prior knowledge. A task drives the connection until it ends, and keeps the
-/// server's limit on streams in `usage` current.
+/// Starts HTTP/2 with prior knowledge on an open stream, and returns the handle that sends
+/// requests.
+///
+/// A task drives the connection until it ends. It copies the server's limit on concurrent streams
+/// to `usage`, where the pool reads it. It also holds `count`, which counts the connection against
+/// the pool's limits.
 pub(super) async fn http2<B: RequestBody>(
     stream: Stream,
     authority: &str,
@@ -129,14 +133,15 @@ pub(super) async fn http2<B: RequestBody>(
     usage: Arc<Usage>,
     ping: Ping,
 ) -> Result<http2::SendRequest<ReplayBody<B>>, ConnectError> {
+    // This enables TCP keepalive. The connection works without it, so a failure is only logged.
     if let Err(error) = stream.detect_dead_host() {
         tracing::debug!(authority, %error, "no TCP keepalive; only pings detect a dead host");
     }
 
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        // Fixed windows, because adaptive ones cost a ping per round trip. Each stream can be full
-        // without an effect on the others.
+        // Use fixed flow-control windows, because adaptive ones cost a ping per round trip. The
+        // connection's window covers all streams, so an unread response cannot block the others.
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX)
         .max_send_buf_size(SEND_BUFFER)
@@ -153,7 +158,7 @@ pub(super) async fn http2<B: RequestBody>(
 
     tasks::spawn(async move {
         let mut connection = pin!(connection);
-        // The limit of the server may arrive and change at any time.
+        // The server may change its limit on streams at any time, so read it after each poll.
         let driving = poll_fn(|cx| {
             let polled = connection.as_mut().poll(cx);
             if polled.is_pending() {

@@ -84,8 +84,9 @@ pub(super) struct LimitReached {
 pub(super) struct Reservation {
     /// Held while the connection is open.
     pub(super) count: ConnectionCount,
-    /// Held until the connection is open.
-    pub(super) opening: Arc<()>,
+    /// Counts against the limit on connections that are being opened. Held until the handshake is
+    /// done.
+    pub(super) pending_count: Arc<()>,
 }
 
 impl<B> IdleConnection<B> {
@@ -164,7 +165,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
         Ok(Reservation {
             count: (Arc::clone(&self.open), Arc::clone(&connections.open)),
-            opening: Arc::clone(&connections.opening),
+            pending_count: Arc::clone(&connections.opening),
         })
     }
 
@@ -193,7 +194,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
     }
 
     /// Returns the shared HTTP/2 connections of a key; none may be open yet.
-    pub(super) fn shared(&self, key: K) -> Arc<SharedConnections<B>> {
+    pub(super) fn http2_connections(&self, key: K) -> Arc<SharedConnections<B>> {
         let mut keys = self.keys.lock();
         let connections = keys.entry(key).or_default();
         Arc::clone(connections.shared.get_or_insert_default())

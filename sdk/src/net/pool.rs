@@ -129,7 +129,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         fresh: bool,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
         if self.settings().protocol == Protocol::Http2 {
-            return self.lease_shared(key, peer).await;
+            return self.lease_http2(key, peer).await;
         }
 
         let mut found = if fresh {
@@ -147,40 +147,53 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         }
 
         // Handshakes are boxed, because every call copies its future and few open a connection.
-        let (stream, Reservation { count, opening }) = Box::pin(self.open(key, peer)).await?;
+        let (stream, reservation) = Box::pin(self.open(key, peer)).await?;
+        let Reservation {
+            count,
+            pending_count,
+        } = reservation;
         let sender = Box::pin(connect::http1(stream, peer.authority, count)).await?;
-        drop(opening);
+        drop(pending_count);
         Ok(self.http1(key, sender, None, Origin::New))
     }
 
-    /// Returns a stream of an HTTP/2 connection. Opens another connection only if the open ones
-    /// are full.
-    async fn lease_shared(
+    /// Reserves a stream for one request on an HTTP/2 connection to `peer`. Requests with the same
+    /// `key` share connections. Another connection is opened only if the open ones are at their
+    /// limit of concurrent streams.
+    async fn lease_http2(
         &self,
         key: K,
         peer: &Peer<'_>,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        let shared = self.shared.shared(key);
-        if let Some(leased) = shared.lease() {
+        let connections = self.shared.http2_connections(key);
+        if let Some(leased) = connections.lease() {
             return Ok(Self::http2(leased, Origin::Reused));
         }
 
-        // Another request may have opened a connection while this one waited for the lock.
-        let _one_at_a_time = shared.opening.lock().await;
-        if let Some(leased) = shared.lease() {
+        // Open one connection at a time, so that a burst of requests does not open one each. Check
+        // again under the lock, because another request may have opened one meanwhile.
+        let _one_at_a_time = connections.connect_lock.lock().await;
+        if let Some(leased) = connections.lease() {
             return Ok(Self::http2(leased, Origin::Reused));
         }
 
-        let (stream, Reservation { count, opening }) = match Box::pin(self.open(key, peer)).await {
+        let (stream, reservation) = match Box::pin(self.open(key, peer)).await {
             Ok(opened) => opened,
-            // At the limit on connections, the request waits for a stream of a full connection.
+            // A limit forbids another connection. Use the least busy of the full ones, if there is
+            // any: sending the request then waits until one of its streams ends.
             Err(error @ ConnectError::Bound { .. }) => {
-                let leased = shared.lease_any().ok_or(error)?;
+                let leased = connections.lease_any().ok_or(error)?;
                 return Ok(Self::http2(leased, Origin::Reused));
             }
             Err(error) => return Err(error),
         };
 
+        // Both guards count against limits: `count` while the connection is open, and
+        // `pending_count` until its handshake is done.
+        let Reservation {
+            count,
+            pending_count,
+        } = reservation;
         let usage = Usage::new();
         let sender = Box::pin(connect::http2(
             stream,
@@ -190,10 +203,11 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             self.shared.ping,
         ))
         .await?;
-        drop(opening);
+        drop(pending_count);
 
-        // The sweep closes a surplus connection once it is idle.
-        let (leased, is_surplus) = shared.add(sender, usage);
+        // Any connection beyond the first for a key is surplus. Make sure that the periodic cleanup
+        // task runs, which closes it once it is idle.
+        let (leased, is_surplus) = connections.add(sender, usage);
         if is_surplus {
             self.shared.keep_sweeping();
         }

@@ -90,15 +90,16 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
                 let mut sent = sender.try_send_request(request).await;
 
                 if let Ok(headers) = sent.as_mut().map(Response::headers_mut) {
-                    // A connection that belongs to one user must not return to the pool.
+                    // NTLM and Negotiate authenticate the whole connection, so it must not serve
+                    // another user. An idle time of zero keeps it out of the pool.
                     *keep_alive = if logs_in {
                         Some(Duration::ZERO)
                     } else {
                         announced_keep_alive(headers).or(*keep_alive)
                     };
 
-                    // RFC 9112 section 6.3: the length does not apply, and would cut the body off
-                    // at the next hop.
+                    // `Transfer-Encoding` overrides `Content-Length` (RFC 9112, section 6.3).
+                    // Remove the length, because it would cut the body off at the next hop.
                     if has_header(headers, &TRANSFER_ENCODING) {
                         headers.remove(CONTENT_LENGTH);
                     }

@@ -164,12 +164,17 @@ impl<B: Body + Unpin> ReplayBody<B> {
         Ok(())
     }
 
-    /// Buffers a body as [`Self::keep`], and calls `on_frame` for each frame that arrives.
+    /// Buffers a body of at most `max` bytes, so that a retry can send it again. A longer body
+    /// stays streamed, and so does one of unknown length that is not available at once.
+    ///
+    /// This implements [`Self::keep`]. It also calls `on_frame` for each frame, so that the caller
+    /// can detect a stalled body.
     pub(crate) async fn keep_observed(
         self,
         max: usize,
         on_frame: &mut (dyn FnMut() + Send),
     ) -> Result<Self, B::Error> {
+        // `ahead` holds the frames that have already been read from `body`.
         let Content::Stream(mut ahead, mut body) = self.0 else {
             return Ok(self);
         };
@@ -192,7 +197,7 @@ impl<B: Body + Unpin> ReplayBody<B> {
                     Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(error)),
                     Poll::Ready(None) => break,
                     Poll::Pending if has_known_length => return Poll::Pending,
-                    // A body of unknown length may last as long as the call.
+                    // Do not wait for a body of unknown length: it may last as long as the call.
                     Poll::Pending => return Poll::Ready(Ok(false)),
                 };
                 on_frame();

@@ -149,7 +149,9 @@ mod hickory {
         Ok(found.iter().map(|ip| SocketAddr::new(ip, port)).collect())
     }
 
-    /// Returns an endpoint for each SRV record of the best priority whose target has an address.
+    /// Discovers a service by DNS, as a fallback while the registry is unreachable. Returns an
+    /// endpoint for each SRV record of `name` that has the best priority and whose target has an
+    /// address.
     pub(super) async fn endpoints(
         resolver: &TokioResolver,
         name: &str,

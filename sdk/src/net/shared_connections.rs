@@ -22,7 +22,7 @@ pub(super) struct SharedConnections<B> {
     open: Mutex<Vec<SharedConnection<B>>>,
     /// Held while a connection is opened, so that a burst of requests opens only as many as it
     /// needs.
-    pub(super) opening: tokio::sync::Mutex<()>,
+    pub(super) connect_lock: tokio::sync::Mutex<()>,
 }
 
 struct SharedConnection<B> {
@@ -88,7 +88,7 @@ impl<B> Default for SharedConnections<B> {
     fn default() -> Self {
         Self {
             open: Mutex::default(),
-            opening: tokio::sync::Mutex::default(),
+            connect_lock: tokio::sync::Mutex::default(),
         }
     }
 }

@@ -227,8 +227,9 @@ impl Tls {
         options.follow(TlsOptions::config)
     }
 
-    /// Takes PEM texts in place of files: the trusted CAs, and a client certificate followed by its
-    /// key.
+    /// Builds a TLS client configuration from PEM texts instead of files. `ca` has the trusted CAs;
+    /// without it, those of the platform apply. `identity` has a client certificate and its key.
+    /// `name` overrides the server name that is verified.
     ///
     /// # Errors
     /// [`Error::Config`] names the text that cannot be used.
@@ -256,7 +257,8 @@ impl Tls {
         let config = match identity.map(str::as_bytes) {
             None => builder.with_no_client_auth(),
             Some(pem) => {
-                // Each parser skips the sections of the other kind.
+                // The key and the certificates are in one text. Each parser skips the other's
+                // sections.
                 let key = PrivateKeyDer::from_pem_slice(pem)
                     .map_err(|error| invalid(format!("the client key: {error}")))?;
                 let chain = parse_certificates(pem, "the client certificate")?;

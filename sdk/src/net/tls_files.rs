@@ -57,7 +57,9 @@ impl TlsFiles {
         })
     }
 
-    /// Returns the configuration for a handshake. Blocks on the file system.
+    /// Returns the TLS configuration for a new connection. Reloads it first if the certificate, key
+    /// or CA files have changed, so that rotation needs no restart. If the new files cannot be
+    /// used, the previous configuration stays. Blocks on the file system.
     pub(super) fn current(&self) -> Arc<ClientConfig> {
         let mut loaded = self.loaded.lock();
         let versions = versions(&self.options);
@@ -68,7 +70,8 @@ impl TlsFiles {
         match (self.build)(&self.options) {
             Ok(config) => {
                 info!("TLS files changed; new connections use them");
-                // Its session cache is empty, so no session of the old certificate is resumed.
+                // The new configuration has an empty session cache, so no TLS session of the old
+                // certificate is resumed.
                 *loaded = Loaded {
                     config: Arc::new(config),
                     versions,

@@ -102,13 +102,17 @@ impl<B> SendingBody<B> {
 }
 
 impl<B: Body + Unpin> SendingBody<B> {
-    /// Reads the next frame for the connection. Records the progress for the call, and keeps a copy
-    /// of the frame while the request may still be repeated.
+    /// Polls the next frame of a streamed request body, for the connection that sends it.
+    ///
+    /// The call (the retry logic) shares this state. For it, this records the progress of the
+    /// upload, and copies the frames so that it can take the body back and resend a refused
+    /// request.
     pub(super) fn poll(
         &self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<SentFrame<B>, B::Error>>> {
         let state = &mut *self.0.lock();
+        // Frames that were read before sending began come first.
         if let Some(frame) = state.ahead.pop_front() {
             state.keep(&frame);
             return Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept))));
@@ -116,17 +120,19 @@ impl<B: Body + Unpin> SendingBody<B> {
 
         let polled = match &mut state.body {
             Some(body) => Pin::new(body).poll_frame(cx),
-            // A body that ends early would break the response that refused it.
+            // The call has taken the body back for a retry. Stay pending, because ending the
+            // request body early would break the server's refusal, which may still be read.
             None if state.reclaimed => Poll::Pending,
             None => return Poll::Ready(None),
         };
 
-        // If the call takes the body away, the call has to wake the connection in its place.
+        // A body that is taken back cannot wake this connection, so save the waker for the call.
         if polled.is_pending() {
             state.remember_waker(cx.waker());
         }
 
-        // If no response arrives, the step and its time tell the call which side is at fault.
+        // If no response arrives, `step` and `moved_at` tell the call whether the application or
+        // the server has stalled.
         state.step = match &polled {
             Poll::Pending => Step::Waiting,
             Poll::Ready(None) => Step::Ended,
@@ -138,6 +144,7 @@ impl<B: Body + Unpin> SendingBody<B> {
         }
 
         polled.map_ok(|frame| {
+            // `room` is how many more bytes may be copied. `None` means that no copy is kept.
             if state.room.is_none() {
                 return frame.map_data(Chunk::Own);
             }
