@@ -135,8 +135,11 @@ impl Lock {
         .await
     }
 
-    /// Carries out the steps of a [`Contender`] until the session holds the key. Returns none only
-    /// with [`Mode::TryOnce`], when the lock is not free.
+    /// Competes for the distributed lock with `session`, by Consul's lock protocol: waits until the
+    /// key is free, tries to acquire it, and confirms the result. [`Contender`] decides each step,
+    /// and this loop does the I/O.
+    ///
+    /// Returns `None` only with [`Mode::TryOnce`], when the lock is not free.
     async fn contend(&self, session: Session, mode: Mode) -> Result<Option<Locked>, Error> {
         let mut contender = Contender::default();
         let mut query = query_key(&self.registry, &self.key, leader_only(&self.registry));
@@ -162,7 +165,9 @@ impl Lock {
                     }
                 }
 
-                // The end of a lock delay does not change the key, so the next try is timed.
+                // The key looked free but was not acquired, as during a lock delay. The end of that
+                // delay does not change the key, so a blocking query would miss it: try again after
+                // `time`.
                 Step::Pause(time) => match tokio::time::timeout(time, query.next()).await {
                     Ok(Update::Changed(row)) => contender.saw(key_state(row, session.id())),
                     Ok(Update::Unchanged) => Step::Pause(time),
@@ -170,7 +175,8 @@ impl Lock {
                     Ok(Update::Failed(_)) | Err(_) => Step::Try,
                 },
 
-                // The fencing token is valid only if it is read while the session holds the key.
+                // Read the key back for the fencing token, which is valid only if the session holds
+                // the key at that read.
                 Step::Confirm => match self.read_held(&session).await? {
                     Some(row) => return Ok(Some(self.hold(session, &row))),
                     None => Step::Wait,

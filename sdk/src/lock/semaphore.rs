@@ -114,11 +114,13 @@ impl Semaphore {
         .await
     }
 
-    /// Takes a slot for a session. None when the session has ended, or with [`Mode::TryOnce`] when
-    /// all slots are taken.
+    /// Competes for a slot of the distributed semaphore with `session`, by Consul's protocol. Each
+    /// contender locks a key of its own to show that it is alive. It then adds itself to the list
+    /// of holders, a shared JSON document, by compare-and-swap.
+    ///
+    /// Returns `None` if the session has ended, or with [`Mode::TryOnce`] if all slots are taken.
     async fn contend(&self, session: Session, mode: Mode) -> Result<Option<Permit>, Error> {
-        // The contender's key comes first: other clients remove a holder without one from the
-        // document.
+        // Lock the own key first, because other clients remove a holder that has none.
         self.lock_contender_key(&session).await?;
 
         let settings = leader_only(&self.registry);
@@ -136,7 +138,7 @@ impl Semaphore {
                 SlotState::Inside => {}
                 SlotState::Enter { document, cas } => match self.swap(document, cas).await {
                     Ok(true) => {}
-                    // Another client changed the document, which the query reports.
+                    // Another client changed the document first. The query returns the new one.
                     Ok(false) => continue,
                     Err(error) if mode.retries(&error) => {
                         debug!(
@@ -144,7 +146,8 @@ impl Semaphore {
                             error = chain(&error),
                             "no response to taking a slot; reading the semaphore"
                         );
-                        // A new query does not wait for a change.
+                        // The write may have succeeded. Start a new query, whose first read does
+                        // not block, to find out.
                         query = self.query(settings);
                         continue;
                     }

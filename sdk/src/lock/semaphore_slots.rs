@@ -49,7 +49,11 @@ pub(super) enum SlotState {
     Conflict,
 }
 
-/// Reads the keys below a prefix, which ends in a slash, for one session.
+/// Decides whether `session` holds a slot of a semaphore, can take one, or must wait.
+///
+/// `rows` are the KV entries below `prefix`, which ends in a slash. They are one locked key for
+/// each live contender, and the document: a JSON value with the limit and the holders. If a slot is
+/// free, the result has the new document and the index for its compare-and-swap.
 pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u32) -> SlotState {
     let (mut document, cas) = match read(rows, prefix) {
         Ok(Some((document, cas))) if document.limit == limit => (document, cas),
@@ -61,7 +65,8 @@ pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u
         }
     };
 
-    // The document outlives sessions. Only a locked contender key shows that one is alive.
+    // The document may list sessions that have ended. A session is alive only if it still locks its
+    // contender key.
     let key = document_key(prefix);
     let alive: BTreeSet<&str> = rows
         .iter()

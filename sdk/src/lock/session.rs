@@ -146,15 +146,19 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates a session and starts its task.
+    /// Creates a session in the registry, and starts the task that renews it. The task destroys the
+    /// session when the last clone of the result is dropped.
     pub(crate) async fn create(
         registry: RegistryHandle,
         settings: &SessionSettings,
     ) -> Result<Self, Error> {
         let request = settings.request()?;
+        // While `permit` is held, the session counts against the client's limit on blocking
+        // queries. Cancelling `end`, as a shutdown of the client does, ends the session.
         let (permit, end) = registry.follow()?;
 
-        // The time is taken before the request, so that the lease ends before the server's TTL.
+        // The lease is how long this process trusts the session. It counts from before the request,
+        // so that it ends before the server's TTL does.
         let sent = Instant::now();
         let id = registry.api().session_create(&request).await?;
         debug!(
@@ -175,7 +179,9 @@ impl Session {
             presence: registry.session_presence(),
         };
 
-        // The presence is followed until the session's task is done, not only until `end`.
+        // A presence is an open request by which the registry notices the death of this process.
+        // Keep reporting it until the session's task has finished its cleanup (`done`), which is
+        // later than `end`.
         let done = CancellationToken::new();
         let done_guard = done.clone().drop_guard();
         if let Some(presence) = &task.presence {
@@ -346,21 +352,25 @@ async fn until_taken<T>(
     }
 }
 
-/// Tells the registry at once when a presence was opened or has ended, also while the application's
-/// runtime is busy. This does not extend the lease: a holder whose runtime is stuck still loses its
-/// session.
+/// Keeps a session tied to this process's current presence: an open request whose end tells the
+/// registry that the process has died. Whenever the presence opens or ends, this sends a renewal
+/// with its ID, or without one.
+///
+/// With a heartbeat thread, this works even while the application's runtime is busy. It does not
+/// extend the local lease, so a holder whose runtime is stuck still loses its session.
 async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
     let mut reported = None;
     let mut failures = 0;
     loop {
-        // A renewal that failed may have taken effect, so another one follows whatever the presence
-        // is by then.
+        // Wait until the ID changes. After a failure, send again at once: the failed renewal may
+        // have taken effect, so the registry's state is unknown.
         let due = presence.id.wait_for(|id| failures > 0 || *id != reported);
         let Ok(id) = due.await.map(|id| *id) else {
             return;
         };
 
-        // After the deadline the holder has given up, and a renewal would keep its keys locked.
+        // Once the lease has expired, the holder has given up its locks. Stop, because a renewal
+        // would keep its keys locked.
         let timeout = shared.renewal_timeout(&presence.api);
         if Instant::now() >= shared.deadline() {
             return;
@@ -393,8 +403,8 @@ struct SessionTask {
 }
 
 impl SessionTask {
-    /// Keeps the session alive until it is lost or `end` is cancelled, then ends it in the
-    /// registry.
+    /// Runs the life of a session: renews it until it is lost or `end` is cancelled, tells its
+    /// holders why it ended, and destroys it in the registry.
     async fn run(self, end: CancellationToken) {
         let mut lost = tokio::select! {
             biased;
@@ -404,7 +414,7 @@ impl SessionTask {
             () = self.until_gone() => Lost::Ended,
         };
 
-        // The report comes first: holders must not rely on the session while it is being ended.
+        // Tell the holders first, so that they stop relying on the session before it is destroyed.
         self.shared.report(lost);
         if lost == Lost::Closed {
             debug!(session = self.shared.id, "ending session");
@@ -412,8 +422,9 @@ impl SessionTask {
             warn!(session = self.shared.id, reason = ?lost, "session lost");
         }
 
-        // An unreadable key may still be locked. The session is kept until the guard is dropped, so
-        // that no other client acquires the key before the holder has stopped.
+        // `Unwatched` means that the lock's key could not be read, so it may still be locked. Keep
+        // renewing until the holder drops its guard, so that no other client acquires the key
+        // before the holder has stopped.
         if lost == Lost::Unwatched {
             lost = tokio::select! {
                 biased;
@@ -425,6 +436,7 @@ impl SessionTask {
 
         let held = self.shared.release_at_end.lock().take();
         match lost {
+            // The registry has already ended the session.
             Lost::Ended => {}
             Lost::Closed => self.destroy(held).await,
             // The key is not released after a loss, so the lock delay applies. It gives the holder
@@ -433,7 +445,9 @@ impl SessionTask {
         }
     }
 
-    /// Renews the session until it is lost.
+    /// Renews the session periodically, and returns only when it is lost: the registry does not
+    /// know it, or the lease has run out. The lease is the time for which this process trusts the
+    /// session after a successful renewal.
     async fn renew(&self) -> Lost {
         loop {
             let (renew_at, deadline) = {
@@ -449,6 +463,8 @@ impl SessionTask {
             }
 
             let api = self.registry.api();
+            // The ID of the presence, an open request, lets the registry notice if this process
+            // dies.
             let presence = self.presence.as_ref().and_then(|held| *held.id.borrow());
             let timeout = self.shared.renewal_timeout(api);
             let renewal = match api.session_renew(&self.shared.id, presence, timeout).await {
@@ -466,6 +482,7 @@ impl SessionTask {
             };
 
             let mut lease = self.shared.lease.lock();
+            // This schedules the next renewal or retry. The random number is for jitter.
             lease.record(renewal, sent, Instant::now(), fastrand::u32(..));
         }
     }
@@ -478,11 +495,12 @@ impl SessionTask {
         while !matches!(query.next().await, Update::Changed(None)) {}
     }
 
-    /// Releases the key, if there is one, and then ends the session in the registry.
+    /// Ends the session in the registry, after releasing the lock `held` if there is one. Best
+    /// effort: if all attempts fail, the session expires by its TTL.
     async fn destroy(&self, held: Option<HeldKey>) {
         for _ in 0..END_ATTEMPTS {
-            // A session that ends with a locked key starts the lock delay. So the release comes
-            // first, and is repeated if that may help.
+            // If a session ends while it locks a key, other clients must wait for the lock delay.
+            // So release the key first, and repeat that after a retryable error.
             if let Some(held) = &held
                 && let Err(error) = self.release(held).await
             {

@@ -29,9 +29,14 @@ pub(crate) struct ClientGroup {
 }
 
 impl ClientGroup {
-    /// Runs until it is dropped. The session ends then, and its keys are deleted.
+    /// Gives this client a number that is unique among the clients of the service, so that
+    /// subsetting spreads them evenly. The number is a KV key locked by a session; a lost session
+    /// is replaced.
+    ///
+    /// Runs until the client shuts down or the future is dropped. The session then ends, which
+    /// deletes its keys.
     pub(crate) async fn run(self) {
-        // The number of a client that has left is free for another one at once.
+        // No lock delay, so that another client can take the number as soon as this one has left.
         let settings = SessionSettings {
             name: format!("client of {}", self.service),
             lock_delay: Duration::ZERO,
@@ -59,7 +64,7 @@ impl ClientGroup {
                 }
             }
 
-            // A lost session is followed by a pause too.
+            // `failures` is 0 after a lost session. Back off in that case too.
             sleep(self.registry.backoff(failures.max(1))).await;
         }
     }

@@ -24,8 +24,12 @@ impl Service {
         self.or_variables(|name| std::env::var(name).ok())
     }
 
-    /// As [`Self::or_env`], with `read` in place of the environment. An empty variable counts as
-    /// unset.
+    /// Fills in the missing settings of a registration from the sidecar's environment variables.
+    /// This implements [`Self::or_env`]; `read` returns one variable, so that tests can supply
+    /// their own.
+    ///
+    /// An empty variable counts as unset. An invalid one is remembered, and fails the registration
+    /// later.
     fn or_variables(mut self, read: impl Fn(&str) -> Option<String>) -> Self {
         let variable =
             |name: &str| read(&format!("{PREFIX}{name}")).filter(|text| !text.is_empty());
@@ -35,7 +39,8 @@ impl Service {
         {
             match text.parse() {
                 Ok(port) => self.request.port = port,
-                // Kubernetes sets this variable for a Service named `callboard-sidecar`.
+                // Ignore a value such as `tcp://…`: Kubernetes sets this variable by itself if a
+                // Service is named `callboard-sidecar`.
                 Err(_) if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) => {}
                 Err(_) => self.reject_variable("PORT", &text, "a number from 1 to 65535"),
             }
@@ -62,7 +67,8 @@ impl Service {
             entry.or_insert_with(|| value.to_owned());
         }
 
-        // The TTL has a default, so the variable replaces one that is set.
+        // Unlike the others, this variable overrides the application's value. The TTL has a
+        // default, so it is not known whether the application set it.
         if let Some(text) = variable("TTL") {
             match GoDuration::parse(&text).ok().and_then(GoDuration::positive) {
                 Some(ttl) => self.ttl = Some(ttl),

@@ -103,8 +103,12 @@ impl Identity {
         self.shares_id
     }
 
-    /// Sets the address that callers use: that of the connection to the control node, unless there
-    /// is another. Through a loopback connection the node's own address counts.
+    /// Decides the address under which the instance is registered, and checks that other hosts can
+    /// reach it.
+    ///
+    /// If the instance has no address, `request.address` becomes the local IP address of the
+    /// connection to the control node. If that is a loopback address, it stays empty, and callers
+    /// use the address of the node.
     ///
     /// # Errors
     /// [`Error::Config`] when callers on other hosts cannot reach an address that the application
@@ -122,7 +126,7 @@ impl Identity {
         }
         let was_checked = std::mem::replace(&mut self.is_address_checked, true);
 
-        // With the control node on this host, all callers may be on this host too.
+        // If the control node is on this host, all callers may be too, so accept any address.
         if external.is_none() {
             return Ok(());
         }
@@ -130,7 +134,7 @@ impl Identity {
             return Ok(());
         };
 
-        // An address that the application chose is registered anyway.
+        // An address that the application chose is registered anyway, with one warning.
         if self.address == AddressSource::Configured {
             if !was_checked {
                 warn!(

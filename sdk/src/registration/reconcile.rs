@@ -54,7 +54,7 @@ pub(super) struct Reconciler {
     timeout: Duration,
     // The watch may show a state from before a server restart, so the next comparison must query
     // the server.
-    query_server: bool,
+    audit_needs_server: bool,
     // Another process has the ID; the instance is registered again under a new one.
     renamed: bool,
     // When changed attributes are sent again after a failure.
@@ -83,7 +83,7 @@ impl Reconciler {
             observed,
             presence,
             timeout,
-            query_server: false,
+            audit_needs_server: false,
             renamed: false,
             update_at: None,
         }
@@ -149,7 +149,11 @@ impl Reconciler {
             .matches(&self.service.request, self.service.instance_id())
     }
 
-    /// Sends the requests of an act, and reports the result to the plan, the log and the guard.
+    /// Performs one step that keeps the instance registered: a registration, a heartbeat, or an
+    /// audit, which compares the registry's copy with what was registered.
+    ///
+    /// The result goes to `self.plan`, which schedules the next step, to the log, and to the state
+    /// that the application sees.
     async fn carry_out(&mut self, act: Act) {
         let registers_again =
             act == Act::Register && self.state.published.borrow().registrations > 0;
@@ -176,15 +180,19 @@ impl Reconciler {
         let now = Instant::now();
         self.plan.told(act, outcome, now, fastrand::u32(..));
 
-        // This comes after `told`, which would postpone a comparison that is requested here.
+        // `told` has just scheduled the next regular audit. An early audit must be requested after
+        // it, or `told` would postpone it again.
         match (act, outcome) {
             (Act::Beat, ActResult::Done) => {
-                self.query_server |= self.plan.beaten_over(used_new_connection, now);
+                // After a reconnect, the server may have restarted with older data. `beaten_over`
+                // then requests an early audit, which must ask the server and not trust the watch.
+                self.audit_needs_server |= self.plan.beaten_over(used_new_connection, now);
             }
-            (Act::Audit, ActResult::Done) => self.query_server = false,
+            (Act::Audit, ActResult::Done) => self.audit_needs_server = false,
             (Act::Register, ActResult::Done) => {
-                self.query_server = false;
-                // Another process may have registered the ID at the same time.
+                self.audit_needs_server = false;
+                // Another process may have registered the same ID at the same time, so request an
+                // early audit.
                 if !registers_again && self.identity.shares_id() {
                     self.plan.doubt(now);
                 }
@@ -192,10 +200,13 @@ impl Reconciler {
             _ => {}
         }
 
-        // The log comes first: it tells a first failure by the error that is still published.
+        // Log before publishing: `log` recognizes a repeated failure by the previously published
+        // error.
         self.log(act, &result, registers_again);
         self.publish_result(act, result, status);
 
+        // A registration lacks the check's output and other data that heartbeats carry. `news`
+        // makes a heartbeat due at once.
         if act == Act::Register && outcome == ActResult::Done && self.needs_first_heartbeat() {
             self.plan.news();
         }
@@ -326,21 +337,24 @@ impl Reconciler {
         self.identity.is_foreign(row, &self.service.request)
     }
 
-    /// Sends changed attributes. This is no act of the plan, because heartbeats must continue if it
+    /// Sends changed tags, metadata or weights to the registry, by registering the instance again.
+    /// This has its own retry timer outside `self.plan`, because heartbeats must continue if it
     /// fails.
     async fn update_attributes(&mut self) {
-        // The retry is scheduled in advance; a success cancels it.
+        // Schedule the retry in advance. `send_definition` cancels it on success.
         let retry_at = Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64());
         let is_first_attempt = self.update_at.replace(retry_at).is_none();
 
         let result = match self.read_row().await {
-            // The update would overwrite another process. The comparison chooses a new ID instead.
+            // Another process has registered this ID, and the update would overwrite it. Request an
+            // early audit (a comparison with the server's copy), which chooses a new ID.
             Ok(Some(row)) if self.is_foreign(&row) => {
-                self.query_server = true;
+                self.audit_needs_server = true;
                 self.plan.doubt(Instant::now());
                 return;
             }
-            // Checks that others have added stay, maintenance mode among them.
+            // Register without `replace-existing-checks`, so that checks that others have added
+            // stay, such as maintenance mode.
             Ok(_) => {
                 let (status, _) = self.state.status();
                 self.send_definition("/v1/agent/service/register", status)
@@ -362,8 +376,8 @@ impl Reconciler {
             return;
         }
 
-        // The registry has just accepted the whole registration, which is as good as a comparison.
-        // A heartbeat adds what a registration does not carry.
+        // The registry has just accepted the whole registration, so count that as a successful
+        // audit. `news` makes a heartbeat due at once, to send what a registration does not carry.
         self.plan
             .told(Act::Audit, ActResult::Done, Instant::now(), 0);
         self.plan.news();
@@ -489,7 +503,7 @@ impl Reconciler {
     /// Compares the instance in the registry with what was registered.
     async fn audit(&mut self) -> Result<InstanceState, Error> {
         // A watch that shows the instance saves a request.
-        if !self.query_server && self.observed_matches() == Some(true) {
+        if !self.audit_needs_server && self.observed_matches() == Some(true) {
             return Ok(InstanceState::Correct);
         }
 
@@ -530,10 +544,11 @@ impl Reconciler {
         same_name && same_address && same_tags && same_meta && same_weights
     }
 
-    /// Removes the instance from the registry, and publishes the final phase, for which a drain
-    /// waits.
+    /// Removes the instance from the registry when its registration ends. Then publishes the final
+    /// phase, for which a graceful shutdown waits: `Gone`, or `Abandoned` if every attempt failed.
     async fn deregister(&self) {
-        // If this process never registered, an instance with the same ID belongs to another one.
+        // If the registry has refused this process from the start, there is nothing to remove: an
+        // instance with the same ID belongs to another process.
         let was_never_accepted = {
             let state = self.state.published.borrow();
             state.phase == Phase::Refused && state.registrations == 0

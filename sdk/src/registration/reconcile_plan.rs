@@ -160,7 +160,8 @@ impl ReconcilePlan {
         self.has_unsent_change = false;
     }
 
-    /// Records the result of an act. `random` is any random number.
+    /// Records the result of a registration, a heartbeat or an audit (a comparison with the
+    /// registry's copy), and schedules what is due next. `random` is any random number, for jitter.
     pub fn told(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
         if matches!(act, Act::Register | Act::Audit) {
             self.audited = Some(now);
@@ -169,7 +170,8 @@ impl ReconcilePlan {
         match (act, result) {
             (Act::Rest(_), _) => {}
 
-            // `failures` stays until a heartbeat succeeds, so that the waits grow if none does.
+            // Only a successful heartbeat resets `failures`. So the backoff keeps growing if
+            // registrations succeed but heartbeats do not.
             (Act::Register, ActResult::Done) => {
                 self.registered = true;
                 self.has_heartbeat = false;
@@ -183,15 +185,19 @@ impl ReconcilePlan {
             }
             (Act::Audit, ActResult::Done) => self.audit_at = now + self.settings.audit_every,
 
-            // The registry has lost or changed an instance that it had.
+            // The registry has lost or changed the instance, so register again at once. If no
+            // heartbeat has succeeded since the registration, that could loop, so the last arm
+            // backs off instead.
             (Act::Beat, ActResult::Missing) if self.has_heartbeat => self.register_again_at(now),
             (Act::Audit, ActResult::Missing) => self.register_again_at(now),
 
-            // If there is a problem, the next heartbeat detects it.
+            // A failed audit needs no retry if there are heartbeats: the next one detects a
+            // problem.
             (Act::Audit, ActResult::Failed) if self.settings.ttl.is_some() => {
                 self.audit_at = now + self.settings.audit_every;
             }
-            // A server that fails may have lost the instance too.
+            // A server that fails may have lost the instance too, so register again after a
+            // backoff.
             (Act::Register | Act::Beat | Act::Audit, ActResult::Failed | ActResult::Missing) => {
                 self.failures = self.failures.saturating_add(1);
                 self.register_again_at(now + self.backoff().delay(self.failures, random));

@@ -78,9 +78,12 @@ pub(crate) async fn register(
     }
 }
 
-/// Starts the tasks of a registration, and returns the guard that ends them.
+/// Starts the background tasks of a registration: the application's health checks, the reconciler,
+/// which registers and sends heartbeats, and a watchdog for a stuck application runtime. Returns
+/// the guard that ends them.
 fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
-    // Both add metadata, so they come before the shared state, which copies it.
+    // These two calls add metadata to `service`, so they must precede `SharedState::new`, which
+    // copies it.
     service.add_start_time();
     let identity = Identity::new(&mut service, context.node.is_some());
 
@@ -98,7 +101,7 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
         backoff: context.backoff,
     };
     let observed = ObservedState::new(context.find_watch, context.node, context.silence_max);
-    // Only heartbeats can report a stuck runtime.
+    // A stuck runtime is reported in heartbeats, so a service without a TTL gets no watchdog.
     let stuck_after = service.ttl.map(|ttl| service.stuck_after.unwrap_or(ttl));
     let reconciler = Reconciler::new(
         context.api,
@@ -114,7 +117,7 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     let heartbeat_tasks = context.thread.unwrap_or(&context.tasks);
     heartbeat_tasks.spawn(reconciler.run(end.clone()));
 
-    // A watchdog on the application's runtime would be stuck together with it.
+    // The watchdog needs the heartbeat thread: on the application's runtime it would be stuck too.
     if let (Some(thread), Some(limit)) = (context.thread, stuck_after) {
         let watchdog = RuntimeWatchdog::new(limit);
         let run = watch_runtime(Handle::current(), state.clone(), watchdog);

@@ -82,13 +82,17 @@ impl Meter {
         *step = step.saturating_add(1);
     }
 
-    /// Returns the quality over the window; none before the first request.
+    /// Returns the throughput, error rate and latency of the requests that this process served in
+    /// the last half minute, for its heartbeats. `None` before the first request.
     pub(super) fn quality(&self, now: Instant) -> Option<Quality> {
         let began = self.began?;
+
+        // A turn is the number of a period of length `SLOT`. Each slot counts one turn's requests.
         let turn = now.saturating_duration_since(began).as_secs() / SLOT.as_secs();
         let oldest = turn.saturating_sub(SLOTS as u64 - 1);
 
-        // A slot is cleared only by a request, so after a quiet time some are outdated.
+        // The slots are a ring buffer that only requests overwrite, so skip those that are outdated
+        // after a quiet time.
         let window = self
             .slots
             .iter()
@@ -96,7 +100,7 @@ impl Meter {
         let requests: u64 = window.clone().map(|slot| slot.requests).sum();
         let failed: u64 = window.clone().map(|slot| slot.failed).sum();
 
-        // A rate over less than a second is meaningless.
+        // Divide by at least one second, because a rate over a shorter time is meaningless.
         let start = began + SLOT * u32::try_from(oldest).unwrap_or(u32::MAX);
         let span = now
             .saturating_duration_since(start)

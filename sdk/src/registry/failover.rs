@@ -83,9 +83,12 @@ impl Transport {
         }
     }
 
-    /// Tries the servers in the order of their ranking, and returns the first good response.
-    /// Without one, the result is the first response of a server without a leader, or else the last
-    /// 5xx, or else the last error.
+    /// Sends a request to the registry with failover: tries the servers from the best ranked on,
+    /// and returns the first good response. A request that is not idempotent goes to the next
+    /// server only if nothing was sent.
+    ///
+    /// Without a good response, the result is the first response of a server without a leader, or
+    /// else the last 5xx, or else the last error.
     async fn send_to_any(&self, request: ApiRequest<'_>) -> Result<ApiResponse, Error> {
         // A blocking query waits anyway, so it can afford the periodic DNS lookup.
         let refresh = if request.kind == RequestKind::BlockingQuery {
@@ -107,13 +110,15 @@ impl Transport {
         let mut last_failure = None;
         let mut leaderless = None;
         while let Some((first, others)) = untried.split_first() {
-            // With a response in hand, a server that hangs must not hold up the read.
+            // A server without a leader has already given a usable, possibly stale response. Wait
+            // only briefly for a better one.
             let mut request = request;
             if leaderless.is_some() {
                 request.timeout = request.timeout.min(BETTER_RESPONSE_MAX);
             }
 
-            // Boxed, because many of these futures exist at the same time, most of them waiting.
+            // A slow read is hedged to the next server, so one round may use up two servers. The
+            // futures are boxed to keep this one small, because many exist at the same time.
             let (servers_tried, result) = match others.first() {
                 Some(second) if is_read => Box::pin(self.send_hedged(first, second, request)).await,
                 _ => (1, Box::pin(self.send_to(first, request)).await),
@@ -131,7 +136,8 @@ impl Transport {
                 }
                 Ok(response) => return Ok(response),
                 Err(failure) if failure.unsent || is_idempotent => {
-                    // A server's 5xx says more than the silence of the next server.
+                    // Keep an earlier 5xx, which tells the caller more than this failure to get a
+                    // response.
                     if !matches!(last_failure, Some(Ok(_))) {
                         last_failure = Some(Err(failure.error));
                     }
@@ -186,7 +192,8 @@ impl Transport {
         (2, result)
     }
 
-    /// Sends a request to one server within its timeout, and records the result in the ranking.
+    /// Sends a request to one server of the registry, within the request's timeout. Records the
+    /// result in the ranking of servers, which decides where later requests go first.
     pub(super) async fn send_to(
         &self,
         server: &Server,
@@ -197,7 +204,7 @@ impl Transport {
             match tokio::time::timeout(request.timeout, self.send_untimed(server, request)).await {
                 Ok(result) => result,
                 Err(_elapsed) => Err(Failure {
-                    // Unknown; some bytes may have been sent.
+                    // Some bytes may have been sent, so assume that they were.
                     unsent: false,
                     error: request.timed_out(server),
                 }),
@@ -218,6 +225,8 @@ impl Transport {
             Err(_) => self.servers.failed(server),
         }
 
+        // Another program may listen at this address after the failure, so detect its protocol and
+        // whether it is Callboard again.
         if result.is_err() && request.kind == RequestKind::BlockingQuery {
             server.forget_detected().await;
         }

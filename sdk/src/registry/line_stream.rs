@@ -26,7 +26,8 @@ pub(crate) struct LineStream {
     body: Incoming,
     headers: HeaderMap,
     pub(super) server: Arc<Server>,
-    doing: String,
+    /// Describes the request in errors.
+    operation: String,
     /// The bytes that were received but not yet returned.
     buffer: Vec<u8>,
     /// How many bytes at the start of the buffer form complete lines.
@@ -49,7 +50,7 @@ impl LineStream {
             body,
             headers: head.headers,
             server,
-            doing: request.doing(),
+            operation: request.doing(),
             buffer: Vec::new(),
             complete_bytes: 0,
             _connection: connection,
@@ -62,11 +63,16 @@ impl LineStream {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// Waits for a line, and returns all that have arrived by then; none at the end. Dropping the
-    /// future loses nothing.
+    /// Reads the next batch of lines from a streamed response, such as the changes of a service.
+    /// Waits for one complete line, and returns all that have arrived by then, with their newlines.
+    /// Returns `None` at the end of the stream; an unfinished last line is discarded.
+    ///
+    /// Cancel safe: received bytes stay in `self.buffer`, so the caller may put a timeout around
+    /// it.
     pub(crate) async fn lines(&mut self) -> Result<Option<Vec<u8>>, Error> {
         loop {
-            // Frames that have arrived are read first, so that their lines are returned together.
+            // `biased` polls the body first. So the second branch runs only when no further frame
+            // is ready, and lines that arrived together are returned together.
             let frame = tokio::select! {
                 biased;
                 frame = self.body.frame() => frame,
@@ -83,8 +89,9 @@ impl LineStream {
                         self.append(&data);
                     }
                 }
-                // The body has ended or broken. The complete lines are returned first; the next
-                // call reports the end again.
+                // The body has ended or failed, but complete lines are buffered, so return those.
+                // An error is dropped here: the next call polls the body again and reports how it
+                // ended.
                 _ if self.complete_bytes > 0 => {
                     self.buffer.truncate(self.complete_bytes);
                     self.complete_bytes = 0;
@@ -93,7 +100,7 @@ impl LineStream {
                 None => return Ok(None),
                 Some(Err(source)) => {
                     return Err(Error::Unreachable {
-                        doing: self.doing.clone(),
+                        doing: self.operation.clone(),
                         server: self.server.to_string(),
                         source: source.into(),
                     });

@@ -121,8 +121,12 @@ impl Login {
             .take_if(|grant| Some(&grant.token) == sent && grant.at.elapsed() > RETRY);
     }
 
-    /// Logs in if there is no token or the bearer token has changed. Fails only if the client is
-    /// left without a token. `post` takes a path, a token and a body.
+    /// Makes sure that the client has an ACL token, before a request to the registry. The token
+    /// comes from a login with a bearer token, such as that of a Kubernetes pod. Logs in if there
+    /// is no ACL token yet, or if the bearer token has changed.
+    ///
+    /// Fails only if the client is left without a token. `post` sends a POST request, given its
+    /// path, its ACL token and its body.
     pub(super) async fn renew<F>(
         &self,
         post: impl Fn(&'static str, HeaderValue, Bytes) -> F,
@@ -130,7 +134,8 @@ impl Login {
     where
         F: Future<Output = Result<ApiResponse, Error>>,
     {
-        // While another task logs in, only a request without a token waits for it.
+        // One login runs at a time. Meanwhile a request uses the old token, or waits if there is
+        // none.
         let mut attempt = match self.attempt.try_lock() {
             Ok(attempt) => attempt,
             Err(_locked) if self.token().is_some() => return Ok(()),
@@ -150,11 +155,14 @@ impl Login {
             _ => {}
         }
 
-        // This state stays if the caller drops the future during the request.
+        // Record a failure in advance, so that the pause between logins also applies if this future
+        // is cancelled during the request.
         *attempt = Attempt::Failed(Instant::now(), LoginFailure::Interrupted);
         let body = json!({"AuthMethod": self.auth_method, "BearerToken": bearer}).to_string();
         let response = post("/v1/acl/login", HeaderValue::from_static(""), body.into()).await;
 
+        // Save a refusal, so that requests during the pause before the next login get the same
+        // error.
         let refusal = match &response {
             Ok(response) if !response.status.is_success() => Some(response.clone()),
             _ => None,
@@ -187,7 +195,7 @@ impl Login {
         *attempt = Attempt::None;
         info!(auth_method = self.auth_method, "logged in");
 
-        // The replaced token would otherwise stay valid until it expires.
+        // Log the replaced token out, because it would otherwise stay valid until it expires.
         log_out(previous, post).await;
         Ok(())
     }

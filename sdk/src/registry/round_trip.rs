@@ -178,8 +178,8 @@ impl Requester {
         read_whole(connection, response, server, request).await
     }
 
-    /// Builds the HTTP message of a request, with the credentials, in the form that the protocol
-    /// needs.
+    /// Converts a request to the registry's API into an HTTP request for the server at `address`,
+    /// with the client's credentials.
     fn http_request(
         &self,
         address: &Address,
@@ -205,7 +205,8 @@ impl Requester {
             Protocol::Http2 => builder.uri(format!("http://{authority}{prefix}{target}")),
         };
 
-        // This header asks for a change stream. A server that has none responds with plain JSON.
+        // Accepting NDJSON asks the server to stream changes. A server that cannot, such as Consul,
+        // responds with plain JSON.
         let accepted = match request.kind {
             RequestKind::ChangeStream => "application/x-ndjson, application/json",
             _ => "application/json",

@@ -162,8 +162,9 @@ impl Servers {
         true
     }
 
-    /// Returns the [`Server::socket`] of each server that a configured address stands for. If its
-    /// name cannot be resolved, these are the servers that are in the list already.
+    /// Resolves one configured address of the registry to the socket addresses of its servers. A
+    /// Unix socket has no such address, and gives one `None`. If DNS fails, returns the addresses
+    /// that are already known, so that an outage of DNS removes no server.
     async fn sockets_of(&self, address: &Address, resolver: &Resolver) -> Vec<Option<SocketAddr>> {
         if address.is_unix() {
             return vec![None];
@@ -174,7 +175,7 @@ impl Servers {
                 let port = port.parse().unwrap_or_default();
                 resolver.addresses(host, port).await
             }
-            // An IP address stands for itself.
+            // An IP address needs no lookup.
             (socket, _) => Ok(socket.into_iter().collect()),
         };
 
@@ -284,7 +285,9 @@ impl State {
             || (refresh == Refresh::Periodic && age >= RESOLVE_INTERVAL)
     }
 
-    /// Applies a new list. A server that was in the old list keeps its state.
+    /// Replaces the list of the registry's servers, as after a DNS lookup. Each item of `list` is a
+    /// configured address and one socket address that it resolves to. A server that was in the old
+    /// list keeps its ID, and with it its connections, as well as its ranking.
     fn replace(&mut self, list: Vec<(Address, Option<SocketAddr>)>) {
         let mut servers: Vec<Arc<Server>> = Vec::with_capacity(list.len());
         let mut old_positions = Vec::with_capacity(list.len());

@@ -21,21 +21,26 @@ use crate::error::{Error, chain};
 use crate::net::{Bounds, Pool, RequestBody};
 
 impl Transport {
-    /// Sends a blocking query to which the preferred server may respond with a change stream.
+    /// Asks the best ranked server for a change stream: an endless response with a line for each
+    /// change. A server without that feature treats the request as an ordinary blocking query, and
+    /// its complete response is returned.
     ///
-    /// Returns none if there is no usable response. The caller then sends the query by
-    /// [`Self::wait`], which tries the other servers too and reports the error.
+    /// Returns `None` if there is no usable response. Errors are not returned, because the caller
+    /// then sends the query by [`Self::wait`], which tries the other servers too and reports them.
     pub(crate) async fn follow(&self, target: &str, timeout: Duration) -> Option<QueryResponse> {
         self.log_in().await.ok()?;
         self.resolve(Refresh::Periodic).await;
         let server = self.preferred()?;
 
-        // Over HTTP/1.1, each stream would need a connection of its own.
+        // Streams are used only over HTTP/2. Over HTTP/1.1, each would need a connection of its
+        // own.
         let ServerProtocol::Http2 { streams } = self.protocol(&server).await else {
             return None;
         };
 
         let request = ApiRequest::get(target, RequestKind::ChangeStream, timeout);
+        // A connection carries at most `streams` streams. The slot reserves one, and names its
+        // connection.
         let slot = StreamSlot::take(&server.stream_slots, streams);
         let token = self.token();
         let key = (server.id, slot.connection());
@@ -64,7 +69,8 @@ impl Transport {
             Err(failure) => return self.give_up_stream(&server, chain(&failure.error)).await,
         };
 
-        // The server is not at fault, and the next query carries the new token.
+        // If the ACL token was refused and is being replaced, give up without blaming the server.
+        // The caller's next query carries the new token.
         self.forget_rejected_login(&response, token.as_ref());
         if self.is_refused_for_old_token(&response, token.as_ref()) {
             return None;

@@ -173,9 +173,14 @@ impl BlockingQuery {
         }
     }
 
-    /// Decides what a response means. `holding`: whether endpoints are published. `random` is any
-    /// random number.
-    pub fn reply(&mut self, reply: Reply, holding: bool, random: u32) -> Step {
+    /// Advances the state of a Consul blocking query by one response, and returns what the watch
+    /// should do with it: publish it, confirm it with the leader, or retry. This keeps a lagging
+    /// server or a loss of data from replacing good results.
+    ///
+    /// `has_published_rows` says whether the watch currently has a result that is not empty.
+    /// `random` is any random number, for jitter.
+    pub fn reply(&mut self, reply: Reply, has_published_rows: bool, random: u32) -> Step {
+        // `suspicious` means that the response removes unusually many endpoints.
         let (meta, empty, suspicious) = match reply {
             Reply::Failed => return Step::Retry(self.backoff_after_failure(random)),
             Reply::Refused => return Step::Retry(self.pause_after_refusal(random)),
@@ -186,7 +191,7 @@ impl BlockingQuery {
             } => (meta, empty, suspicious),
         };
 
-        // A query with index 0 would not block.
+        // Treat index 0 as a failure: a query with it would not block, and the watch would spin.
         if meta.index == Index::ZERO {
             return Step::Retry(self.backoff_after_failure(random));
         }
@@ -199,8 +204,9 @@ impl BlockingQuery {
                 let backoff = self.backoff_after_failure(random);
                 return Step::Retry(backoff.min(LEADERLESS_PAUSE_MAX));
             }
-            // A server without a leader may have lost its rows, or never had them.
-            if empty && holding {
+            // A server without a leader may have lost its data, so its empty result must not
+            // replace a known one.
+            if empty && has_published_rows {
                 return Step::Retry(self.backoff_after_failure(random));
             }
         }
@@ -212,7 +218,8 @@ impl BlockingQuery {
             self.mode = Mode::Confirm;
             return Step::Confirm;
         }
-        // The mode and the index stay, so the leader is asked again unless `believe` is called.
+        // The leader confirms the mass removal, and the caller must decide about it. The state does
+        // not change, so the next query asks the leader again unless the caller calls `believe`.
         if suspicious {
             return Step::Doubt;
         }

@@ -42,10 +42,10 @@ struct Line {
 /// The combined change of the lines that arrived together.
 pub(super) struct StreamedChange {
     pub(super) meta: ReadMeta,
-    /// Whether `put` is everything that the registry lists.
-    pub(super) is_whole: bool,
-    pub(super) put: Vec<Endpoint>,
-    pub(super) gone: Vec<Identity>,
+    /// Whether `upserts` is everything that the registry lists.
+    pub(super) is_full_list: bool,
+    pub(super) upserts: Vec<Endpoint>,
+    pub(super) removed: Vec<Identity>,
     /// The whole response as JSON, if it is kept.
     pub(super) body: Option<Bytes>,
 }
@@ -55,7 +55,7 @@ pub(super) struct ChangeStream {
     pub(super) lines: LineStream,
     meta: ReadMeta,
     /// All rows as JSON, if they are kept for the cache file.
-    rows: Option<BTreeMap<Identity, Bytes>>,
+    cached_rows: Option<BTreeMap<Identity, Bytes>>,
 }
 
 impl ChangeStream {
@@ -63,15 +63,19 @@ impl ChangeStream {
         Self {
             lines,
             meta,
-            rows: keeps_rows.then(BTreeMap::new),
+            cached_rows: keeps_rows.then(BTreeMap::new),
         }
     }
 
-    /// Waits for the next change; none at the end of the stream. `doing` names the operation in
-    /// errors.
-    pub(super) async fn next(&mut self, doing: &str) -> Result<Option<StreamedChange>, Error> {
+    /// Waits for the next update of a watched service. Each line of the stream is JSON with the
+    /// full list of instances, a delta, or only a keep-alive. Lines that arrive together are merged
+    /// into one change.
+    ///
+    /// Returns `None` at the end of the stream. Fails if the stream breaks, stays silent for too
+    /// long, or has an invalid line. `operation` describes the watch in such errors.
+    pub(super) async fn next(&mut self, operation: &str) -> Result<Option<StreamedChange>, Error> {
         let Ok(received) = tokio::time::timeout(SILENCE_MAX, self.lines.lines()).await else {
-            return Err(unusable(doing, format!("no line for {SILENCE_MAX:?}")));
+            return Err(unusable(operation, format!("no line for {SILENCE_MAX:?}")));
         };
         let Some(lines) = received? else {
             return Ok(None);
@@ -79,26 +83,27 @@ impl ChangeStream {
 
         let mut change = StreamedChange {
             meta: self.meta,
-            is_whole: false,
-            put: Vec::new(),
-            gone: Vec::new(),
+            is_full_list: false,
+            upserts: Vec::new(),
+            removed: Vec::new(),
             body: None,
         };
         let lines = lines.split(|byte| *byte == b'\n');
         for json in lines.filter(|json| !json.is_empty()) {
             let line: Line =
-                serde_json::from_slice(json).map_err(|error| unusable(doing, error))?;
+                serde_json::from_slice(json).map_err(|error| unusable(operation, error))?;
             self.update_meta(&line);
             change.add(&line);
-            if let Some(rows) = &mut self.rows {
-                apply_to_rows(rows, line, doing)?;
+            if let Some(rows) = &mut self.cached_rows {
+                apply_to_rows(rows, line, operation)?;
             }
         }
         change.meta = self.meta;
 
-        // Lines that only keep the stream alive need no write to the cache file.
-        if let Some(rows) = &self.rows
-            && (change.is_whole || !change.is_empty())
+        // The cache file needs the full list, even after a delta. Keep-alive lines change nothing,
+        // so they need no write.
+        if let Some(rows) = &self.cached_rows
+            && (change.is_full_list || !change.is_empty())
         {
             change.body = Some(json_array(rows));
         }
@@ -119,29 +124,30 @@ impl ChangeStream {
 
 impl StreamedChange {
     pub(super) fn is_empty(&self) -> bool {
-        self.put.is_empty() && self.gone.is_empty()
+        self.upserts.is_empty() && self.removed.is_empty()
     }
 
     /// Adds what a later line changes.
     fn add(&mut self, line: &Line) {
         if let Some(all) = &line.all {
-            self.is_whole = true;
-            self.gone.clear();
-            self.put = all.iter().map(endpoint).collect();
+            self.is_full_list = true;
+            self.removed.clear();
+            self.upserts = all.iter().map(endpoint).collect();
         }
 
         for identity in &line.gone {
-            self.put.retain(|row| !has_identity(row, identity));
+            self.upserts.retain(|row| !has_identity(row, identity));
             // A whole list removes an instance by omitting it.
-            if !self.is_whole {
-                self.gone.push(identity.clone());
+            if !self.is_full_list {
+                self.removed.push(identity.clone());
             }
         }
 
         for row in line.set.iter().map(endpoint) {
-            self.gone.retain(|identity| !has_identity(&row, identity));
+            self.removed
+                .retain(|identity| !has_identity(&row, identity));
             // Of two rows of one instance the later one counts.
-            self.put.push(row);
+            self.upserts.push(row);
         }
     }
 }
@@ -151,9 +157,9 @@ fn has_identity(row: &Endpoint, (node, id): &Identity) -> bool {
 }
 
 /// Builds the error for a response that cannot be used.
-pub(super) fn unusable(doing: &str, cause: impl Into<Cause>) -> Error {
+pub(super) fn unusable(operation: &str, cause: impl Into<Cause>) -> Error {
     Error::Answer {
-        doing: doing.to_owned(),
+        doing: operation.to_owned(),
         source: cause.into(),
     }
 }
@@ -175,7 +181,7 @@ fn json_array(rows: &BTreeMap<Identity, Bytes>) -> Bytes {
 fn apply_to_rows(
     rows: &mut BTreeMap<Identity, Bytes>,
     line: Line,
-    doing: &str,
+    operation: &str,
 ) -> Result<(), Error> {
     if line.all.is_some() {
         rows.clear();
@@ -186,7 +192,7 @@ fn apply_to_rows(
 
     for row in line.all.into_iter().flatten().chain(line.set) {
         let identity = (row.node.node.to_string(), row.service.id.to_string());
-        rows.insert(identity, encode(doing, &row)?);
+        rows.insert(identity, encode(operation, &row)?);
     }
     Ok(())
 }
@@ -204,23 +210,23 @@ mod tests {
         };
         let mut change = StreamedChange {
             meta,
-            is_whole: false,
-            put: Vec::new(),
-            gone: Vec::new(),
+            is_full_list: false,
+            upserts: Vec::new(),
+            removed: Vec::new(),
             body: None,
         };
         for line in lines {
             change.add(&serde_json::from_str(line).unwrap());
         }
         let put = change
-            .put
+            .upserts
             .iter()
             .map(|row| format!("{}:{}", row.id(), row.port()))
             .collect();
         (
-            change.is_whole,
+            change.is_full_list,
             put,
-            change.gone.into_iter().map(|(_, id)| id).collect(),
+            change.removed.into_iter().map(|(_, id)| id).collect(),
         )
     }
 

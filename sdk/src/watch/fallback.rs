@@ -182,9 +182,13 @@ impl FallbackSource {
         Some(found)
     }
 
-    /// Waits for the cache file, and returns its endpoints. None lets the next source be tried: the
-    /// file is missing or damaged, or it lists no endpoint and `accepts_empty` is not set.
+    /// Returns the endpoints that an earlier run saved in the cache file, for a start while the
+    /// registry does not respond. `read` is the task that reads the file.
+    ///
+    /// Returns `None`, so that the next source is tried, if the file is missing or damaged, or if
+    /// it lists no endpoint and `accepts_empty` is not set.
     async fn read_file(&self, read: FileRead) -> Option<FallbackEndpoints> {
+        // The task itself fails only if it panics or the runtime shuts down.
         let file = match read.await.ok()? {
             Ok(file) => file?,
             Err(error) => {

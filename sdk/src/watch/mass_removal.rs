@@ -110,15 +110,19 @@ impl MassRemovalGuard {
         }
     }
 
-    /// Returns the endpoints that `rows` with this index removes or lists at another address, if
-    /// they are suspiciously many; otherwise nothing. New endpoints count against the missing
-    /// ones, because a replaced fleet is not lost.
+    /// Detects a suspicious mass removal, which may mean that the registry has lost data. `rows` is
+    /// the full list of endpoints in a response with the index `index`, and `old` is the current
+    /// snapshot.
+    ///
+    /// Returns the callable endpoints of `old` that `rows` omits or lists at another address, if
+    /// they are too many; otherwise an empty list. New endpoints offset missing ones, because a
+    /// fleet that was replaced is not lost.
     #[must_use]
     pub fn missing(&self, old: &Snapshot, rows: &[Endpoint], index: u64) -> Vec<Arc<Member>> {
         let Some(allowed) = self.removals_allowed(old, index) else {
             return Vec::new();
         };
-        // Most updates end here, after a part of their rows and without an allocation.
+        // Fast path for most updates, which needs no allocation.
         if removes_fewer_than(allowed, old, rows) {
             return Vec::new();
         }
@@ -133,7 +137,8 @@ impl MassRemovalGuard {
             let endpoint = member.endpoint();
             let authority = authorities.get(&endpoint.identity());
             still_listed += usize::from(authority.is_some());
-            // An older copy of the registry may list the endpoint at an outdated address.
+            // A changed address counts as missing too: a registry that was restored from a backup
+            // may list an outdated one.
             if is_callable(member) && authority != Some(&endpoint.authority()) {
                 missing.push(Arc::clone(member));
             }

@@ -30,8 +30,11 @@ pub(crate) enum Listing {
     Mesh,
 }
 
-/// Publishes the endpoints that accept mutual TLS to `joined`, until it is dropped. `plain` watches
-/// `/v1/health/service`, and `connect` watches `/v1/health/connect`.
+/// Maintains the list of a service's endpoints that accept mutual TLS, by merging two watches into
+/// `joined`. Runs until the future is dropped.
+///
+/// `connect` watches `/v1/health/connect`, which lists sidecar proxies and native instances.
+/// `plain` watches `/v1/health/service`, for instances that accept mutual TLS without declaring it.
 pub(crate) async fn join(
     joined: Arc<ServiceState>,
     plain: Arc<WatchHandle>,
@@ -43,7 +46,7 @@ pub(crate) async fn join(
     let mut plain_changes = plain.snapshot.subscribe();
     let mut connect_changes = connect.snapshot.subscribe();
 
-    let mut published = [0, 0];
+    let mut published_generations = [0, 0];
     let mut has_waited = false;
     loop {
         let instances = plain.newest();
@@ -55,13 +58,14 @@ pub(crate) async fn join(
         let is_usable = match generations {
             [0, 0] => false,
             [0, _] => has_waited && !declared.members().is_empty(),
-            // Instances from any other source may be behind proxies.
+            // Without the `connect` list, trust only statically configured instances. Others may be
+            // behind a proxy, and must not be called directly.
             [_, 0] => has_waited && plain.origin() == Origin::Static,
             _ => true,
         };
 
-        if is_usable && generations != published {
-            published = generations;
+        if is_usable && generations != published_generations {
+            published_generations = generations;
             let old = joined.newest();
             let index = instances.index().max(declared.index());
             let new = old.next(endpoints(&instances, &declared), index);
@@ -73,14 +77,15 @@ pub(crate) async fn join(
             publish(&joined, &tasks, &old, new, origin).await;
         }
 
-        // Ages and errors change without a new snapshot, so they are copied at intervals too.
+        // The age and the last error of a watch change without a new snapshot, so the loop also
+        // wakes up periodically to copy them.
         joined.copy_freshness(connect, plain);
         let pause = if has_waited {
             FRESHNESS_EVERY
         } else {
             BOTH_WAIT
         };
-        // The handles keep both channels open.
+        // `changed` cannot fail, because this function holds both watches.
         tokio::select! {
             _ = plain_changes.changed() => {}
             _ = connect_changes.changed() => {}

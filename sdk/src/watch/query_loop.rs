@@ -59,7 +59,7 @@ pub(crate) struct QueryLoop<T> {
     // For config entries: returns the index of a value's last change.
     modified: Option<fn(&T) -> Index>,
     // The pause after a response without an index, if such responses are accepted.
-    poll: Option<Duration>,
+    poll_interval: Option<Duration>,
 }
 
 impl QueryLoop<serde_json::Value> {
@@ -93,7 +93,7 @@ impl<T> QueryLoop<T> {
             has_value: false,
             read: Box::new(read),
             modified: None,
-            poll: None,
+            poll_interval: None,
         }
     }
 
@@ -122,7 +122,7 @@ impl<T> QueryLoop<T> {
     #[cfg(feature = "tls")]
     pub(crate) fn polling(self, pause: Duration) -> Self {
         Self {
-            poll: Some(pause),
+            poll_interval: Some(pause),
             ..self
         }
     }
@@ -136,15 +136,18 @@ impl<T> QueryLoop<T> {
         }
     }
 
-    /// Sends the query and returns its result. Queries that only confirm a response with the leader
-    /// are sent as part of the same call.
+    /// Runs the next round of a blocking query, as for a KV key or a config entry, and returns
+    /// whether the value has changed. The value is `None` if it does not exist.
+    ///
+    /// Waits first for the backoff after a failure and for the rate limit. If the index went
+    /// backwards, asks the leader before it returns.
     pub(crate) async fn next(&mut self) -> Update<Option<T>> {
         loop {
             self.api.transport.pause_until(self.resume).await;
             self.resume = Instant::now();
             tokio::time::sleep_until(self.rate.take(Instant::now())).await;
 
-            let response = match (self.send().await, self.poll) {
+            let response = match (self.send().await, self.poll_interval) {
                 // Without an index the next query cannot block, so a pause takes its place.
                 (Ok((value, meta)), Some(pause)) if meta == WITHOUT_INDEX => {
                     self.resume = Instant::now() + pause;
@@ -157,6 +160,7 @@ impl<T> QueryLoop<T> {
                 Ok((value, meta)) => Reply::Rows {
                     meta: *meta,
                     empty: value.is_none(),
+                    // Only watches of services check for mass removals.
                     suspicious: false,
                 },
                 Err(error) => Reply::from_error(error),
@@ -169,16 +173,16 @@ impl<T> QueryLoop<T> {
                     return Update::Changed(value);
                 }
                 // A polled value can change without its index.
-                (Step::Unchanged, Ok((value, _))) if self.poll.is_some() => {
+                (Step::Unchanged, Ok((value, _))) if self.poll_interval.is_some() => {
                     return Update::Changed(value);
                 }
                 (Step::Unchanged, _) => return Update::Unchanged,
-                // No update is withheld here: the leader's response counts.
+                // Loop, and ask the leader. Its response is then accepted.
                 (Step::Confirm | Step::Doubt, _) => {}
                 (Step::Retry(after), response) => {
                     return Update::Failed(self.record_failure(response.err(), after));
                 }
-                // Only responses are published.
+                // Cannot happen: an error always gives `Step::Retry`.
                 (Step::Publish, Err(_)) => {}
             }
         }
@@ -234,7 +238,7 @@ impl<T> QueryLoop<T> {
         }
 
         let response = response.success(&doing)?;
-        let meta = if self.poll.is_some() && !has_index {
+        let meta = if self.poll_interval.is_some() && !has_index {
             WITHOUT_INDEX
         } else {
             response_meta(&doing, &response)?

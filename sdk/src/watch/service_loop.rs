@@ -60,25 +60,25 @@ pub(crate) struct ServiceLoop {
     /// The lineage of the last complete response that was published.
     lineage: Lineage,
     /// Notified when an endpoint declares mutual TLS, for which the client needs its certificate.
-    mesh_seen: Arc<Notify>,
+    certificate_needed: Arc<Notify>,
 }
 
-/// A usable response.
-struct Rows {
+/// A usable response: the full list of a service's endpoints, or a delta.
+struct ServiceUpdate {
     meta: ReadMeta,
     lineage: Lineage,
     endpoints: Vec<Endpoint>,
-    /// None for a complete response. For a change, the instances that left; `endpoints` then has
-    /// only those that are new or differ.
-    gone: Option<Vec<Identity>>,
+    /// `None` for a full list. For a delta, the instances that left; `endpoints` then has only
+    /// those that are new or differ.
+    removed: Option<Vec<Identity>>,
     /// The whole response as JSON; none if it is not needed.
     body: Option<Bytes>,
 }
 
-impl Rows {
-    /// Returns whether these are all rows of the service, and not a change.
-    fn is_complete(&self) -> bool {
-        self.gone.is_none()
+impl ServiceUpdate {
+    /// Returns whether this is the full list of endpoints, and not a delta.
+    fn is_full_list(&self) -> bool {
+        self.removed.is_none()
     }
 }
 
@@ -90,7 +90,7 @@ impl ServiceLoop {
         store: Option<Store>,
         removal: MassRemovalSettings,
         endpoint_dialer: Option<Dialer>,
-        mesh_seen: Arc<Notify>,
+        certificate_needed: Arc<Notify>,
     ) -> Self {
         Self {
             service,
@@ -103,7 +103,7 @@ impl ServiceLoop {
             is_connect: false,
             has_failed: false,
             lineage: Lineage::Broken,
-            mesh_seen,
+            certificate_needed,
         }
     }
 
@@ -140,7 +140,7 @@ impl ServiceLoop {
         &mut self,
         query: &BlockingQuery,
         fallback: &mut FallbackSource,
-    ) -> Result<Rows, Error> {
+    ) -> Result<ServiceUpdate, Error> {
         let waits_for_change = query.question().index.is_some();
         if !waits_for_change {
             // Close the stream: its changes are relative to its own rows, and other rows are about
@@ -161,20 +161,26 @@ impl ServiceLoop {
         }
     }
 
-    /// Publishes a response, withholds it or records its failure, as `query` decides. Returns when
-    /// the next query is due.
-    async fn handle_response(&mut self, query: &mut BlockingQuery, response: Result<Rows, Error>) {
-        // A change names the instances that left. Only a complete response can lose some silently.
+    /// Handles one response in the watch of a service. The state machine `query` decides whether it
+    /// is published, confirmed with the leader first, or counted as a failure. A confirmed mass
+    /// removal may still be withheld. Includes any pause, so the next query is due on return.
+    async fn handle_response(
+        &mut self,
+        query: &mut BlockingQuery,
+        response: Result<ServiceUpdate, Error>,
+    ) {
+        // Look for a suspicious mass removal. Only a full list can lose endpoints silently, because
+        // a delta names each one that left.
         let old = self.shared.newest();
         let missing = match &response {
-            Ok(rows) if rows.is_complete() => self.missing(&old, rows),
+            Ok(update) if update.is_full_list() => self.missing(&old, update),
             Ok(_) | Err(_) => Vec::new(),
         };
 
         let reply = match &response {
-            Ok(rows) => Reply::Rows {
-                meta: rows.meta,
-                empty: rows.is_complete() && rows.endpoints.is_empty(),
+            Ok(update) => Reply::Rows {
+                meta: update.meta,
+                empty: update.is_full_list() && update.endpoints.is_empty(),
                 suspicious: !missing.is_empty(),
             },
             Err(error) => Reply::from_error(error),
@@ -186,17 +192,20 @@ impl ServiceLoop {
         match (step, response) {
             // An unchanged index is published too: a registry that lost its data may reach the same
             // index with other rows.
-            (Step::Publish | Step::Unchanged, Ok(rows)) => self.accept(rows).await,
+            (Step::Publish | Step::Unchanged, Ok(update)) => self.accept(update).await,
+            // `query` now directs the next request to the leader, so only the log is left to do.
             (Step::Confirm, _) => warn!(
                 service = %self.service,
                 index = query.seen().0,
                 missing = missing.len(),
                 "registry index went backwards or endpoints are missing; confirming with the leader"
             ),
-            (Step::Doubt, Ok(rows)) => match self.check_removal(&rows, missing).await {
+            // The leader has confirmed the mass removal. Test whether the endpoints are really
+            // down.
+            (Step::Doubt, Ok(update)) => match self.check_removal(&update, missing).await {
                 RemovalDecision::Believe => {
-                    query.believe(rows.meta.index);
-                    self.accept(rows).await;
+                    query.believe(update.meta.index);
+                    self.accept(update).await;
                 }
                 RemovalDecision::Hold(after) => tokio::time::sleep(after).await,
             },
@@ -205,7 +214,7 @@ impl ServiceLoop {
                 let transport = &self.registry.api().transport;
                 transport.pause_until(Instant::now() + after).await;
             }
-            // Only responses are published or withheld.
+            // Cannot happen: an error always gives `Step::Retry`.
             (Step::Publish | Step::Unchanged | Step::Doubt, Err(_)) => {}
         }
     }
@@ -228,8 +237,8 @@ impl ServiceLoop {
 
             let pause = prepared_query::pause();
             match response {
-                Ok(rows) => {
-                    self.accept_polled(rows).await;
+                Ok(update) => {
+                    self.accept_polled(update).await;
                     failures = 0;
                 }
                 Err(error) => {
@@ -242,12 +251,12 @@ impl ServiceLoop {
     }
 
     /// Publishes the result of a prepared query, and saves it if it differs from the last one.
-    async fn accept_polled(&mut self, mut rows: Rows) {
+    async fn accept_polled(&mut self, mut update: ServiceUpdate) {
         // Most results repeat the previous one. Without the body, `accept` writes nothing to disk.
-        let body = rows.body.take();
-        let index = rows.meta.index;
+        let body = update.body.take();
+        let index = update.meta.index;
         let generation_before = self.shared.newest().generation();
-        self.accept(rows).await;
+        self.accept(update).await;
 
         if let (Some(writer), Some(body)) = (&self.writer, body)
             && self.shared.newest().generation() != generation_before
@@ -258,13 +267,13 @@ impl ServiceLoop {
 
     /// Executes a prepared query at the leader, because a result has no index that would show it to
     /// be outdated.
-    async fn execute(&self, path: &str) -> Result<Rows, Error> {
+    async fn execute(&self, path: &str) -> Result<ServiceUpdate, Error> {
         let api = self.registry.api();
         let response = api.read_raw(path, &ReadOptions::default()).await?;
-        let doing = self.doing();
-        let response = response.success(&doing)?;
+        let operation = self.operation();
+        let response = response.success(&operation)?;
 
-        let malformed = |error: serde_json::Error| unusable(&doing, error);
+        let malformed = |error: serde_json::Error| unusable(&operation, error);
         let body = prepared_query::rows_of(&response.body).map_err(malformed)?;
         let endpoints = endpoints(&body).map_err(malformed)?;
 
@@ -275,84 +284,109 @@ impl ServiceLoop {
             last_contact: Duration::ZERO,
             consistency: None,
         };
-        Ok(Rows {
+        Ok(ServiceUpdate {
             meta,
             lineage: Lineage::Unstated,
             endpoints,
-            gone: None,
+            removed: None,
             body: Some(body),
         })
     }
 
-    /// Makes a response the current state of the service: saves it, publishes it, and records how
-    /// fresh it is.
-    async fn accept(&mut self, rows: Rows) {
+    /// Applies a trusted update from the registry, which is a full list of endpoints or a delta.
+    /// Saves it to the cache file, publishes the new snapshot to balancers and subscribers, and
+    /// records how fresh it is.
+    async fn accept(&mut self, update: ServiceUpdate) {
+        // This update supersedes any mass removal that was being withheld, so reset the guard.
         self.removal_guard.settle();
         self.has_failed = false;
-        self.lineage = rows.lineage;
+        // The lineage identifies the history of the server's data. `Self::missing` compares it with
+        // that of the next full list, to tell deregistrations from a loss of data.
+        self.lineage = update.lineage;
 
-        if rows.endpoints.iter().any(|row| row.mesh_service.is_some()) {
-            self.mesh_seen.notify_one();
+        // An endpoint in the mesh is called with mutual TLS, so have the client obtain its
+        // certificate.
+        if update
+            .endpoints
+            .iter()
+            .any(|row| row.mesh_service.is_some())
+        {
+            self.certificate_needed.notify_one();
         }
-        if let (Some(writer), Some(body)) = (&self.writer, rows.body) {
-            writer.write(LastGood::now(rows.meta.index, body));
+        if let (Some(writer), Some(body)) = (&self.writer, update.body) {
+            writer.write(LastGood::now(update.meta.index, body));
         }
 
         let old = self.shared.newest();
-        let index = rows.meta.index.0;
-        let new = match &rows.gone {
-            None => old.next(rows.endpoints, index),
-            Some(gone) => {
-                // The stream names the node first, a snapshot the ID.
-                let gone: Vec<(&str, &str)> =
-                    gone.iter().map(|(node, id)| (&**id, &**node)).collect();
-                old.changed(rows.endpoints, &gone, index)
+        let index = update.meta.index.0;
+        let new = match &update.removed {
+            None => old.next(update.endpoints, index),
+            Some(removed) => {
+                // A delta. The stream identifies an instance by (node, ID), a snapshot by (ID,
+                // node).
+                let removed: Vec<(&str, &str)> =
+                    removed.iter().map(|(node, id)| (&**id, &**node)).collect();
+                old.changed(update.endpoints, &removed, index)
             }
         };
         let tasks = self.registry.tasks();
         publish(&self.shared, tasks, &old, new, Origin::Registry).await;
 
-        // The copy of a remote service has no known leader while the link to its datacenter is
-        // down.
-        let is_cut_off = self.datacenter().is_some() && !rows.meta.known_leader;
-        if is_cut_off {
-            self.shared.cut_off(rows.meta.last_contact, Instant::now());
+        // For a service in another datacenter, the local registry serves a copy. It reports no
+        // known leader while the link to that datacenter is down. The data is then as old as the
+        // last contact, and does not count as confirmed now.
+        let is_link_down = self.datacenter().is_some() && !update.meta.known_leader;
+        if is_link_down {
+            self.shared
+                .cut_off(update.meta.last_contact, Instant::now());
         } else {
             self.shared.confirm(Instant::now());
         }
     }
 
     /// Returns the endpoints that a complete response removes, if they are suspiciously many.
-    fn missing(&self, old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
-        let index = rows.meta.index.0;
-        let mut missing = self.removal_guard.missing(old, &rows.endpoints, index);
+    fn missing(&self, old: &Snapshot, update: &ServiceUpdate) -> Vec<Arc<Member>> {
+        let index = update.meta.index.0;
+        let mut missing = self.removal_guard.missing(old, &update.endpoints, index);
 
         // If the response continues the history of the previous one, no data was lost in between:
         // the missing endpoints were deregistered.
         let is_withholding = self.removal_guard.since().is_some();
         let is_continuous = !self.has_failed && !is_withholding && index > old.index();
-        if is_continuous && self.lineage.explains(rows.lineage, missing.len()) {
+        if is_continuous && self.lineage.explains(update.lineage, missing.len()) {
             return Vec::new();
         }
 
         // A registry that was cut off has missed all heartbeats, and this client may be back before
         // the first of them. Then all instances are listed as critical although they still serve.
-        if self.has_failed && rows.endpoints.iter().all(|row| row.weight_effective() == 0) {
-            missing.extend(members_without_heartbeats(old, rows));
+        if self.has_failed
+            && update
+                .endpoints
+                .iter()
+                .all(|row| row.weight_effective() == 0)
+        {
+            missing.extend(members_without_heartbeats(old, update));
         }
         missing
     }
 
-    /// Connects to a few of the missing endpoints, and decides whether the update is applied.
-    async fn check_removal(&mut self, rows: &Rows, missing: Vec<Arc<Member>>) -> RemovalDecision {
+    /// Decides whether to apply an update that removes suspiciously many endpoints, after the
+    /// leader has confirmed it. Connects to a few of the `missing` endpoints. If any still accepts,
+    /// the registry may have lost data, so the update is withheld for a limited time.
+    async fn check_removal(
+        &mut self,
+        update: &ServiceUpdate,
+        missing: Vec<Arc<Member>>,
+    ) -> RemovalDecision {
         let missing_count = missing.len();
-        let dialed = self.removal_check.dial(missing, &rows.endpoints).await;
+        let dialed = self.removal_check.dial(missing, &update.endpoints).await;
         let was_withheld = self.removal_guard.since().is_some();
         let decision = self.removal_guard.weigh(dialed, Instant::now());
 
-        // The guard has a start time only while it withholds the update.
+        // `since` is set only while the guard withholds the update. Without it, `weigh` has decided
+        // to apply the update.
         let service = self.service.as_str();
-        let listed = rows.endpoints.len();
+        let listed = update.endpoints.len();
         let Some(since) = self.removal_guard.since() else {
             warn!(
                 service,
@@ -380,6 +414,7 @@ impl ServiceLoop {
                 "update withheld: removed endpoints still accept connections"
             );
         }
+        // Let the application see, in the status of the watch, that an update is withheld and why.
         self.shared.withhold(since, missing_count, error);
         decision
     }
@@ -392,7 +427,7 @@ impl ServiceLoop {
         failures_before: u32,
         retry_after: Duration,
     ) {
-        let error = error.unwrap_or_else(|| no_leader(self.doing()));
+        let error = error.unwrap_or_else(|| no_leader(self.operation()));
 
         let text = chain(&error);
         let retry_ms = retry_after.as_millis() as u64;
@@ -411,17 +446,19 @@ impl ServiceLoop {
         self.shared.fail(error);
     }
 
-    /// Waits for a change: with a change stream if the server has them, otherwise with a blocking
-    /// query.
-    async fn next_change(&mut self, query: &BlockingQuery) -> Result<Rows, Error> {
-        let doing = self.doing();
+    /// Waits for the next update of the service. Reads it from the open change stream, an endless
+    /// response with a line for each change. Without one, asks for a new stream; a server that has
+    /// no streams, such as Consul, treats that as a blocking query.
+    async fn next_change(&mut self, query: &BlockingQuery) -> Result<ServiceUpdate, Error> {
+        let operation = self.operation();
 
-        // The stream is taken out, so that an error closes it.
+        // Take the stream out of `self`, so that an early return with an error drops and closes it.
         if let Some(mut stream) = self.changes.take()
-            && let Some(change) = stream.next(&doing).await?
+            && let Some(change) = stream.next(&operation).await?
         {
-            // A server without a leader learns of no changes. Its stream is closed if there is
-            // another server to follow.
+            // A server without a leader learns of no changes, so close its stream if there is
+            // another server. `record_leaderless` lowers the server's rank, and returns whether
+            // there is one.
             let transport = &self.registry.api().transport;
             let stays_open =
                 change.meta.known_leader || !transport.record_leaderless(&stream.lines);
@@ -429,27 +466,32 @@ impl ServiceLoop {
                 self.changes = Some(stream);
             }
 
-            // A whole list in the middle of a stream means that the stream has started over.
-            let (lineage, gone) = if change.is_whole {
+            // A full list in the middle of a stream means that the stream has started over. Its
+            // history (lineage) is then unknown, so a mass removal in it must be checked.
+            let (lineage, removed) = if change.is_full_list {
                 (Lineage::Broken, None)
             } else {
-                (self.lineage, Some(change.gone))
+                (self.lineage, Some(change.removed))
             };
-            return Ok(Rows {
+            return Ok(ServiceUpdate {
                 meta: change.meta,
                 lineage,
-                endpoints: change.put,
-                gone,
+                endpoints: change.upserts,
+                removed,
                 body: change.body,
             });
         }
 
         // There is no stream at the start, and after the server has ended one or lost its leader.
-        self.open_stream(query, &doing).await
+        self.open_stream(query, &operation).await
     }
 
     /// Asks for a change stream, and returns the complete rows with which it begins.
-    async fn open_stream(&mut self, query: &BlockingQuery, doing: &str) -> Result<Rows, Error> {
+    async fn open_stream(
+        &mut self,
+        query: &BlockingQuery,
+        operation: &str,
+    ) -> Result<ServiceUpdate, Error> {
         let api = self.registry.api();
         let lines = match api.follow(&self.path(), &self.options(query)).await? {
             QueryResponse::Stream(lines) => lines,
@@ -457,25 +499,25 @@ impl ServiceLoop {
             QueryResponse::Complete(response) => return self.decode(response),
         };
 
-        let meta = read_meta(doing, |name| lines.header(name))?;
+        let meta = read_meta(operation, |name| lines.header(name))?;
         let lineage = Lineage::read(|name| lines.header(name));
         let keeps_rows = self.writer.is_some();
         let mut stream = ChangeStream::new(lines, meta, keeps_rows);
-        let Some(first) = stream.next(doing).await? else {
-            return Err(unusable(doing, "the stream ended without a line"));
+        let Some(first) = stream.next(operation).await? else {
+            return Err(unusable(operation, "the stream ended without a line"));
         };
 
         self.changes = Some(stream);
-        Ok(Rows {
+        Ok(ServiceUpdate {
             meta: first.meta,
             lineage,
-            endpoints: first.put,
-            gone: None,
+            endpoints: first.upserts,
+            removed: None,
             body: first.body,
         })
     }
 
-    async fn send(&self, query: &BlockingQuery) -> Result<Rows, Error> {
+    async fn send(&self, query: &BlockingQuery) -> Result<ServiceUpdate, Error> {
         let api = self.registry.api();
         let response = api.read_raw(&self.path(), &self.options(query)).await?;
         self.decode(response)
@@ -505,23 +547,24 @@ impl ServiceLoop {
         format!("/v1/health/{listing}/{service}?{SLOTS_PARAM}")
     }
 
-    fn doing(&self) -> String {
+    /// Describes the watch in errors.
+    fn operation(&self) -> String {
         format!("watching {}", self.service)
     }
 
     /// Decodes a complete response.
-    fn decode(&self, response: ApiResponse) -> Result<Rows, Error> {
-        let doing = self.doing();
-        let response = response.success(&doing)?;
+    fn decode(&self, response: ApiResponse) -> Result<ServiceUpdate, Error> {
+        let operation = self.operation();
+        let response = response.success(&operation)?;
 
-        let meta = response_meta(&doing, &response)?;
-        let endpoints = endpoints(&response.body).map_err(|error| unusable(&doing, error))?;
+        let meta = response_meta(&operation, &response)?;
+        let endpoints = endpoints(&response.body).map_err(|error| unusable(&operation, error))?;
         let lineage = Lineage::read(|name| response.headers.get(name)?.to_str().ok());
-        Ok(Rows {
+        Ok(ServiceUpdate {
             meta,
             lineage,
             endpoints,
-            gone: None,
+            removed: None,
             body: Some(response.body),
         })
     }
@@ -530,12 +573,12 @@ impl ServiceLoop {
     /// an error.
     async fn send_with_fallback(
         &self,
-        query: impl Future<Output = Result<Rows, Error>>,
+        query: impl Future<Output = Result<ServiceUpdate, Error>>,
         fallback: &mut FallbackSource,
-    ) -> Result<Rows, Error> {
+    ) -> Result<ServiceUpdate, Error> {
         tokio::pin!(query);
         match tokio::time::timeout(FALLBACK_AFTER, &mut query).await {
-            Ok(Ok(rows)) => return Ok(rows),
+            Ok(Ok(update)) => return Ok(update),
             Ok(Err(error)) => {
                 self.publish_fallback(fallback).await;
                 return Err(error);
@@ -575,10 +618,11 @@ impl ServiceLoop {
     }
 }
 
-/// Returns the callable members of `old` that `rows` lists as critical only for missing heartbeats.
-fn members_without_heartbeats(old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
+/// Returns the callable members of `old` that `update` lists as critical only for missing
+/// heartbeats.
+fn members_without_heartbeats(old: &Snapshot, update: &ServiceUpdate) -> Vec<Arc<Member>> {
     // Endpoints do not have their checks, so the response is decoded again.
-    let Some(body) = &rows.body else {
+    let Some(body) = &update.body else {
         return Vec::new();
     };
     let entries: Vec<ServiceEntry> = serde_json::from_slice(body).unwrap_or_default();
