@@ -159,7 +159,8 @@ impl Spill {
         shares
     }
 
-    /// As [`Self::room`], but a target that is cut off has none while any target is reachable.
+    /// Returns the share of all calls that a target can take. It is 0 if the link to the target's
+    /// datacenter is down, unless no usable target is reachable either.
     fn reachable_room(&self, target: &Capacity, any_reachable: bool) -> f64 {
         if any_reachable && target.is_cut_off {
             0.0
@@ -245,41 +246,52 @@ pub fn policy<'a>(resolver: &'a ServiceResolver, datacenter: &str) -> &'a str {
     setting(resolver, POLICY, datacenter).unwrap_or(common)
 }
 
-/// Returns the failover targets of a subset, in the order for callers in a datacenter.
+/// Returns where calls go when `subset` of the resolver's service cannot take them, in the order of
+/// preference for a caller in `caller_datacenter`.
+///
+/// The targets come from the resolver's `Failover` for that subset, or else from the one for `*`.
+/// An empty service or datacenter in a target means the same as in the failing target.
 #[must_use]
-pub fn failover(resolver: &ServiceResolver, subset: &str, caller: &str) -> Vec<FailoverTarget> {
-    let entry = resolver
+pub fn failover(
+    resolver: &ServiceResolver,
+    subset: &str,
+    caller_datacenter: &str,
+) -> Vec<FailoverTarget> {
+    let configured = resolver
         .failover
         .get(subset)
         .or_else(|| resolver.failover.get("*"));
 
     let mut targets = Vec::new();
-    // The service and subset to call in a datacenter that is given by name alone. Empty fields mean
-    // those of the resolver.
+    // Where only a datacenter is named, `template` supplies the service and subset to call there.
     let mut template = FailoverTarget::default();
-    if let Some(entry) = entry {
+    if let Some(configured) = configured {
         let inline_target = FailoverTarget {
-            service: entry.service.clone(),
-            service_subset: entry.service_subset.clone(),
+            service: configured.service.clone(),
+            service_subset: configured.service_subset.clone(),
             ..FailoverTarget::default()
         };
-        if !entry.targets.is_empty() {
-            targets.clone_from(&entry.targets);
-        } else if entry.datacenters.is_empty() {
+        // Consul has three forms: a list of `Targets`; one service or subset in this datacenter; or
+        // a list of `Datacenters`, which gives one target in each.
+        if !configured.targets.is_empty() {
+            targets.clone_from(&configured.targets);
+        } else if configured.datacenters.is_empty() {
             targets.push(inline_target);
         } else {
             template = inline_target;
         }
         targets.extend(
-            entry
+            configured
                 .datacenters
                 .iter()
                 .map(|name| target_in(name, &template)),
         );
     }
 
-    match setting(resolver, ORDER, caller) {
-        Some(order) => reorder(targets, order, caller, &template),
+    // An extension of Callboard: the `Meta` key `callboard-failover-<caller's datacenter>` lists
+    // the remote datacenters for these callers. It can reorder, add and drop targets.
+    match setting(resolver, ORDER, caller_datacenter) {
+        Some(order) => reorder(targets, order, caller_datacenter, &template),
         None => targets,
     }
 }

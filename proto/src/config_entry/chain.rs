@@ -43,7 +43,9 @@ pub(super) fn is_http(protocol: &str) -> bool {
     matches!(protocol, "http" | "http2" | "grpc")
 }
 
-/// Checks the rules for all entries of one service.
+/// Checks that the config entries of `service` are consistent with each other and with those of the
+/// services that they refer to. The registry calls this to refuse a write or deletion that would
+/// break a discovery chain, so `entries` is the state after that change.
 ///
 /// # Errors
 /// Names the service, the broken rule and the other service.
@@ -51,6 +53,8 @@ pub fn check(entries: &dyn Entries, service: &str) -> Result<(), InvalidEntry> {
     let protocol = protocol(entries, service);
     let references = references(entries, service);
 
+    // L7 intentions (`Permissions`), routers and splitters all act on single HTTP requests. A plain
+    // TCP stream has no requests that a proxy could match.
     if let Some(ConfigEntry::Intentions(intentions)) =
         entries.entry(EntryKind::ServiceIntentions, service)
         && intentions.has_permissions()
@@ -68,10 +72,13 @@ pub fn check(entries: &dyn Entries, service: &str) -> Result<(), InvalidEntry> {
         )));
     }
 
+    // Each destination must use the same protocol, and must define the subset that is named.
     for (other, subset) in references.destinations {
         check_destination(entries, service, protocol, other, subset)?;
     }
 
+    // With a cycle ("circle" in the errors), such as A splitting to B and B splitting to A, a call
+    // would never reach an instance. `via` is a service on the cycle.
     if let Some(via) = find_split_cycle(entries, service) {
         return Err(InvalidEntry(format!(
             "discovery chain {service:?} is split in a circle, by way of service {via:?}"
@@ -203,8 +210,9 @@ struct References<'a> {
     destinations: Vec<(&'a str, &'a str)>,
 }
 
-/// Collects the destinations in this datacenter from the router, splitter and resolver of a
-/// service.
+/// Collects the services and subsets to which the router, splitter and resolver of `service` send
+/// calls, so that [`check`] can verify each of them. Also notes whether the service must use HTTP,
+/// which a router or a splitter requires.
 fn references<'a>(entries: &'a dyn Entries, service: &'a str) -> References<'a> {
     let mut needs_http = false;
     let mut destinations: Vec<(&str, &str)> = Vec::new();
@@ -227,7 +235,8 @@ fn references<'a>(entries: &'a dyn Entries, service: &'a str) -> References<'a> 
         }
     }
 
-    // Subsets in another datacenter are defined there, so such destinations are left out.
+    // A destination that names a datacenter is left out. Its subsets are defined by the entries of
+    // that datacenter, so they cannot be verified here.
     if let Some(ConfigEntry::Resolver(resolver)) =
         entries.entry(EntryKind::ServiceResolver, service)
     {
@@ -237,6 +246,7 @@ fn references<'a>(entries: &'a dyn Entries, service: &'a str) -> References<'a> 
             destinations.push((&redirect.service, &redirect.service_subset));
         }
         for failover in resolver.failover.values() {
+            // A failover names its destination either in its own fields, or in a list of targets.
             if failover.targets.is_empty() && failover.datacenters.is_empty() {
                 destinations.push((&failover.service, &failover.service_subset));
             }

@@ -44,7 +44,10 @@ pub struct CompileRequest<'a> {
 #[deprecated(since = "0.6.0", note = "renamed to `CompileRequest`")]
 pub type Asked<'a> = CompileRequest<'a>;
 
-/// Compiles the chain of a service. Every name has a chain, even the name of an unknown service.
+/// Compiles the config entries of a service to the response of `/v1/discovery-chain/:service`: the
+/// graph of router, splitter and resolver nodes that leads a call to its targets.
+///
+/// A service without entries, even an unknown one, gets a default chain with a single resolver.
 ///
 /// # Errors
 /// When the entries form a cycle or refer to missing subsets, which the registry prevents.
@@ -61,10 +64,13 @@ pub fn compile(entries: &dyn Entries, params: CompileRequest<'_>) -> Result<Chai
         overrides: String::new(),
         splitters_in_progress: BTreeSet::new(),
     };
+    // Overrides that change the chain are recorded, because `customization_hash` is their hash.
     if protocol != configured_protocol {
         compiler.record_override(&format!("protocol={protocol}\n"));
     }
 
+    // Adding the start node adds the whole graph. Flattening then merges nested splitters into the
+    // outer ones, which can leave the nested ones unreachable.
     let start_node = compiler.add_start_node()?;
     compiler.flatten_splitters();
     remove_unreachable(&start_node, &mut compiler.nodes, &mut compiler.targets);
@@ -218,8 +224,8 @@ impl<'a> Compiler<'a> {
         Ok(key)
     }
 
-    /// Adds the first node of the chain, which is the service's router if it has one, and all nodes
-    /// after it.
+    /// Builds the graph of the discovery chain, and returns the key of the node at which calls
+    /// enter it. That node is the service's router, else its splitter, else its resolver.
     fn add_start_node(&mut self) -> Result<String, InvalidEntry> {
         let service = self.params.service;
         let Some(router) = self.router_of(service) else {
@@ -232,6 +238,7 @@ impl<'a> Compiler<'a> {
                 Some(to) => (non_empty_or(&to.service, service), &*to.service_subset),
                 None => (service, ""),
             };
+            // As in Consul, a route that names a subset bypasses the splitter of its destination.
             let next_node = if subset.is_empty() {
                 self.add_splitter_or_resolver(destination)?
             } else {
@@ -243,7 +250,7 @@ impl<'a> Compiler<'a> {
             });
         }
 
-        // The last route sends all other calls to the service itself.
+        // An implicit last route sends the calls that match no other route to the service itself.
         let next_node = self.add_splitter_or_resolver(service)?;
         routes.push(RouteNode {
             definition: catch_all_route(),
@@ -252,6 +259,7 @@ impl<'a> Compiler<'a> {
 
         self.add_node(Node {
             kind: NodeType::Router,
+            // Consul's format is `<service>.<namespace>.<partition>`.
             name: format!("{service}.default.default"),
             routes,
             splits: Vec::new(),
@@ -260,14 +268,17 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// Adds the splitter of a service and all nodes after it; without a splitter, its resolver.
+    /// Adds the part of the discovery chain for calls to `service` that name no subset, and returns
+    /// the key of its first node. That node is the service's splitter, else its resolver.
     fn add_splitter_or_resolver(&mut self, service: &str) -> Result<String, InvalidEntry> {
         let Some(splitter) = self.splitter_of(service) else {
             return self.add_resolver(service, "");
         };
 
+        // Consul's format is `<service>.<namespace>.<partition>`.
         let name = format!("{service}.default.default");
         let key = format!("splitter:{name}");
+        // The recursion has returned to a splitter that it has not finished, so there is a cycle.
         if self.splitters_in_progress.contains(&key) {
             return Err(InvalidEntry(format!(
                 "discovery chain {:?} goes in a circle, by way of the splitter of {service:?}",
@@ -282,7 +293,8 @@ impl<'a> Compiler<'a> {
         self.splitters_in_progress.insert(key.clone());
         let mut splits = Vec::with_capacity(splitter.splits.len());
         for split in &splitter.splits {
-            // Only a split to the whole of another service is split again.
+            // A split to a subset, or to this service itself, leads directly to a resolver. Any
+            // other split continues at the splitter of its destination, if there is one.
             let destination = non_empty_or(&split.service, service);
             let next_node = if split.service_subset.is_empty() && destination != service {
                 self.add_splitter_or_resolver(destination)?
@@ -331,8 +343,11 @@ impl<'a> Compiler<'a> {
         Ok((target, None))
     }
 
-    /// Adds the resolver node for a subset of a service, with its target and its failover targets.
+    /// Adds a resolver node, the last step of a discovery chain, and returns its key. The node
+    /// names the target (service, subset and datacenter) that finally gets the calls for `service`,
+    /// and its failover targets. An empty `subset` means the default subset.
     fn add_resolver(&mut self, service: &str, subset: &str) -> Result<String, InvalidEntry> {
+        // `resolver` is the `service-resolver` entry of the final target's service, if it has one.
         let (target, resolver) = self.follow_redirects(TargetRef {
             service: service.to_owned(),
             subset: subset.to_owned(),
@@ -353,12 +368,14 @@ impl<'a> Compiler<'a> {
             routes: Vec::new(),
             splits: Vec::new(),
             resolver: Some(ResolverNode {
+                // Consul marks a node as default if no config entry defines it.
                 default: resolver.is_none(),
                 connect_timeout,
                 request_timeout: resolver
                     .map(|resolver| resolver.request_timeout)
                     .unwrap_or_default(),
                 target: id,
+                // Set below.
                 failover: None,
             }),
             load_balancer: resolver.and_then(|resolver| resolver.load_balancer.clone()),
@@ -411,8 +428,12 @@ impl<'a> Compiler<'a> {
         Ok(Some(FailoverNode { targets, policy }))
     }
 
-    /// Adds a target whose redirects have been followed, and returns its connect timeout.
-    /// `resolver` is the entry of the target's service.
+    /// Adds a target to the discovery chain: a subset of a service in a datacenter, with the
+    /// settings that a proxy needs to connect to it. Returns the connect timeout, which the
+    /// target's resolver node repeats.
+    ///
+    /// `target` is the result of following all redirects. `resolver` is the `service-resolver`
+    /// entry of its service, if there is one.
     fn add_target(
         &mut self,
         target: &TargetRef,
@@ -433,10 +454,13 @@ impl<'a> Compiler<'a> {
             Some(ConfigEntry::Defaults(defaults)) => Some(&**defaults),
             _ => None,
         };
+        // The request may override these two. Both calls record such an override, which changes
+        // the customization hash of the chain.
         let connect_timeout = self.connect_timeout(resolver);
         let mesh_gateway = self.mesh_gateway(defaults);
 
-        // The name is also the SNI, unless the service is outside the mesh.
+        // Consul's format is `[<subset>.]<service>.<namespace>.<dc>.internal.<trust domain>`. This
+        // name is also the TLS server name, unless an external service sets `ExternalSNI`.
         let name = format!(
             "{}{}.default.{}.internal.{}",
             target.subset_label(),

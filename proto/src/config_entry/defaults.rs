@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::rules::{InvalidEntry, Rules, is_default};
+use super::rules::{InvalidEntry, Validator, is_default};
 use crate::duration::{GoDuration, as_nanos, as_optional_nanos};
 
 /// The settings of a service. Fields that only mesh proxies use are stored as written.
@@ -173,12 +173,12 @@ impl ServiceDefaults {
 
     /// Checks the typed fields. Those that are stored as written may have any value.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
-        let rules = Rules("");
-        rules.require(
+        let validator = Validator::top_level();
+        validator.require(
             self.protocol.len() <= 64,
             "Protocol is longer than 64 bytes",
         )?;
-        rules.require(
+        validator.require(
             matches!(
                 self.balance_inbound_connections.as_str(),
                 "" | "exact_balance"
@@ -190,13 +190,13 @@ impl ServiceDefaults {
             return Ok(());
         };
         if let Some(defaults) = &upstreams.defaults {
-            Rules("UpstreamConfig.Defaults")
+            Validator::at("UpstreamConfig.Defaults")
                 .require(defaults.name.is_empty(), "Name must be empty")?;
             defaults.validate("UpstreamConfig.Defaults")?;
         }
         for (number, upstream) in upstreams.overrides.iter().enumerate() {
             let field_path = format!("UpstreamConfig.Overrides[{number}]");
-            Rules(&field_path).require(!upstream.name.is_empty(), "Name is missing")?;
+            Validator::at(&field_path).require(!upstream.name.is_empty(), "Name is missing")?;
             upstream.validate(&field_path)?;
         }
         Ok(())
@@ -206,14 +206,14 @@ impl ServiceDefaults {
 impl UpstreamConfig {
     /// Checks that the upstream is in this cluster, and that its ejection settings are in range.
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
-        rules.only_default("Namespace", &self.namespace)?;
-        rules.only_default("Partition", &self.partition)?;
-        rules.absent("Peer", &self.peer)?;
+        let validator = Validator::at(field_path);
+        validator.require_default_tenant("Namespace", &self.namespace)?;
+        validator.require_default_tenant("Partition", &self.partition)?;
+        validator.refuse_unsupported("Peer", &self.peer)?;
 
         if let Some(check) = &self.passive_health_check {
-            rules.not_negative("PassiveHealthCheck.Interval", check.interval)?;
-            rules.not_negative(
+            validator.require_not_negative("PassiveHealthCheck.Interval", check.interval)?;
+            validator.require_not_negative(
                 "PassiveHealthCheck.BaseEjectionTime",
                 check.base_ejection_time.unwrap_or_default(),
             )?;
@@ -222,7 +222,7 @@ impl UpstreamConfig {
                 ("MaxEjectionPercent", check.max_ejection_percent),
             ] {
                 if percent.is_some_and(|percent| percent > 100) {
-                    return rules.broken(format!("PassiveHealthCheck.{field} must be 0 to 100"));
+                    return validator.fail(format!("PassiveHealthCheck.{field} must be 0 to 100"));
                 }
             }
         }

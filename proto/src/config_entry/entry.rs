@@ -17,7 +17,7 @@ use super::kind::{EntryKind, UnknownKind};
 use super::opaque;
 use super::resolver::ServiceResolver;
 use super::router::ServiceRouter;
-use super::rules::{InvalidEntry, Rules};
+use super::rules::{InvalidEntry, Validator};
 use super::splitter::ServiceSplitter;
 use crate::api::decode::{DecodeError, Unknown, from_value, is_same_field};
 use crate::api::loose;
@@ -171,28 +171,30 @@ impl ConfigEntry {
         }
     }
 
-    /// Checks every rule that does not depend on other entries.
+    /// Validates a config entry by itself, before it is stored: first the fields that all kinds
+    /// have, then those of its kind. [`super::chain::check`] has the rules between entries.
     ///
     /// # Errors
     /// Names the field and the rule.
     pub fn validate(&self) -> Result<(), InvalidEntry> {
-        let rules = Rules("");
+        let validator = Validator::top_level();
 
-        rules.require(!self.name().is_empty(), "Name is required")?;
+        validator.require(!self.name().is_empty(), "Name is required")?;
         if let Err(error) = ServiceName::parse(self.name()) {
-            return rules.broken(format!("Name: {error}"));
+            return validator.fail(format!("Name: {error}"));
         }
-        if let Some(only) = self.kind().only_name()
-            && only != self.name()
+        // Some kinds have a single entry with a fixed name, such as `global` for `proxy-defaults`.
+        if let Some(fixed_name) = self.kind().only_name()
+            && fixed_name != self.name()
         {
-            return rules.broken(format!(
-                "invalid name ({:?}), only {only:?} is supported",
+            return validator.fail(format!(
+                "invalid name ({:?}), only {fixed_name:?} is supported",
                 self.name()
             ));
         }
 
-        // An opaque entry has no typed fields; `opaque::validate` checks its namespace and
-        // partition.
+        // An opaque entry is of a kind that is stored as plain JSON. It gets empty values that pass
+        // here, and `opaque::validate` below checks its real namespace and partition.
         let no_meta = BTreeMap::new();
         let (namespace, partition, meta) = match self {
             ConfigEntry::Defaults(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
@@ -202,14 +204,15 @@ impl ConfigEntry {
             ConfigEntry::Intentions(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
             ConfigEntry::Opaque(_) => ("", "", &no_meta),
         };
-        rules.only_default("Namespace", namespace)?;
-        rules.only_default("Partition", partition)?;
+        validator.require_default_tenant("Namespace", namespace)?;
+        validator.require_default_tenant("Partition", partition)?;
         validate_meta("Meta", meta).map_err(|error| InvalidEntry(error.0))?;
 
         match self {
             ConfigEntry::Defaults(entry) => entry.validate(),
             ConfigEntry::Resolver(entry) => {
                 entry.validate()?;
+                // Callboard's own failover settings are keys in `Meta`, named `callboard-…`.
                 crate::spill::validate(entry)
             }
             ConfigEntry::Splitter(entry) => entry.validate(),

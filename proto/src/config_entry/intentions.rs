@@ -9,7 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::rules::{InvalidEntry, Rules, count_set, is_default};
+use super::rules::{InvalidEntry, Validator, count_set, is_default};
 
 /// The name that matches every service.
 pub const ANY: &str = "*";
@@ -232,41 +232,44 @@ impl ServiceIntentions {
             .any(|source| !source.permissions.is_empty())
     }
 
-    /// Checks every rule that does not depend on other entries.
+    /// Validates a `service-intentions` entry by itself, before it is stored. `name` is the called
+    /// service, and each of the `sources` is the intention for one calling service.
     ///
     /// # Errors
     /// Names the field and the rule.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
-        let rules = Rules("");
-        whole_wildcard(&rules, "Name", &self.name)?;
-        rules.require(!self.sources.is_empty(), "At least one source is required")?;
+        let validator = Validator::top_level();
+        refuse_partial_wildcard(&validator, "Name", &self.name)?;
+        validator.require(!self.sources.is_empty(), "At least one source is required")?;
         if self.sources.len() > SOURCES_MAX {
-            return rules.broken(format!(
+            return validator.fail(format!(
                 "Sources: {} are more than the {SOURCES_MAX} that one entry may list",
                 self.sources.len()
             ));
         }
+        // Permissions match HTTP requests, but `*` also covers services that use plain TCP.
         if self.name == ANY && self.has_permissions() {
-            return rules.broken(
+            return validator.fail(
                 "Permissions cannot be given for the wildcard service, whose protocol is not known",
             );
         }
 
         let mut names = BTreeSet::new();
-        let mut ids = BTreeSet::new();
+        let mut legacy_ids = BTreeSet::new();
         for (number, source) in self.sources.iter().enumerate() {
             let field_path = format!("Sources[{number}]");
             source.validate(&field_path)?;
 
-            let rules = Rules(&field_path);
+            let validator = Validator::at(&field_path);
             if !names.insert(&source.name) {
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "the source {:?} is listed more than once",
                     source.name
                 ));
             }
-            if !source.legacy_id.is_empty() && !ids.insert(&source.legacy_id) {
-                return rules.broken(format!(
+            // Consul's older intention API addresses an intention by this id, so it must be unique.
+            if !source.legacy_id.is_empty() && !legacy_ids.insert(&source.legacy_id) {
+                return validator.fail(format!(
                     "LegacyID {:?} is used more than once",
                     source.legacy_id
                 ));
@@ -277,9 +280,13 @@ impl ServiceIntentions {
 }
 
 /// Refuses a name of which `*` is only a part, such as `web-*`.
-fn whole_wildcard(rules: &Rules<'_>, field: &str, name: &str) -> Result<(), InvalidEntry> {
+fn refuse_partial_wildcard(
+    validator: &Validator<'_>,
+    field: &str,
+    name: &str,
+) -> Result<(), InvalidEntry> {
     if name != ANY && name.contains('*') {
-        return rules.broken(format!(
+        return validator.fail(format!(
             "{field} {name:?}: the wildcard * must be the whole name"
         ));
     }
@@ -287,35 +294,37 @@ fn whole_wildcard(rules: &Rules<'_>, field: &str, name: &str) -> Result<(), Inva
 }
 
 impl SourceIntention {
-    /// Checks that the caller is a service of this cluster, and that it has either an action or
-    /// valid permissions.
+    /// Validates the intention for one calling service, which must be in this cluster.
+    /// `field_path`, such as `Sources[0]`, is the prefix of error messages.
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
-        rules.require(!self.name.is_empty(), "Name is required")?;
-        whole_wildcard(&rules, "Name", &self.name)?;
-        rules.only_default("Namespace", &self.namespace)?;
-        rules.only_default("Partition", &self.partition)?;
-        rules.absent("Peer", &self.peer)?;
-        rules.absent("SamenessGroup", &self.sameness_group)?;
-        rules.require(
+        let validator = Validator::at(field_path);
+        validator.require(!self.name.is_empty(), "Name is required")?;
+        refuse_partial_wildcard(&validator, "Name", &self.name)?;
+        validator.require_default_tenant("Namespace", &self.namespace)?;
+        validator.require_default_tenant("Partition", &self.partition)?;
+        validator.refuse_unsupported("Peer", &self.peer)?;
+        validator.refuse_unsupported("SamenessGroup", &self.sameness_group)?;
+        validator.require(
             matches!(self.kind.as_str(), "" | "consul"),
             "Type must be \"consul\"",
         )?;
-        rules.require(
+        validator.require(
             self.description.len() <= 512,
             "Description is longer than 512 characters",
         )?;
 
+        // An intention decides either for whole connections (`Action`, L4) or for each HTTP request
+        // (`Permissions`, L7).
         let has_permissions = !self.permissions.is_empty();
         if self.action.is_none() && !has_permissions {
-            return rules.broken("Action must be set to 'allow' or 'deny', or Permissions given");
+            return validator.fail("Action must be set to 'allow' or 'deny', or Permissions given");
         }
         if self.action.is_some() && has_permissions {
-            return rules.broken("Action and Permissions exclude each other");
+            return validator.fail("Action and Permissions exclude each other");
         }
 
         if self.permissions.len() > PERMISSIONS_MAX {
-            return rules.broken(format!(
+            return validator.fail(format!(
                 "Permissions: {} are more than {PERMISSIONS_MAX}",
                 self.permissions.len()
             ));
@@ -324,7 +333,9 @@ impl SourceIntention {
             let field_path = format!("{field_path}.Permissions[{number}]");
             match &permission.http {
                 Some(http) => http.validate(&field_path)?,
-                None => Rules(&field_path).require(permission.jwt.is_some(), "HTTP is required")?,
+                // A JWT requirement may be the only condition of a permission.
+                None => Validator::at(&field_path)
+                    .require(permission.jwt.is_some(), "HTTP is required")?,
             }
         }
         Ok(())
@@ -332,35 +343,38 @@ impl SourceIntention {
 }
 
 impl HttpPermission {
-    /// Checks the conditions on path, methods and headers, of which there must be at least one.
+    /// Validates the `HTTP` part of an intention's permission, which selects the requests to allow
+    /// or deny. It needs at least one condition on the path, the method or a header. `field_path`
+    /// is the prefix of error messages.
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
+        let validator = Validator::at(field_path);
 
-        let path_tests = count_set(&[&self.path_exact, &self.path_prefix, &self.path_regex]);
-        rules.require(
-            path_tests <= 1,
+        let path_conditions = count_set(&[&self.path_exact, &self.path_prefix, &self.path_regex]);
+        validator.require(
+            path_conditions <= 1,
             "only one of PathExact, PathPrefix and PathRegex may be set",
         )?;
         for (field, path) in [
             ("PathExact", &self.path_exact),
             ("PathPrefix", &self.path_prefix),
         ] {
-            rules.require(
+            validator.require(
                 path.is_empty() || path.starts_with('/'),
                 &format!("{field} must begin with a slash"),
             )?;
         }
-        rules.pattern("PathRegex", &self.path_regex)?;
+        validator.require_valid_regex("PathRegex", &self.path_regex)?;
 
         let mut seen = BTreeSet::new();
         for method in &self.methods {
             if !HTTP_METHODS.contains(&method.as_str()) {
+                // The error repeats the client's text, so limit its length.
                 let method: String = method.chars().take(32).collect();
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "Methods holds {method:?}, which is not an HTTP method"
                 ));
             }
-            rules.require(
+            validator.require(
                 seen.insert(method),
                 "Methods contains a method more than once",
             )?;
@@ -370,15 +384,16 @@ impl HttpPermission {
             header.validate(&format!("{field_path}.Header[{number}]"))?;
         }
 
-        let has_condition = path_tests > 0 || !self.methods.is_empty() || !self.header.is_empty();
-        rules.require(has_condition, "the permission has no condition")
+        let has_condition =
+            path_conditions > 0 || !self.methods.is_empty() || !self.header.is_empty();
+        validator.require(has_condition, "the permission has no condition")
     }
 }
 
 impl HeaderPermission {
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
-        rules.require(!self.name.is_empty(), "Name is required")?;
+        let validator = Validator::at(field_path);
+        validator.require(!self.name.is_empty(), "Name is required")?;
 
         let value_tests = count_set(&[
             &self.exact,
@@ -387,10 +402,10 @@ impl HeaderPermission {
             &self.contains,
             &self.regex,
         ]);
-        rules.require(
+        validator.require(
             value_tests + usize::from(self.present) == 1,
             "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex must be set",
         )?;
-        rules.pattern("Regex", &self.regex)
+        validator.require_valid_regex("Regex", &self.regex)
     }
 }

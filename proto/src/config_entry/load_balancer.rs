@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::rules::{InvalidEntry, Rules, is_default};
+use super::rules::{InvalidEntry, Validator, is_default};
 use crate::duration::{GoDuration, as_nanos};
 
 /// The accepted policies. Without one the client chooses.
@@ -96,31 +96,33 @@ pub struct CookieConfig {
 }
 
 impl LoadBalancer {
-    /// Checks that the policy is known, and that all other settings belong to that policy.
+    /// Validates the `LoadBalancer` field of a `service-resolver` entry. The policy must be known,
+    /// or empty to let the client choose. Settings for another policy are refused, because they
+    /// would have no effect.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
-        let rules = Rules("LoadBalancer");
+        let validator = Validator::at("LoadBalancer");
         let policy = self.policy.as_str();
         if !policy.is_empty() && !POLICIES.contains(&policy) {
-            return rules.broken(format!(
+            return validator.fail(format!(
                 "unsupported Policy {policy:?}; one of {} is expected",
                 POLICIES.join(", ")
             ));
         }
 
         if let Some(ring) = &self.ring_hash_config {
-            rules.require(
+            validator.require(
                 policy == "ring_hash",
                 "RingHashConfig is for the Policy ring_hash only",
             )?;
-            ring.validate(&rules)?;
+            ring.validate(&validator)?;
         }
 
-        rules.require(
+        validator.require(
             self.least_request_config.is_none() || policy == "least_request",
             "LeastRequestConfig is for the Policy least_request only",
         )?;
 
-        rules.require(
+        validator.require(
             self.hash_policies.is_empty() || matches!(policy, "ring_hash" | "maglev"),
             "HashPolicies are for the Policies ring_hash and maglev only",
         )?;
@@ -132,15 +134,15 @@ impl LoadBalancer {
 }
 
 impl RingHashConfig {
-    fn validate(&self, rules: &Rules<'_>) -> Result<(), InvalidEntry> {
+    fn validate(&self, validator: &Validator<'_>) -> Result<(), InvalidEntry> {
         const SIZE_MAX: u64 = 8 << 20;
 
         // A maximum of 0 stands for the default.
-        rules.require(
+        validator.require(
             self.maximum_ring_size == 0 || self.minimum_ring_size <= self.maximum_ring_size,
             "RingHashConfig.MinimumRingSize must not be above MaximumRingSize",
         )?;
-        rules.require(
+        validator.require(
             self.minimum_ring_size <= SIZE_MAX && self.maximum_ring_size <= SIZE_MAX,
             "RingHashConfig: a ring has at most 8388608 points",
         )
@@ -148,37 +150,42 @@ impl RingHashConfig {
 }
 
 impl HashPolicy {
-    /// Checks that there is exactly one source: the caller's address, or a field of the request.
+    /// Validates one input of the hash by which `ring_hash` and `maglev` choose an instance. It is
+    /// either the caller's IP address, or one header, cookie or query parameter of the request.
+    /// `field_path` is the prefix of error messages.
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
+        let validator = Validator::at(field_path);
         if self.source_ip {
             let is_only_source = self.field.is_empty()
                 && self.field_value.is_empty()
                 && self.cookie_config.is_none();
-            return rules.require(
+            return validator.require(
                 is_only_source,
                 "SourceIP excludes Field, FieldValue and CookieConfig",
             );
         }
 
+        // In Consul's naming, `Field` is the kind of input and `FieldValue` is its name, such as
+        // `header` and `x-user-id`.
         match self.field.as_str() {
             "header" | "cookie" | "query_parameter" => {}
-            "" => return rules.broken("Field or SourceIP is missing"),
+            "" => return validator.fail("Field or SourceIP is missing"),
             other => {
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "Field {other:?} is none of header, cookie, query_parameter"
                 ));
             }
         }
-        rules.require(!self.field_value.is_empty(), "FieldValue is missing")?;
+        validator.require(!self.field_value.is_empty(), "FieldValue is missing")?;
 
         if let Some(cookie) = &self.cookie_config {
-            rules.require(
+            validator.require(
                 self.field == "cookie",
                 "CookieConfig is for the Field cookie only",
             )?;
-            rules.not_negative("CookieConfig.TTL", cookie.ttl)?;
-            rules.require(
+            validator.require_not_negative("CookieConfig.TTL", cookie.ttl)?;
+            // A session cookie is by definition one without an expiry time.
+            validator.require(
                 !cookie.session || cookie.ttl.0 == 0,
                 "CookieConfig: Session and TTL exclude each other",
             )?;

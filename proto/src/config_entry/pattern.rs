@@ -136,7 +136,11 @@ impl Source<'_> {
         self.check(&group.ast, count_limit)
     }
 
-    /// Checks a repetition operator, such as `*` or `{2,5}`, and the expression that it repeats.
+    /// Checks that a repetition in a user's pattern, such as `a*` or `(ab){2,5}`, means the same to
+    /// RE2 (in Envoy and gRPC) as to the crate `regex` (in the SDK).
+    ///
+    /// `count_limit` is the highest count that is allowed here: RE2's limit of 1000, divided by the
+    /// counts of the enclosing repetitions.
     fn check_repetition(
         &self,
         repetition: &Repetition,
@@ -146,14 +150,17 @@ impl Source<'_> {
 
         let span = &repetition.span;
         match &*repetition.ast {
+            // `regex` accepts two operators in a row, as in `a**`, but RE2 does not.
             Ast::Repetition(_) => {
                 self.require(false, span, "RE2 needs a group around the inner repetition")?;
             }
-            // Envoy would repeat only the last byte of a longer character.
+            // Envoy matches bytes, so it would repeat only the last byte of a non-ASCII character.
             Ast::Literal(literal) => self.check_single_byte(literal)?,
             _ => {}
         }
 
+        // `canonical` is the only spelling of the operator that RE2 accepts: `{2}`, `{2,}` or
+        // `{2,5}`. The text may continue with the `?` of a lazy repetition, hence `starts_with`.
         let (count, canonical) = match repetition.op.kind {
             RepetitionKind::Range(Exactly(count)) => (count, format!("{{{count}}}")),
             RepetitionKind::Range(AtLeast(count)) => (count, format!("{{{count},}}")),

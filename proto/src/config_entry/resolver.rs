@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::load_balancer::LoadBalancer;
-use super::rules::{InvalidEntry, Rules, is_default};
+use super::rules::{InvalidEntry, Validator, is_default};
 use crate::api::health::ServiceEntry;
 use crate::duration::GoDuration;
 use crate::filter::Filter;
@@ -154,20 +154,23 @@ pub struct FailoverPolicy {
 }
 
 impl ServiceResolver {
-    /// Checks the subsets, the redirect, the failover, the timeouts and the load balancer.
+    /// Validates a `service-resolver` entry by itself, before it is stored. References to the
+    /// subsets of other services need their entries, so [`super::chain::check`] verifies those.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
-        let rules = Rules("");
+        let validator = Validator::top_level();
 
         for (name, subset) in &self.subsets {
-            rules.subset_name(name)?;
+            validator.require_valid_subset_name(name)?;
+            // A subset's filter is applied to the items of a `/v1/health/service/` response.
             if let Err(error) = Filter::<ServiceEntry>::parse(&subset.filter) {
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "Filter of the subset {name:?} is not valid: {error}"
                 ));
             }
         }
+        // `has_subset` also accepts the empty name, which stands for all instances.
         if !self.has_subset(&self.default_subset) {
-            return rules.broken(format!(
+            return validator.fail(format!(
                 "DefaultSubset {:?} is not a subset",
                 self.default_subset
             ));
@@ -176,16 +179,17 @@ impl ServiceResolver {
         if let Some(redirect) = &self.redirect {
             self.validate_redirect(redirect)?;
         }
+        // Each key of `Failover` is a defined subset, or `*` for any. It must not be empty.
         for (subset, failover) in &self.failover {
             let is_defined = !subset.is_empty() && self.has_subset(subset);
             if subset != "*" && !is_defined {
-                return rules.broken(format!("Failover {subset:?} is not a subset"));
+                return validator.fail(format!("Failover {subset:?} is not a subset"));
             }
             self.validate_failover(&format!("Failover[{subset:?}]"), failover)?;
         }
 
-        rules.not_negative("ConnectTimeout", self.connect_timeout)?;
-        rules.not_negative("RequestTimeout", self.request_timeout)?;
+        validator.require_not_negative("ConnectTimeout", self.connect_timeout)?;
+        validator.require_not_negative("RequestTimeout", self.request_timeout)?;
         if let Some(load_balancer) = &self.load_balancer {
             load_balancer.validate()?;
         }
@@ -207,70 +211,72 @@ impl ServiceResolver {
     /// entries, so `chain` checks them.
     fn validate_subset_reference(
         &self,
-        rules: &Rules<'_>,
+        validator: &Validator<'_>,
         service: &str,
         subset: &str,
     ) -> Result<(), InvalidEntry> {
         if self.is_self(service) && !self.has_subset(subset) {
-            return rules.broken(format!("ServiceSubset {subset:?} is not a subset"));
+            return validator.fail(format!("ServiceSubset {subset:?} is not a subset"));
         }
         Ok(())
     }
 
     /// Checks that a redirect leads to another service, subset or datacenter of this cluster.
     fn validate_redirect(&self, redirect: &Redirect) -> Result<(), InvalidEntry> {
-        let rules = Rules("Redirect");
-        rules.require(
+        let validator = Validator::at("Redirect");
+        validator.require(
             self.failover.is_empty(),
             "Redirect and Failover exclude each other",
         )?;
-        rules.only_default("Namespace", &redirect.namespace)?;
-        rules.only_default("Partition", &redirect.partition)?;
-        rules.absent("Peer", &redirect.peer)?;
-        rules.absent("SamenessGroup", &redirect.sameness_group)?;
+        validator.require_default_tenant("Namespace", &redirect.namespace)?;
+        validator.require_default_tenant("Partition", &redirect.partition)?;
+        validator.refuse_unsupported("Peer", &redirect.peer)?;
+        validator.refuse_unsupported("SamenessGroup", &redirect.sameness_group)?;
         if is_default(redirect) {
-            return rules.broken("Redirect is empty");
+            return validator.fail("Redirect is empty");
         }
 
-        rules.require(
+        validator.require(
             redirect.service_subset.is_empty() || !redirect.service.is_empty(),
             "ServiceSubset is defined without Service",
         )?;
-        self.validate_subset_reference(&rules, &redirect.service, &redirect.service_subset)?;
+        self.validate_subset_reference(&validator, &redirect.service, &redirect.service_subset)?;
 
         let leads_elsewhere = !self.is_self(&redirect.service)
             || !redirect.datacenter.is_empty()
             || !redirect.service_subset.is_empty();
-        rules.require(leads_elsewhere, "a service cannot be redirected to itself")
+        validator.require(leads_elsewhere, "a service cannot be redirected to itself")
     }
 
-    /// Checks the failover of one subset. It names its destinations either in its own fields or in
-    /// `Targets`.
+    /// Validates one value of a resolver's `Failover` map, which says where calls go when a subset
+    /// has no healthy instance. `field_path` is the prefix of error messages.
     fn validate_failover(&self, field_path: &str, failover: &Failover) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
-        rules.only_default("Namespace", &failover.namespace)?;
-        rules.absent("SamenessGroup", &failover.sameness_group)?;
+        let validator = Validator::at(field_path);
+        validator.require_default_tenant("Namespace", &failover.namespace)?;
+        validator.refuse_unsupported("SamenessGroup", &failover.sameness_group)?;
 
+        // Consul has two forms for the destinations: inline fields, or the list `Targets`. Exactly
+        // one of them must be used.
         let has_inline_target = !failover.service.is_empty()
             || !failover.service_subset.is_empty()
             || !failover.datacenters.is_empty();
         let has_targets = !failover.targets.is_empty();
-        rules.require(
+        validator.require(
             has_inline_target || has_targets,
             "one of Service, ServiceSubset, Datacenters or Targets is required",
         )?;
-        rules.require(
+        validator.require(
             !(has_inline_target && has_targets),
             "Targets excludes Service, ServiceSubset and Datacenters",
         )?;
 
-        self.validate_subset_reference(&rules, &failover.service, &failover.service_subset)?;
-        rules.require(
+        self.validate_subset_reference(&validator, &failover.service, &failover.service_subset)?;
+        validator.require(
             !failover.datacenters.iter().any(String::is_empty),
             "found an empty datacenter",
         )?;
         if let Some(policy) = &failover.policy {
-            rules.require(
+            validator.require(
                 matches!(
                     policy.mode.as_str(),
                     "" | "sequential" | "order-by-locality"
@@ -281,12 +287,13 @@ impl ServiceResolver {
 
         for (number, target) in failover.targets.iter().enumerate() {
             let field_path = format!("{field_path}.Targets[{number}]");
-            let rules = Rules(&field_path);
-            rules.only_default("Namespace", &target.namespace)?;
-            rules.only_default("Partition", &target.partition)?;
-            rules.absent("Peer", &target.peer)?;
-            rules.require(!is_default(target), "the target is empty")?;
-            self.validate_subset_reference(&rules, &target.service, &target.service_subset)?;
+            let validator = Validator::at(&field_path);
+            validator.require_default_tenant("Namespace", &target.namespace)?;
+            validator.require_default_tenant("Partition", &target.partition)?;
+            validator.refuse_unsupported("Peer", &target.peer)?;
+            let has_any_field = !is_default(target);
+            validator.require(has_any_field, "the target is empty")?;
+            self.validate_subset_reference(&validator, &target.service, &target.service_subset)?;
         }
         Ok(())
     }

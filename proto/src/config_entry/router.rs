@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::rules::{HeaderModifiers, InvalidEntry, Rules, count_set, is_default};
+use super::rules::{HeaderModifiers, InvalidEntry, Validator, count_set, is_default};
 use crate::duration::GoDuration;
 
 /// The conditions of [`RouteDestination::retry_on`].
@@ -217,11 +217,13 @@ impl ServiceRouter {
 }
 
 impl HttpMatch {
-    /// Checks the conditions on path, headers, query parameters and methods.
+    /// Validates `Match.HTTP` of a route in a `service-router` entry: the conditions that a request
+    /// must meet to take the route. All are optional. `field_path`, such as `Routes[0]`, is the
+    /// prefix of error messages.
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
+        let validator = Validator::at(field_path);
 
-        rules.require(
+        validator.require(
             count_set(&[&self.path_exact, &self.path_prefix, &self.path_regex]) <= 1,
             "only one of PathExact, PathPrefix and PathRegex may be given",
         )?;
@@ -230,10 +232,10 @@ impl HttpMatch {
             ("PathPrefix", &self.path_prefix),
         ] {
             if !path.is_empty() && !path.starts_with('/') {
-                return rules.broken(format!("{field} doesn't start with '/': {path:?}"));
+                return validator.fail(format!("{field} doesn't start with '/': {path:?}"));
             }
         }
-        rules.pattern("PathRegex", &self.path_regex)?;
+        validator.require_valid_regex("PathRegex", &self.path_regex)?;
 
         for (number, header) in self.header.iter().enumerate() {
             header.validate(&format!("{field_path}.Header[{number}]"))?;
@@ -244,9 +246,9 @@ impl HttpMatch {
 
         let mut seen = BTreeSet::new();
         for method in &self.methods {
-            rules.require(!method.is_empty(), "Methods holds an empty one")?;
+            validator.require(!method.is_empty(), "Methods holds an empty one")?;
             if !seen.insert(method) {
-                return rules.broken(format!("Methods contains {method:?} more than once"));
+                return validator.fail(format!("Methods contains {method:?} more than once"));
             }
         }
         Ok(())
@@ -255,70 +257,75 @@ impl HttpMatch {
 
 impl QueryMatch {
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
-        rules.require(!self.name.is_empty(), "Name is missing")?;
+        let validator = Validator::at(field_path);
+        validator.require(!self.name.is_empty(), "Name is missing")?;
 
         let tests = count_set(&[&self.exact, &self.regex]) + usize::from(self.present);
-        rules.require(
+        validator.require(
             tests == 1,
             "exactly one of Present, Exact and Regex is required",
         )?;
-        rules.pattern("Regex", &self.regex)
+        validator.require_valid_regex("Regex", &self.regex)
     }
 }
 
 impl HeaderMatch {
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
-        rules.require(!self.name.is_empty(), "Name is missing")?;
+        let validator = Validator::at(field_path);
+        validator.require(!self.name.is_empty(), "Name is missing")?;
 
         let literal_tests = count_set(&[&self.exact, &self.prefix, &self.suffix, &self.contains]);
         let tests = literal_tests + count_set(&[&self.regex]) + usize::from(self.present);
-        rules.require(
+        validator.require(
             tests == 1,
             "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex is required",
         )?;
-        rules.require(
+        validator.require(
             !self.ignore_case || literal_tests == 1,
             "IgnoreCase is for Exact, Prefix, Suffix and Contains only",
         )?;
-        rules.pattern("Regex", &self.regex)
+        validator.require_valid_regex("Regex", &self.regex)
     }
 }
 
 impl RouteDestination {
-    /// Checks the destination of a route whose condition is `http_match`.
+    /// Validates the `Destination` of a route in a `service-router` entry: its path rewrite,
+    /// timeouts, retries and header changes.
+    ///
+    /// `http_match` is the condition of the same route, on which a rewrite depends. `field_path`,
+    /// such as `Routes[0]`, is the prefix of error messages.
     fn validate(
         &self,
         field_path: &str,
         http_match: Option<&HttpMatch>,
     ) -> Result<(), InvalidEntry> {
         let field_path = format!("{field_path}.Destination");
-        let rules = Rules(&field_path);
-        rules.only_default("Namespace", &self.namespace)?;
-        rules.only_default("Partition", &self.partition)?;
+        let validator = Validator::at(&field_path);
+        validator.require_default_tenant("Namespace", &self.namespace)?;
+        validator.require_default_tenant("Partition", &self.partition)?;
 
-        // A rewrite replaces the matched part of the path.
+        // `PrefixRewrite` replaces the part of the path that matched. So the route must match a
+        // literal path or prefix, not a regular expression.
         let matches_literal_path = http_match
             .is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
-        rules.require(
+        validator.require(
             self.prefix_rewrite.is_empty() || matches_literal_path,
             "PrefixRewrite needs a match by PathExact or PathPrefix",
         )?;
 
-        rules.not_negative("RequestTimeout", self.request_timeout)?;
-        rules.not_negative("IdleTimeout", self.idle_timeout)?;
+        validator.require_not_negative("RequestTimeout", self.request_timeout)?;
+        validator.require_not_negative("IdleTimeout", self.idle_timeout)?;
 
         for condition in &self.retry_on {
             if !RETRY_ON.contains(&condition.as_str()) {
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "RetryOn contains an invalid condition: {condition:?}"
                 ));
             }
         }
         for status in &self.retry_on_status_codes {
             if !(100..600).contains(status) {
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "RetryOnStatusCodes contains {status}, which is not a status code"
                 ));
             }

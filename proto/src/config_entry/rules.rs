@@ -18,25 +18,38 @@ pub const PATTERN_BYTES_MAX: usize = 512 * 1024;
 #[error("{0}")]
 pub struct InvalidEntry(pub String);
 
-/// Checks rules for the object at a path, such as `Routes[0]`. The path begins every error; it is
-/// empty for the entry itself.
-pub(super) struct Rules<'a>(pub(super) &'a str);
+/// Checks the fields of one object in a config entry, and builds errors that say which object is
+/// invalid.
+pub(super) struct Validator<'a> {
+    /// The path of the object, such as `Routes[0]`. Empty for the entry itself.
+    path: &'a str,
+}
 
-impl Rules<'_> {
+impl<'a> Validator<'a> {
+    /// Creates a validator for the top-level fields of an entry. Its errors have no prefix.
+    pub(super) fn top_level() -> Self {
+        Self { path: "" }
+    }
+
+    /// Creates a validator for a nested object. Its errors begin with `path`.
+    pub(super) fn at(path: &'a str) -> Self {
+        Self { path }
+    }
+
     /// Always returns an error with this text.
-    pub(super) fn broken(&self, text: impl std::fmt::Display) -> Result<(), InvalidEntry> {
-        Err(InvalidEntry(if self.0.is_empty() {
+    pub(super) fn fail(&self, text: impl std::fmt::Display) -> Result<(), InvalidEntry> {
+        Err(InvalidEntry(if self.path.is_empty() {
             text.to_string()
         } else {
-            format!("{}: {text}", self.0)
+            format!("{}: {text}", self.path)
         }))
     }
 
     pub(super) fn require(&self, holds: bool, text: &str) -> Result<(), InvalidEntry> {
-        if holds { Ok(()) } else { self.broken(text) }
+        if holds { Ok(()) } else { self.fail(text) }
     }
 
-    pub(super) fn not_negative(
+    pub(super) fn require_not_negative(
         &self,
         field: &str,
         duration: GoDuration,
@@ -44,43 +57,51 @@ impl Rules<'_> {
         if duration.0 >= 0 {
             Ok(())
         } else {
-            self.broken(format!("{field} must not be negative, but is {duration}"))
+            self.fail(format!("{field} must not be negative, but is {duration}"))
         }
     }
 
-    pub(super) fn pattern(&self, field: &str, pattern: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn require_valid_regex(
+        &self,
+        field: &str,
+        pattern: &str,
+    ) -> Result<(), InvalidEntry> {
         match RegexBuilder::new(pattern)
             .size_limit(PATTERN_BYTES_MAX)
             .build()
         {
             Ok(_) => Ok(()),
-            Err(error) => self.broken(format!(
+            Err(error) => self.fail(format!(
                 "{field} is not a valid regular expression:  {error}"
             )),
         }
     }
 
-    /// Only the namespace and partition `default` exist.
-    pub(super) fn only_default(&self, field: &str, value: &str) -> Result<(), InvalidEntry> {
+    /// Refuses any namespace or partition but `default`, because Callboard has no others.
+    pub(super) fn require_default_tenant(
+        &self,
+        field: &str,
+        value: &str,
+    ) -> Result<(), InvalidEntry> {
         match value {
             "" | "default" => Ok(()),
-            other => self.broken(format!(
+            other => self.fail(format!(
                 "{field} {other:?} does not exist; only \"default\" is supported"
             )),
         }
     }
 
     /// Refuses any value in a field for an unsupported feature, such as cluster peering.
-    pub(super) fn absent(&self, field: &str, value: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn refuse_unsupported(&self, field: &str, value: &str) -> Result<(), InvalidEntry> {
         if value.is_empty() {
             Ok(())
         } else {
-            self.broken(format!("{field} {value:?} does not exist"))
+            self.fail(format!("{field} {value:?} does not exist"))
         }
     }
 
     /// A subset's name must be a DNS label, because it may be part of a host name.
-    pub(super) fn subset_name(&self, name: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn require_valid_subset_name(&self, name: &str) -> Result<(), InvalidEntry> {
         let has_valid_characters = name
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
@@ -90,7 +111,7 @@ impl Rules<'_> {
         }
 
         let name: String = name.chars().take(64).collect();
-        self.broken(format!(
+        self.fail(format!(
             "Subset name {name:?} must be 1 to 63 lower-case letters, digits and inner hyphens"
         ))
     }
@@ -123,22 +144,22 @@ pub struct HeaderModifiers {
 
 impl HeaderModifiers {
     pub(super) fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(field_path);
+        let validator = Validator::at(field_path);
 
         let mut seen = BTreeSet::new();
         for name in self.add.keys().chain(self.set.keys()).chain(&self.remove) {
             if !is_header_name(name) {
                 let name: String = name.chars().take(64).collect();
-                return rules.broken(format!("{name:?} is not a header name"));
+                return validator.fail(format!("{name:?} is not a header name"));
             }
             if !seen.insert(name.to_ascii_lowercase()) {
-                return rules.broken(format!("the header {name:?} is changed more than once"));
+                return validator.fail(format!("the header {name:?} is changed more than once"));
             }
         }
 
         for (name, value) in self.add.iter().chain(&self.set) {
             if value.chars().any(|c| c.is_control() && c != '\t') {
-                return rules.broken(format!("the value of {name:?} holds a control character"));
+                return validator.fail(format!("the value of {name:?} holds a control character"));
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::rules::{HeaderModifiers, InvalidEntry, Rules, is_default};
+use super::rules::{HeaderModifiers, InvalidEntry, Validator, is_default};
 use crate::text::non_empty_or;
 
 /// The weighted splits of a service.
@@ -60,26 +60,28 @@ impl ServiceSplitter {
         }
     }
 
-    /// Checks that the splits have distinct destinations, and that their weights add up to 100.
+    /// Validates a `service-splitter` entry by itself, before it is stored. Each split sends a
+    /// percentage of the calls to a different destination, and the percentages must add up to 100.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
-        let rules = Rules("");
-        rules.require(!self.splits.is_empty(), "no splits configured")?;
+        let validator = Validator::top_level();
+        validator.require(!self.splits.is_empty(), "no splits configured")?;
 
         let mut destinations = BTreeSet::new();
         for (number, split) in self.splits.iter().enumerate() {
             let field_path = format!("Splits[{number}]");
-            let rules = Rules(&field_path);
-            rules.only_default("Namespace", &split.namespace)?;
-            rules.only_default("Partition", &split.partition)?;
-            rules.require(
+            let validator = Validator::at(&field_path);
+            validator.require_default_tenant("Namespace", &split.namespace)?;
+            validator.require_default_tenant("Partition", &split.partition)?;
+            validator.require(
                 (0.0..=100.0).contains(&split.weight),
                 "Weight must be 0 to 100",
             )?;
 
+            // A split without `Service` goes to the splitter's own service.
             let service = non_empty_or(&split.service, &self.name);
             let subset = &split.service_subset;
             if !destinations.insert((service, subset)) {
-                return rules.broken(format!(
+                return validator.fail(format!(
                     "split destination occurs more than once: service={service:?}, \
                      subset={subset:?}"
                 ));
@@ -93,10 +95,11 @@ impl ServiceSplitter {
             }
         }
 
-        // A sum of floating-point numbers is not exact. Weights come in steps of 0.01.
+        // A floating-point sum is not exact, so tolerate a difference below 0.01, which is the step
+        // to which weights are rounded.
         let sum: f64 = self.splits.iter().map(|split| split.weight).sum();
         if (sum - 100.0).abs() >= 0.01 {
-            return rules.broken(format!(
+            return validator.fail(format!(
                 "the sum of all split weights must be 100, not {sum:.6}"
             ));
         }
