@@ -171,9 +171,13 @@ impl RuleSet {
         Ok(set)
     }
 
-    /// Adds the rules under one key of a policy: `operator = "read"`, or blocks such as
-    /// `key_prefix "a/" { … }`.
+    /// Parses one top-level key of an ACL policy, and adds its rules to this set.
+    ///
+    /// `kind` is the key, such as `operator` or `key_prefix`, and `value` is its content as JSON.
+    /// The HCL block `key_prefix "a/" { policy = "read" }` has the value
+    /// `{"a/": {"policy": "read"}}`.
     fn read_kind(&mut self, kind: &str, value: &Value) -> Result<(), InvalidRules> {
+        // A resource without names has no block, only an access level: `operator = "read"`.
         if let Some(resource) = Resource::from_word(kind)
             && !resource.is_named()
         {
@@ -181,6 +185,7 @@ impl RuleSet {
             return self.add(resource, Label::Exact("".into()), grant);
         }
 
+        // `key "a"` applies to exactly that name, and `key_prefix "a"` to names that begin with it.
         let is_prefix = kind.ends_with(PREFIX);
         let word = kind.strip_suffix(PREFIX).unwrap_or(kind);
         let resource =
@@ -205,6 +210,7 @@ impl RuleSet {
             } else {
                 Label::Exact(name.as_str().into())
             };
+            // A policy may repeat a block with the same name; `blocks` is then a list.
             for block in each(blocks) {
                 self.read_block(kind, resource, name, &label, block)?;
             }
@@ -212,8 +218,11 @@ impl RuleSet {
         Ok(())
     }
 
-    /// Adds the rules of one block: its `policy` and, for a service, its `intentions`. `kind` and
-    /// `name` are the words before the block, for error messages.
+    /// Parses one block of an ACL policy, such as `service "web" { policy = "read" }`, and adds its
+    /// rules to this set.
+    ///
+    /// `kind` and `name` are the two words before the braces as written, for error messages.
+    /// `resource` and `label` are their parsed forms, to which the rules apply.
     fn read_block(
         &mut self,
         kind: &str,
@@ -235,6 +244,8 @@ impl RuleSet {
                     let grant = parse_grant(kind, resource, name, value)?;
                     self.add(resource, label.clone(), grant)?;
                 }
+                // Consul's syntax puts the access to a service's intentions into the service's
+                // block. It becomes a separate rule for the same names.
                 "intentions" if resource == Resource::Service => {
                     let grant =
                         parse_grant("service intentions", Resource::Intention, name, value)?;

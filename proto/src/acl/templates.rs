@@ -99,8 +99,11 @@ impl Template {
         )
     }
 
-    /// The rules, with `name` as the value of the variable. A template that
-    /// [takes no name](Self::takes_name) ignores it.
+    /// Returns the ACL rules that this template grants to a token or role, as one of Consul's
+    /// templated policies does.
+    ///
+    /// `name` is the service, node, gateway or workload for which the template is used. A template
+    /// that [takes no name](Self::takes_name) ignores it.
     #[must_use]
     pub fn rules(self, name: &str) -> RuleSet {
         use Grant::{Read, Write};
@@ -133,6 +136,7 @@ impl Template {
                 on_all(Node, Write),
                 on_all(Service, Write),
             ],
+            // A service also registers its sidecar proxy, whose default name has this suffix.
             Template::Service => vec![
                 on_name(Service, name, Write),
                 on_name(Service, &format!("{name}-sidecar-proxy"), Write),

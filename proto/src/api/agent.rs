@@ -133,7 +133,8 @@ pub const CHECKS_MAX: usize = 64;
 pub const TAGS_MAX: usize = 256;
 
 impl ServiceRequest {
-    /// Converts a registration at an agent to the rows of the instance and of its checks.
+    /// Validates the body of `PUT /v1/agent/service/register`, and converts it to the instance and
+    /// the health checks that the registry stores for `node`.
     ///
     /// # Errors
     /// Names the field and the accepted values, in the wording that clients match on.
@@ -141,9 +142,11 @@ impl ServiceRequest {
         mut self,
         node: &NodeName,
     ) -> Result<(Instance, Vec<NewCheck>), InvalidRequest> {
-        // `instance` ignores unknown proxy settings, but an agent refuses them.
+        // Parsed only for the error: the agent endpoint refuses unknown fields in `Proxy`, but
+        // `self.instance()` below would ignore them.
         self.read_proxy(Unknown::Refuse)?;
 
+        // Consul accepts a single `Check`, a list of `Checks`, or both.
         let mut checks = Vec::from_iter(self.check.take());
         checks.append(&mut self.checks);
         if checks.len() > CHECKS_MAX {
@@ -154,33 +157,37 @@ impl ServiceRequest {
         }
 
         let mut instance = self.instance()?;
-        instance.tagged_addresses = with_own_address(&instance);
+        instance.tagged_addresses = tagged_addresses_with_defaults(&instance);
 
         // As in Consul, default ids are numbered only if there are several checks.
         let is_numbered = checks.len() > 1;
         let default_name = format!("Service '{}' check", instance.service);
-        let mut rows = Vec::new();
+        let mut new_checks = Vec::new();
         for (index, check) in checks.into_iter().enumerate() {
             let default_id = if is_numbered {
                 format!("service:{}:{}", instance.id, index + 1)
             } else {
                 format!("service:{}", instance.id)
             };
-            let mut row = check.validate(
+            let mut new_check = check.validate(
                 node,
                 instance.id.clone(),
                 Some(&default_id),
                 Some(&default_name),
             )?;
-            row.check.service = instance.service.clone();
-            row.check.service_tags = instance.tags.clone();
-            rows.push(row);
+            // Health responses show the name and the tags of the service in each of its checks.
+            new_check.check.service = instance.service.clone();
+            new_check.check.service_tags = instance.tags.clone();
+            new_checks.push(new_check);
         }
-        Ok((instance, rows))
+        Ok((instance, new_checks))
     }
 
-    /// Converts the request to the row of the instance alone: without its checks, and without the
-    /// tagged addresses that an agent adds.
+    /// Validates the fields of the instance itself, and converts them to the form that the registry
+    /// stores. Catalog registrations and transactions call this directly.
+    ///
+    /// The agent endpoint calls [`Self::validate`], which adds the checks and the default tagged
+    /// addresses.
     ///
     /// # Errors
     /// Names the field and the accepted values.
@@ -193,7 +200,8 @@ impl ServiceRequest {
         let id = InstanceId::parse(non_empty_or(&self.id, &self.name))
             .map_err(|error| InvalidRequest(format!("Invalid service ID: {error}")))?;
 
-        // The agent endpoint has removed the sidecar with `Sidecar::take`.
+        // Only the agent endpoint supports `Connect.SidecarService`, and it removes the field first
+        // (`Sidecar::take`). So a sidecar that is still here was sent to another endpoint.
         if self.has_sidecar() {
             return Err(InvalidRequest(
                 "Invalid SidecarService: accepted only by /v1/agent/service/register".to_owned(),
@@ -231,6 +239,7 @@ impl ServiceRequest {
             enable_tag_override: self.enable_tag_override,
             proxy,
             connect_native: self.is_connect_native(),
+            // The registry assigns the indexes when it stores the instance.
             created: Index::ZERO,
             modified: Index::ZERO,
         })
@@ -319,9 +328,9 @@ impl ServiceRequest {
     }
 }
 
-/// An agent also lists a literal IP address of an instance under its address family, for both
-/// networks.
-fn with_own_address(instance: &Instance) -> Map<ServiceAddress> {
+/// Returns the tagged addresses of an instance with the defaults that an agent adds: if `Address`
+/// is an IP address, it is also listed as `lan_ipv4` and `wan_ipv4`, or as their IPv6 equivalents.
+fn tagged_addresses_with_defaults(instance: &Instance) -> Map<ServiceAddress> {
     let Ok(ip) = instance.address.parse::<std::net::IpAddr>() else {
         return instance.tagged_addresses.clone();
     };

@@ -54,9 +54,12 @@ fn host_port(field: &str, text: &str) -> Result<Text, InvalidRequest> {
 }
 
 impl CheckRequest {
-    /// Converts the request to a row, or returns what is invalid.
+    /// Validates the registration of a health check at an agent, and converts it to the check that
+    /// the registry stores for `node`.
     ///
-    /// `default_id` and `default_name` apply to a check inside a service.
+    /// `instance` is the checked instance, or the empty id for a check of the node itself.
+    /// `default_id` and `default_name` are `Some` for a check that is nested in the registration of
+    /// a service, which may omit its id and name. They are `None` for a check registered by itself.
     ///
     /// # Errors
     /// Names the field and the accepted values.
@@ -81,12 +84,15 @@ impl CheckRequest {
         let id = non_empty_or(&self.id, default_id.unwrap_or(&name));
         let id = CheckId::parse(id).map_err(|error| invalid(format!("Invalid check: {error}")))?;
 
+        // Consul's error text for an invalid status differs between the two ways to register.
         let is_inside_service = default_id.is_some();
         let status = self.initial_status(is_inside_service)?;
         let notes = bounded("Notes", &self.notes, TEXT_MAX)?;
         let definition = self.definition()?;
 
         Ok(NewCheck {
+            // If the request has no status, an existing check keeps its status, and a new check
+            // starts as critical.
             status_given: status.is_some(),
             check: Check {
                 node: node.clone(),
@@ -96,6 +102,7 @@ impl CheckRequest {
                 notes,
                 output: Text::default(),
                 instance,
+                // The request has only the id of the instance, so these two are filled in later.
                 service: crate::ServiceName::none(),
                 service_tags: crate::text::Tags::default(),
                 kind: definition.probe.kind().into(),
@@ -136,8 +143,11 @@ impl CheckRequest {
         }))
     }
 
-    /// Returns how the check is run. An interval or a time to deregistration below its minimum is
-    /// raised, not refused.
+    /// Validates the fields that tell an agent how to run this health check: what to probe, how
+    /// often, and when the status changes.
+    ///
+    /// As in Consul, an `Interval` or `DeregisterCriticalServiceAfter` that is too short is not an
+    /// error. It is raised to its minimum.
     ///
     /// # Errors
     /// Names the field and the accepted values.
@@ -170,6 +180,7 @@ impl CheckRequest {
             interval,
             timeout: not_negative(self.timeout, "Timeout")?,
             thresholds,
+            // Zero means that a critical instance is never deregistered ("reaped").
             reap_after: (!reap_after.is_zero()).then(|| reap_after.max(REAP_AFTER_MIN)),
             output_max,
             limits: self.limits()?,
@@ -204,9 +215,13 @@ impl CheckRequest {
         }
     }
 
-    /// Determines the kind of check from the fields that are set. If the request has fields of
-    /// several kinds, the first kind below applies.
+    /// Returns how the health of the target is determined: by heartbeats (TTL), an HTTP request, a
+    /// TCP connection, and so on. `ttl` is the request's validated `TTL`, zero if it has none.
+    ///
+    /// Consul's API has no field for the type of a check, so the type follows from the fields that
+    /// are set. If fields of several types are set, the first branch below wins.
     fn probe(&self, ttl: Duration) -> Result<Probe, InvalidRequest> {
+        // The length is checked once here for all types, because `self.tls()` does not check it.
         bounded("TLSServerName", &self.tls_server_name, 255)?;
 
         if !ttl.is_zero() {
@@ -228,6 +243,7 @@ impl CheckRequest {
         } else if !self.h2ping.is_empty() {
             Ok(Probe::H2Ping {
                 address: host_port("H2PING", &self.h2ping)?,
+                // As in Consul, H2PING uses TLS by default, while TCP and gRPC do not.
                 tls: self.h2ping_use_tls.unwrap_or(true).then(|| self.tls()),
             })
         } else if self.is_alias() {

@@ -198,25 +198,32 @@ impl<'a> Loose<'a> {
         DecodeError::new(format!("{found} found, {expected} expected"))
     }
 
-    /// Returns the fields of a struct in the spelling of the struct. Kept separate from
-    /// `deserialize_struct`, which is compiled for every struct.
-    fn fields(
+    /// Prepares a JSON object for serde's derived code, which knows only exact field names, while
+    /// Consul accepts any case and underscores. Each key is renamed to its match in `fields`, the
+    /// field names of the Rust struct named `structure`.
+    ///
+    /// This is not a part of the generic `deserialize_struct`, so that it is compiled only once.
+    fn struct_entries(
         self,
         structure: &'static str,
         fields: &'static [&'static str],
     ) -> Result<Entries<'a>, DecodeError> {
         let unknown = self.unknown;
+        // The only other value that the caller passes is null, which counts as an empty object.
         let mut map = match self.value {
             Value::Object(map) => map,
             _ => Map::new(),
         };
 
+        // Namespaces and partitions other than `default`, and peers, are refused in every object.
         check_tenancy(&map).map_err(DecodeError::custom)?;
+        // Newer API fields that the struct lacks, such as `Ports`, move into fields that it has.
         newer_fields::map_to_existing(structure, &mut map).map_err(DecodeError::custom)?;
 
         let mut entries: Vec<Entry> = Vec::with_capacity(map.len());
         for (spelling, mut value) in map {
             let Some(&field) = fields.iter().find(|field| is_same_field(field, &spelling)) else {
+                // An unknown key is an error on strict endpoints, and is skipped on the others.
                 unknown.handle(structure, &spelling)?;
                 continue;
             };
@@ -224,8 +231,9 @@ impl<'a> Loose<'a> {
             // The last spelling of a field wins, as with any repeated key.
             entries.retain(|entry| entry.name != field);
 
-            // A null field is left out, so that it gets its default.
+            // Some clients send placeholders for "no value", such as a null tag or an empty check.
             loose::drop_absent(structure, field, &mut value);
+            // A null field is left out, so that it gets its default.
             if !value.is_null() {
                 entries.push(Entry {
                     name: Cow::Borrowed(field),
@@ -235,6 +243,8 @@ impl<'a> Loose<'a> {
             }
         }
 
+        // Some fields have two names, such as `ID` and `CheckID`. Serde would refuse a body that
+        // has both, so only one is kept.
         synonyms::keep_one(structure, &mut entries, |entry| {
             (&*entry.name, &entry.value)
         });
@@ -314,7 +324,7 @@ impl<'de> de::Deserializer<'de> for Loose<'_> {
         if !matches!(self.value, Value::Object(_) | Value::Null) {
             return Err(self.mismatch(&visitor));
         }
-        visitor.visit_map(self.fields(name, fields)?)
+        visitor.visit_map(self.struct_entries(name, fields)?)
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {

@@ -102,8 +102,8 @@ struct LinkedService {
 }
 
 impl LinkedService {
-    /// Completes a row that has the fields of the gateway and of its listener.
-    fn into_row(self, gateway: GatewayService) -> GatewayService {
+    /// Combines this service with `gateway`, which has the fields of the gateway and its listener.
+    fn behind(self, gateway: GatewayService) -> GatewayService {
         GatewayService {
             from_wildcard: self.name == WILDCARD,
             service: Named { name: self.name },
@@ -117,10 +117,14 @@ impl LinkedService {
     }
 }
 
-/// The services of a gateway's entry, in their order; empty for an entry of another kind or with
-/// invalid fields.
+/// Lists the services to which an ingress or terminating gateway forwards, in the order of its
+/// config entry and in the format of `GET /v1/catalog/gateway-services/:gateway`.
+///
+/// `created` and `modified` are the indexes of the entry. The wildcard service `*` is not expanded.
+/// The list is empty for an entry of another kind, or if the entry's fields cannot be parsed.
 #[must_use]
 pub fn carried(entry: &ConfigEntry, created: Index, modified: Index) -> Vec<GatewayService> {
+    // The entries of gateways have no Rust type. They are stored as plain JSON ("opaque").
     let ConfigEntry::Opaque(entry) = entry else {
         return Vec::new();
     };
@@ -144,11 +148,11 @@ pub fn carried(entry: &ConfigEntry, created: Index, modified: Index) -> Vec<Gate
     };
 
     // Only an ingress gateway has listeners, and so a port and a protocol for each service.
-    let mut rows = Vec::new();
+    let mut services = Vec::new();
     if entry.kind == EntryKind::IngressGateway {
         for listener in fields.listeners {
             for service in listener.services {
-                rows.push(service.into_row(GatewayService {
+                services.push(service.behind(GatewayService {
                     port: listener.port,
                     protocol: non_empty_or(&listener.protocol, "tcp").to_owned(),
                     ..gateway.clone()
@@ -157,10 +161,10 @@ pub fn carried(entry: &ConfigEntry, created: Index, modified: Index) -> Vec<Gate
         }
     } else {
         for service in fields.services {
-            rows.push(service.into_row(gateway.clone()));
+            services.push(service.behind(gateway.clone()));
         }
     }
-    rows
+    services
 }
 
 #[cfg(test)]

@@ -173,7 +173,7 @@ pub struct Owner<'a> {
     pub native: bool,
 }
 
-fn broken<T>(text: impl std::fmt::Display) -> Result<T, InvalidRequest> {
+fn validation_error<T>(text: impl std::fmt::Display) -> Result<T, InvalidRequest> {
     Err(InvalidRequest(format!("Validation failed: {text}")))
 }
 
@@ -199,14 +199,14 @@ impl ProxyRequest {
     /// Names the field and the rule.
     pub fn validate(&self, owner: Owner<'_>) -> Result<(), InvalidRequest> {
         if !matches!(self.mode.as_str(), "" | "transparent" | "direct") {
-            return broken("Proxy.Mode must be transparent, direct or empty");
+            return validation_error("Proxy.Mode must be transparent, direct or empty");
         }
         if owner.kind == "connect-proxy" {
             self.validate_connect_proxy(owner)?;
         }
 
         if self.upstreams.len() > UPSTREAMS_MAX {
-            return broken(format_args!(
+            return validation_error(format_args!(
                 "Proxy.Upstreams: {} are more than {UPSTREAMS_MAX}",
                 self.upstreams.len()
             ));
@@ -220,29 +220,33 @@ impl ProxyRequest {
     /// Checks that a sidecar proxy stands for exactly one service, and that callers can reach it.
     fn validate_connect_proxy(&self, owner: Owner<'_>) -> Result<(), InvalidRequest> {
         if self.destination_service_name.trim().is_empty() {
-            return broken(
+            return validation_error(
                 "Proxy.DestinationServiceName must be non-empty for Connect proxy services",
             );
         }
         if self.destination_service_name.contains('*') {
-            return broken(
+            return validation_error(
                 "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services",
             );
         }
 
         if owner.port == 0 && owner.socket_path.is_empty() {
-            return broken("Port or SocketPath must be set for a Connect proxy");
+            return validation_error("Port or SocketPath must be set for a Connect proxy");
         }
         if owner.native {
-            return broken("A Proxy cannot also be Connect Native, only typical services");
+            return validation_error(
+                "A Proxy cannot also be Connect Native, only typical services",
+            );
         }
         Ok(())
     }
 }
 
 impl Upstream {
-    /// Checks that the upstream names a destination in this cluster, and a local listener for it.
-    /// `number` is its index in the list, for error messages.
+    /// Validates one upstream in the registration of a proxy. It must name a destination in this
+    /// cluster, and the local port or socket at which the application reaches that destination.
+    ///
+    /// `number` is the index in `Proxy.Upstreams`, for error messages.
     fn validate(&self, number: usize) -> Result<(), InvalidRequest> {
         let field_path = format!("Proxy.Upstreams[{number}]");
 
@@ -250,35 +254,38 @@ impl Upstream {
             self.destination_type.as_str(),
             "" | "service" | "prepared_query"
         ) {
-            return broken(format_args!(
+            return validation_error(format_args!(
                 "{field_path}.DestinationType must be service or prepared_query"
             ));
         }
         if self.destination_name.is_empty() {
-            return broken(format_args!(
+            return validation_error(format_args!(
                 "{field_path}: upstream destination name cannot be empty"
             ));
         }
 
+        // Callboard has none of Consul Enterprise's namespaces and partitions.
         for (field, value) in [
             ("DestinationNamespace", &self.destination_namespace),
             ("DestinationPartition", &self.destination_partition),
         ] {
             if !matches!(value.as_str(), "" | "default") {
-                return broken(format_args!(
+                return validation_error(format_args!(
                     "{field_path}.{field} must be \"default\", the only one supported"
                 ));
             }
         }
         if !self.destination_peer.is_empty() {
-            return broken(format_args!(
+            return validation_error(format_args!(
                 "{field_path}.DestinationPeer: cluster peering is not supported"
             ));
         }
 
+        // `CentrallyConfigured` marks an upstream that comes from config entries. Those have no
+        // field for a local port or socket, so such an upstream needs none.
         let has_listener = self.local_bind_port != 0 || !self.local_bind_socket_path.is_empty();
         if !has_listener && !self.centrally_configured {
-            return broken(format_args!(
+            return validation_error(format_args!(
                 "{field_path}: upstream local bind port or local socket path must be defined"
             ));
         }
@@ -292,10 +299,10 @@ impl Upstream {
 /// Names the field and the rule.
 pub fn validate_kind(owner: Owner<'_>, proxy: Option<&ProxyRequest>) -> Result<(), InvalidRequest> {
     if owner.kind.len() > KIND_MAX {
-        return broken(format_args!("Kind is longer than {KIND_MAX} bytes"));
+        return validation_error(format_args!("Kind is longer than {KIND_MAX} bytes"));
     }
     if owner.kind == "mesh-gateway" && owner.port == 0 {
-        return broken("Port must be non-zero for a mesh-gateway");
+        return validation_error("Port must be non-zero for a mesh-gateway");
     }
     match proxy {
         Some(proxy) => proxy.validate(owner),

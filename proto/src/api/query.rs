@@ -195,12 +195,15 @@ pub enum QueryError {
 }
 
 impl ReadOptions {
-    /// Parses the options of a request.
+    /// Parses the query parameters that the read endpoints of Consul's API have in common: those
+    /// for blocking queries, the consistency mode, filters and the datacenter.
+    ///
+    /// A parameter with an empty value counts as absent, except for flags such as `cached`.
     ///
     /// # Errors
     /// A [`QueryError`] whose text is the body of the 400 response.
     pub fn from_params(params: &Params<'_>) -> Result<ReadOptions, QueryError> {
-        // Clients match on Consul's error texts, which leave no room for the parser's reason.
+        // Clients compare error texts with Consul's, so the errors of the parsers are replaced.
         let mut max_stale = None;
         if let Some(text) = params.filled("max_stale") {
             let parsed = GoDuration::parse(text)
@@ -217,6 +220,7 @@ impl ReadOptions {
                     .map_err(|_not_a_number| QueryError::Index)?,
             ),
         };
+        // A wait of zero or less becomes `None`, so the default wait applies.
         let wait = match params.filled("wait") {
             None => None,
             Some(text) => GoDuration::parse(text)
@@ -225,6 +229,7 @@ impl ReadOptions {
         };
 
         Ok(ReadOptions {
+            // As in Consul, a query with `index=0` does not block.
             index: index.filter(|index| *index > Index::ZERO),
             wait,
             consistency,
@@ -243,7 +248,11 @@ impl ReadOptions {
         })
     }
 
-    /// Appends the parameters for a server, each preceded by `&`.
+    /// Appends these options to the query string of a client's request to a control node. This is
+    /// the inverse of [`Self::from_params`], except that `pretty` is not sent.
+    ///
+    /// Every parameter is preceded by `&`, even the first. The results of `write!` are ignored,
+    /// because writing to a `String` cannot fail.
     pub fn write_to(&self, query: &mut String) {
         // Only a blocking query waits, and only a query with an index blocks.
         if let Some(index) = self.index {
@@ -254,6 +263,7 @@ impl ReadOptions {
         }
 
         match self.consistency {
+            // Consul's default mode needs no parameter. The other two are flags without a value.
             Consistency::Leader => {}
             Consistency::Consistent => query.push_str("&consistent="),
             Consistency::Stale => query.push_str("&stale="),

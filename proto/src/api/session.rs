@@ -102,11 +102,14 @@ pub struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Converts a request to the row of the session `id`. The session depends on `own_node` unless
-    /// the request names a node.
+    /// Validates the body of `PUT /v1/session/create`, and converts it to the session that the
+    /// registry stores under the new `id`.
+    ///
+    /// The session belongs to `own_node` unless the request names another node. `ttl_min` is the
+    /// shortest TTL that the server accepts.
     ///
     /// # Errors
-    /// The texts are those that clients match on; a server returns 500 with them.
+    /// The texts are Consul's, because clients match on them. A server sends them with status 500.
     pub fn validate(
         self,
         id: &str,
@@ -124,14 +127,15 @@ impl SessionRequest {
             }
         };
 
-        // No node can have an invalid name, so the error is that for an unknown node.
+        // A node with an invalid name cannot exist, so report Consul's error for an unknown node.
         let node = match self.node.as_str() {
             "" => own_node.clone(),
             name => NodeName::parse(name)
                 .map_err(|_invalid_name| InvalidRequest("Missing node registration".to_owned()))?,
         };
 
-        // Without either field the session depends on the node's health; an empty list opts out.
+        // `Checks` is the older name of `NodeChecks`, and the two lists are merged. If both are
+        // absent, the session ends when its node fails (`serfHealth`). An empty list opts out.
         let node_checks = match (self.checks, self.node_checks) {
             (None, None) => vec![SERF_HEALTH.to_owned()],
             (older, newer) => older.into_iter().chain(newer).flatten().collect(),
@@ -192,7 +196,7 @@ fn valid_check_ids(field: &str, ids: Vec<String>) -> Result<Vec<CheckId>, Invali
 
     let mut checks = Vec::with_capacity(ids.len());
     for id in ids {
-        // No check can have an invalid id, so the error is that for an unknown check.
+        // A check with an invalid id cannot exist, so report Consul's error for an unknown check.
         let id = CheckId::parse(&id).map_err(|_invalid_id| {
             InvalidRequest(format!("Missing check '{}' registration", clip(&id)))
         })?;

@@ -49,8 +49,11 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// Removes the proxy from a service's request and returns it, if there is one. Its omitted
-    /// fields are filled in from the service.
+    /// Removes `Connect.SidecarService` from the registration of a service, so that the agent can
+    /// register the sidecar proxy as an instance of its own. Returns `None` if there is no sidecar.
+    ///
+    /// Fields that the sidecar omits get defaults from `service`. [`Self::at`] adds the port and
+    /// the default checks afterwards.
     ///
     /// # Errors
     /// Names the invalid field.
@@ -72,6 +75,7 @@ impl Sidecar {
             return Err(invalid("a service that is Connect Native needs no sidecar"));
         }
 
+        // When the service is deregistered, the agent finds its sidecar by this derived id.
         let service_id = non_empty_or(&service.id, &service.name);
         let id = sidecar_id(service_id);
         if !request.id.is_empty() && request.id != id {
@@ -82,6 +86,7 @@ impl Sidecar {
         request.id = id;
         fill_instance_defaults(&mut request, service);
 
+        // The request holds `Proxy` as plain JSON, so it is parsed, completed and written back.
         let mut proxy = request.read_proxy(Unknown::Refuse)?.unwrap_or_default();
         fill_proxy_defaults(&mut proxy, service, service_id);
         request.proxy = Some(serde_json::to_value(&proxy).map_err(invalid)?);

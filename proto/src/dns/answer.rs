@@ -109,11 +109,15 @@ pub enum LookupResult<'a> {
     },
 }
 
-/// Builds the response to a question about a name in the zone, or about an address.
+/// Builds the reply to a DNS question, after the caller has looked its name up in the registry.
+///
+/// `zone` has the domains that this server is authoritative for, such as `consul`. `name` is the
+/// meaning of the question's name, and `result` is what the registry has for it. Each variant of
+/// [`LookupResult`] belongs to certain kinds of name, except that `Nothing` can occur with any.
 ///
 /// The reply must still be [trimmed](Reply::trim) to the size that the transport allows. A name
-/// [outside the domain](Lookup::OutsideDomain) is refused; the caller asks its recursors first, if
-/// it has any.
+/// [outside those domains](Lookup::OutsideDomain) is refused, so a caller that has upstream
+/// resolvers (recursors) asks them first.
 #[must_use]
 pub fn answer(
     zone: &Zone,
@@ -122,36 +126,45 @@ pub fn answer(
     name: &ParsedName<'_>,
     result: LookupResult<'_>,
 ) -> Reply {
+    // The AA bit. A server is not the authority for a name that it refuses.
+    let authoritative = !matches!(name.lookup, Lookup::OutsideDomain);
     let mut builder = ReplyBuilder {
         zone,
         settings,
         query,
         owner: qualified(query.name),
         domain: name.domain,
-        reply: Reply::empty(ResponseCode::NoError, true),
+        reply: Reply::empty(ResponseCode::NoError, authoritative),
     };
     builder.reply.reports_truncation = settings.enable_truncate;
 
-    // The arms that return skip `finish`: their names are outside the zone, so they get no SOA
-    // record.
+    // `finish` adds the domain's SOA record to a reply without answers. Foreign names and reverse
+    // names (`….in-addr.arpa`) are not in that domain, so their arms return early.
     match (&name.lookup, result) {
-        // For these, the name alone determines the reply.
-        (Lookup::OutsideDomain, _) => return Reply::empty(ResponseCode::Refused, false),
+        // These names need nothing from the registry.
+        (Lookup::OutsideDomain, _) => return Reply::empty(ResponseCode::Refused, authoritative),
         (Lookup::ForeignDatacenter { .. } | Lookup::Unknown, _) => builder.no_such_name(),
+        // `<hex>.addr.<domain>` contains its own address.
         (Lookup::Address(address), _) => builder.add_address(*address),
 
+        // `<service>.virtual.<domain>`
         (_, LookupResult::Address(address)) => builder.add_address(address),
+        // The domain itself. It has an SOA record even if no server is known.
         (Lookup::Apex, LookupResult::Servers(servers)) => builder.add_apex(servers),
         (Lookup::Apex, _) => builder.add_apex(Vec::new()),
+        // `ns.<domain>`
         (_, LookupResult::Servers(servers)) => builder.add_name_servers(&servers),
         (_, LookupResult::Node(node)) => builder.add_node(node),
         (_, LookupResult::Instances { rows, order, ttl }) => {
             builder.add_instances(rows, order, ttl);
         }
+
+        // A reverse lookup, with and without a result.
         (_, LookupResult::Names { nodes, services }) => {
             return builder.finish_reverse(&nodes, &services);
         }
-        (Lookup::Reverse(_), _) => return Reply::empty(ResponseCode::NxDomain, true),
+        (Lookup::Reverse(_), _) => return Reply::empty(ResponseCode::NxDomain, authoritative),
+
         (_, LookupResult::Nothing) => builder.no_such_name(),
     }
     builder.finish()
@@ -330,39 +343,47 @@ impl ReplyBuilder<'_> {
         }
     }
 
-    /// Answers with SRV records, and adds the address of each target and the metadata of its node.
-    fn add_srv_records(&mut self, rows: &[InstanceRow<'_>], ttl: u32) {
+    /// Answers an SRV question with one record for each distinct host and port of `instances`.
+    ///
+    /// The additional section gets the address of each target host, which saves the client a second
+    /// query. If configured, it also gets the metadata of each node as TXT records.
+    fn add_srv_records(&mut self, instances: &[InstanceRow<'_>], ttl: u32) {
         let mut endpoints = Seen::default();
         let mut targets = Seen::default();
         let mut nodes_with_meta = Seen::default();
-        for row in rows {
+        for instance in instances {
             if self.reply.answers.len() == SRV_ANSWERS_MAX {
                 break;
             }
-            let (target, address) = self.srv_target(row);
+            let (target, address) = self.srv_target(instance);
+            // The registry accepts names that DNS cannot encode, such as labels over 63 bytes.
             if !is_encodable(&target) {
                 continue;
             }
-            if !endpoints.insert((target.clone(), row.port)) {
+            let is_new_endpoint = endpoints.insert((target.clone(), instance.port));
+            if !is_new_endpoint {
                 continue;
             }
 
             let srv = RecordData::Srv {
+                // As in Consul, all instances have the same priority; only the weights differ.
                 priority: 1,
-                weight: row.weight,
-                port: row.port,
+                weight: instance.weight,
+                port: instance.port,
                 target: target.clone(),
             };
             self.push_answer(ttl, srv);
 
-            // Instances on different ports may share a target.
+            // Instances on different ports may share a target. Its address is still repeated,
+            // because some clients want one for each SRV record. The copy is marked, so that it is
+            // dropped first if the reply is too long.
             let is_repeated = !targets.insert(target.clone());
             self.add_target_address(&target, address, ttl, is_repeated);
 
-            if self.settings.node_meta_txt && !row.node.meta.is_empty() {
-                let is_new_node = nodes_with_meta.insert(row.node.name);
+            if self.settings.node_meta_txt && !instance.node.meta.is_empty() {
+                let is_new_node = nodes_with_meta.insert(instance.node.name);
                 if is_new_node {
-                    self.add_node_meta(row.node, ttl);
+                    self.add_node_meta(instance.node, ttl);
                 }
             }
         }
@@ -421,10 +442,12 @@ impl ReplyBuilder<'_> {
         }
     }
 
-    /// Answers a question about the domain itself with its SOA record, or with NS records for a few
-    /// random servers.
+    /// Answers a question about the domain itself (the zone apex, such as `consul.`) with its SOA
+    /// and NS records. A few of `servers`, chosen at random, are named as its name servers.
     fn add_apex(&mut self, mut servers: Vec<NodeRow<'_>>) {
-        shuffle(&mut servers, self.query.random, |_| 1);
+        let equal_weight = |_: &NodeRow<'_>| 1;
+        shuffle(&mut servers, self.query.random, equal_weight);
+        // An NS record needs a valid host name, which not every node name is.
         servers.retain(|server| is_host_label(server.name));
         servers.truncate(NAME_SERVERS_MAX);
 
@@ -439,11 +462,13 @@ impl ReplyBuilder<'_> {
                 self.reply.answers.push(self.soa());
                 self.reply.answers.extend(ns_records);
             }
-            // Consul returns NXDOMAIN here although the name exists.
+            // The name exists, so an empty NOERROR would be usual. NXDOMAIN is what Consul returns.
             _ => return self.no_such_name(),
         }
 
-        // Glue records: the servers' names are inside the zone that they serve.
+        // The servers' names are inside the zone that they serve, so a resolver needs their
+        // addresses as glue records. These belong to no single answer, so they require none.
+        let answers_min = 0;
         for server in &servers {
             if let Ok(address) = parse_address(server.address) {
                 let record = Record {
@@ -451,7 +476,7 @@ impl ReplyBuilder<'_> {
                     ttl: self.settings.node_ttl,
                     data: RecordData::address(address),
                 };
-                self.push_extra(0, record);
+                self.push_extra(answers_min, record);
             }
         }
     }

@@ -315,12 +315,15 @@ impl Reply {
         }
     }
 
-    /// Removes repeated additional records, then answers from the end with their additional
-    /// records, until the encoded message fits.
+    /// Shortens a DNS reply until it fits into `size_max` bytes, the limit of its transport.
     ///
-    /// `measure` returns the encoded length in bytes. It is called once when everything fits,
-    /// otherwise about log2 of the number of answers times. A single answer that does not fit
-    /// with its additional records is sent without them.
+    /// Duplicates in the additional section (`extras`) are removed first. Then answers are removed
+    /// from the end, each with its additional records. If even the first answer does not fit with
+    /// its additional records, it is sent without them. Removing an answer sets the TC bit, if the
+    /// settings enable that.
+    ///
+    /// `measure` encodes a candidate reply and returns its length in bytes. It is called once when
+    /// everything fits, otherwise about log2 of the number of answers times.
     pub fn trim(&mut self, size_max: usize, mut measure: impl FnMut(View<'_>) -> usize) {
         if measure(self.view()) <= size_max {
             return;
@@ -332,17 +335,17 @@ impl Reply {
             return;
         }
 
-        // Invariant of this binary search: `too_many` answers do not fit, and `fitting` answers do
-        // unless `fitting` is 0.
+        // Binary search for the largest number of answers that fits. `too_many` answers are known
+        // not to fit. `fitting` answers are known to fit, except for the initial 0.
         let mut fitting = 0;
         let mut too_many = self.answers.len();
         while too_many - fitting > 1 {
             let answers = fitting + (too_many - fitting) / 2;
-            if measure(View {
+            let candidate = View {
                 answers,
                 ..self.view()
-            }) <= size_max
-            {
+            };
+            if measure(candidate) <= size_max {
                 fitting = answers;
             } else {
                 too_many = answers;
@@ -364,7 +367,8 @@ impl Reply {
         self.keep(fitting);
     }
 
-    /// Removes all but the first answers.
+    /// Keeps the first `answers` answers with their additional records. If that removes an answer,
+    /// sets the TC bit where the settings enable it.
     pub(super) fn keep(&mut self, answers: usize) {
         if answers < self.answers.len() {
             self.answers.truncate(answers);

@@ -217,14 +217,18 @@ fn before<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
     }
 }
 
-/// Splits labels at the kind of object. The search begins at the right, because an object may be
-/// named like a kind.
+/// Splits the labels of a DNS name, without its domain, at the keyword that says which kind of
+/// object is looked up. `v1.web.service.dc1` has the object `v1.web`, the kind `service` and the
+/// scope `dc1`. Returns `None` if the name has no kind.
+///
+/// The search begins at the right, because the object's own name may be a keyword, as in
+/// `node.service`.
 fn split_at_kind<'l, 'n>(labels: &'l [&'n str]) -> Option<Labels<'l, 'n>> {
     for (index, &label) in labels.iter().enumerate().rev() {
         let preceding = &labels[..index];
         let scope = &labels[index + 1..];
 
-        // A port may be named like a kind.
+        // In `web.service.<label>.port`, the label is the name of a port, even if it is a keyword.
         if scope.first() == Some(&"port") && preceding.ends_with(&["service"]) {
             continue;
         }
@@ -239,7 +243,9 @@ fn split_at_kind<'l, 'n>(labels: &'l [&'n str]) -> Option<Labels<'l, 'n>> {
             });
         }
 
-        // In `_web._tcp.dc1` the kind "service" is implied. `_all` stands for all datacenters.
+        // The RFC 2782 form `_web._tcp.dc1` may omit the kind `service`, so the protocol label ends
+        // the object. `_all` is not a protocol but the scope "all datacenters", unless it is the
+        // second label, where it cannot follow a complete object and kind.
         let is_protocol = index > 0 && label.starts_with('_') && (label != "_all" || index == 1);
         if is_protocol {
             return Some(Labels {
@@ -274,17 +280,20 @@ fn parse_datacenter<'n>(labels: &[&'n str]) -> Option<Option<&'n str>> {
     Some(datacenter)
 }
 
-/// Parses the labels before the kind; `None` if they cannot name an object of that kind.
+/// Determines what a DNS name asks for. For `v1.web.service.consul`, `labels` is `["v1", "web"]`
+/// and `kind` is `service`, which asks for the instances of `web` with the tag `v1`.
+///
+/// Returns `None` if the labels cannot name an object of that kind.
 fn parse_object(labels: &[&str], kind: &str) -> Option<Lookup> {
     let (last, front) = labels.split_last()?;
     let service = (*last).to_owned();
 
     Some(match kind {
-        "service" => match underscored(labels) {
+        "service" => match parse_rfc2782(labels) {
             Some((service, protocol)) => Lookup::Service {
                 service: service.to_owned(),
-                // RFC 2782 puts the transport protocol here; like Consul, only `_tcp` is treated as
-                // one.
+                // The form `_web._tcp` of RFC 2782. As in Consul, `_tcp` selects all instances, and
+                // any other protocol is read as a tag.
                 tag: (protocol != "tcp").then(|| protocol.to_owned()),
             },
             // A tag may contain dots, as in `v1.2.web`.
@@ -296,13 +305,16 @@ fn parse_object(labels: &[&str], kind: &str) -> Option<Lookup> {
         "node" => Lookup::Node {
             name: labels.join("."),
         },
+        // A prepared query. Its name may contain dots, like that of a node.
         "query" => Lookup::Query {
-            query: match underscored(labels) {
+            query: match parse_rfc2782(labels) {
                 Some((query, _protocol)) => query.to_owned(),
                 None => labels.join("."),
             },
         },
+        // One label with an IP address in hexadecimal, as in the targets of SRV records.
         "addr" if front.is_empty() => Lookup::Address(name::from_hex(last)?),
+        // These kinds have no tag, so labels before the service name are ignored.
         "connect" => Lookup::Connect { service },
         "ingress" => Lookup::Ingress { service },
         "virtual" => Lookup::Virtual { service },
@@ -311,7 +323,7 @@ fn parse_object(labels: &[&str], kind: &str) -> Option<Lookup> {
 }
 
 /// Parses `_<name>._<protocol>` (RFC 2782).
-fn underscored<'n>(parts: &[&'n str]) -> Option<(&'n str, &'n str)> {
+fn parse_rfc2782<'n>(parts: &[&'n str]) -> Option<(&'n str, &'n str)> {
     let [name, protocol] = parts else { return None };
     let name = name.strip_prefix('_')?;
     let protocol = protocol.strip_prefix('_')?;

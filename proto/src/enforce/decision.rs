@@ -57,11 +57,15 @@ pub fn decisions<'a>(
     callers
 }
 
-/// Converts permissions to conditions with their actions; the first match applies.
+/// Compiles the `Permissions` of an L7 intention to the ordered rules by which a service allows or
+/// denies each HTTP request of one caller. The first rule whose condition matches decides.
+///
+/// This fails closed: a permission that cannot be enforced never allows a request.
 fn by_request(permissions: &[Permission]) -> Vec<(Action, Condition)> {
     let mut rules = Vec::new();
 
-    // A hidden dot segment could lead past any condition on the path, so it is denied first.
+    // Some servers read `/public/..;/admin` or `/public%2F..%2Fadmin` as `/admin`. Such a hidden
+    // dot segment could bypass any condition on the path, so the first rule denies it.
     let has_path_condition = permissions
         .iter()
         .any(|permission| permission.http.as_ref().and_then(path_of).is_some());
@@ -70,7 +74,7 @@ fn by_request(permissions: &[Permission]) -> Vec<(Action, Condition)> {
     }
 
     for permission in permissions {
-        // Tokens are not verified, so a permission that requires one denies.
+        // Callboard does not verify JWTs, so a permission that requires one becomes a denial.
         let needs_token = permission.jwt.as_ref().is_some_and(requires_jwt);
         let action = if needs_token {
             Action::Deny
@@ -84,7 +88,9 @@ fn by_request(permissions: &[Permission]) -> Vec<(Action, Condition)> {
             .and_then(|http| condition(http, action))
         {
             Some(condition) => rules.push((action, condition)),
-            // A permission that cannot be evaluated denies all requests, or allows none.
+            // There is no usable condition, for example because a regular expression is not
+            // supported. A denial then applies to every request (an empty `All` is always true),
+            // and a permission that allows is dropped.
             None if action == Action::Deny => rules.push((action, Condition::All(Vec::new()))),
             None => {}
         }

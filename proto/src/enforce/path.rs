@@ -3,9 +3,12 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+/// Normalizes a request path as Envoy does (RFC 3986 section 6.2.2), so that another spelling such
+/// as `/x/../%61dmin` cannot bypass a route or an intention for `/admin`.
+///
 /// Decodes unreserved characters, escapes those that a path must not contain, turns backslashes
 /// into slashes and removes dot segments. With `merge_slashes`, adjacent slashes become one
-/// afterwards.
+/// afterwards. A path that does not begin with a slash, such as `*`, is returned unchanged.
 #[must_use]
 pub fn normal_path(path: &str, merge_slashes: bool) -> Cow<'_, str> {
     // Most paths are normal already, and need no allocation.
@@ -29,8 +32,9 @@ pub fn normal_path(path: &str, merge_slashes: bool) -> Cow<'_, str> {
         }
     }
 
-    // An empty last segment is a trailing slash, which merging must keep. A dot segment at the end
-    // leaves one, too: `/a/b/..` becomes `/a/`.
+    // Merging removes empty segments, but an empty last segment is a trailing slash and must stay.
+    // So the last segment is set aside. A final `.` or `..` also leaves a trailing slash: `/a/b/..`
+    // becomes `/a/`.
     let last = if ends_with_dots {
         String::new()
     } else {

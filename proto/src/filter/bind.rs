@@ -52,7 +52,7 @@ impl Binder {
     fn comparison(&mut self, comparison: &Comparison) -> Result<Predicate, Error> {
         let (path, kind) = resolve(&comparison.selector, self.schema)
             .ok_or_else(|| unknown(&comparison.selector, self.schema))?;
-        let check = self.check(comparison, kind)?;
+        let check = self.compile_check(comparison, kind)?;
         Ok(Predicate::Compare {
             path,
             check,
@@ -60,13 +60,16 @@ impl Binder {
         })
     }
 
-    /// Compiles the operator and the value of a comparison for a field of this kind. [`allowed`]
-    /// lists the same combinations for the error message.
-    fn check(&mut self, comparison: &Comparison, kind: Kind) -> Result<Check, Error> {
+    /// Type-checks one comparison of a `?filter=` expression, such as `Port == 80`, and compiles it
+    /// to the test that is run on the field's value. `kind` is the type of the field; a `Leaf` is
+    /// one without nested fields. The caller applies the negation of `!=` or `not in`.
+    ///
+    /// [`allowed`] lists the same combinations for the error message, so change both together.
+    fn compile_check(&mut self, comparison: &Comparison, kind: Kind) -> Result<Check, Error> {
         use Operator::{Empty, Equal, In, Matches};
 
         Ok(match (&comparison.operator, kind) {
-            // A literal is text until the kind of the field is known.
+            // The parser keeps every literal as text, so it is converted to the field's type here.
             (Equal(value), Kind::Leaf(Leaf::Text)) => Check::Text(value.0.clone()),
             (Equal(value), Kind::Leaf(Leaf::Number)) => match value.0.parse() {
                 Ok(number) => Check::Number(number),
@@ -77,6 +80,7 @@ impl Binder {
                 None => return Err(wrong_value(comparison, value, "true or false")),
             },
 
+            // `in` and `contains` look for a substring, an element of a list, or a key of a map.
             (In(value), Kind::Leaf(Leaf::Text | Leaf::List) | Kind::Map | Kind::ObjectMap(_)) => {
                 Check::Contains(value.0.clone())
             }

@@ -72,8 +72,10 @@ pub enum Error {
 }
 
 impl fmt::Display for Error {
-    /// Writes the prefix that Consul's clients look for, and the reason. A client's own text is
-    /// shortened, because a filter may be several kilobytes long.
+    /// Writes the message for a client whose `?filter=` expression is invalid. It begins with
+    /// Consul's prefix, because clients recognize the error by it.
+    ///
+    /// Quoted parts of the expression are truncated, because it may be several kilobytes long.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}: ")?;
 
@@ -87,7 +89,7 @@ impl fmt::Display for Error {
             Self::Syntax { at, expected } => write!(f, "{at}: no match found, expected {expected}"),
 
             Self::UnknownSelector { selector, nearest } => {
-                write!(f, "Selector {:?} is not valid", echo(selector))?;
+                write!(f, "Selector {:?} is not valid", truncated(selector))?;
                 match nearest {
                     Some(nearest) => write!(f, ", the nearest known one is {nearest:?}"),
                     None => Ok(()),
@@ -100,7 +102,7 @@ impl fmt::Display for Error {
             } => write!(
                 f,
                 "Invalid match operator {operator:?} for selector {:?}, which takes {allowed}",
-                echo(selector)
+                truncated(selector)
             ),
             Self::WrongValue {
                 selector,
@@ -109,13 +111,13 @@ impl fmt::Display for Error {
             } => write!(
                 f,
                 "Failed to coerce value {:?} for selector {:?}: it is not {kind}",
-                echo(value),
-                echo(selector)
+                truncated(value),
+                truncated(selector)
             ),
             Self::BadPattern { pattern, reason } => write!(
                 f,
                 "Failed to compile regular expression {:?}: {reason}",
-                echo(pattern)
+                truncated(pattern)
             ),
         }
     }
@@ -124,7 +126,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// Truncates a client's text for a message.
-fn echo(text: &str) -> &str {
+fn truncated(text: &str) -> &str {
     match text.char_indices().nth(ECHO_CHARS_MAX) {
         Some((end, _)) => &text[..end],
         None => text,

@@ -158,7 +158,9 @@ impl<'t> Lexer<'t> {
         Ok(name)
     }
 
-    /// Reads a decimal number with an optional minus and fraction, and returns it as written.
+    /// Consumes an unquoted number in a `?filter=` expression, such as `80` or `-1.5`.
+    ///
+    /// Returns it as text, because the type of the compared field decides later how it is read.
     fn number(&mut self) -> Result<&'t str, Error> {
         let begin = self.offset;
         if self.peek() == Some(b'-') {
@@ -183,7 +185,8 @@ impl<'t> Lexer<'t> {
             }
         }
 
-        // Values such as `10.0.0.1` or `10s` only begin like a number.
+        // Values such as `10.0.0.1` or `10s` only begin like a number. Tell the user to quote them,
+        // instead of splitting them into several tokens.
         let continues = self
             .peek()
             .is_some_and(|byte| continues_word(byte) || matches!(byte, b'.' | b'-' | b':'));
@@ -239,7 +242,8 @@ impl<'t> Lexer<'t> {
             }
         }
 
-        // The cause has an offset in the unescaped bytes, which is not a position in the text.
+        // Escapes can produce invalid UTF-8. The `Utf8Error` is dropped, because its offset refers
+        // to the unescaped bytes and not to the user's text.
         String::from_utf8(bytes)
             .map_err(|_not_utf8| self.expected(begin, "a string of valid UTF-8"))
     }

@@ -47,8 +47,8 @@ impl<'t> Parser<'t> {
         Ok(std::mem::replace(&mut self.ahead, next).kind)
     }
 
-    /// Consumes the keyword if it comes next.
-    fn keyword(&mut self, word: &str) -> Result<bool, Error> {
+    /// Consumes the keyword if it comes next, and returns whether it did.
+    fn eat_keyword(&mut self, word: &str) -> Result<bool, Error> {
         let found = matches!(&self.ahead.kind, TokenKind::Path { text, .. } if *text == word);
         if found {
             self.advance()?;
@@ -60,7 +60,7 @@ impl<'t> Parser<'t> {
     fn any(&mut self, depth: usize) -> Result<Expression, Error> {
         let first = self.all(depth)?;
         let mut terms = vec![first];
-        while self.keyword("or")? {
+        while self.eat_keyword("or")? {
             terms.push(self.all(depth)?);
         }
         Ok(join_terms(terms, Expression::Any))
@@ -70,7 +70,7 @@ impl<'t> Parser<'t> {
     fn all(&mut self, depth: usize) -> Result<Expression, Error> {
         let first = self.unary(depth)?;
         let mut terms = vec![first];
-        while self.keyword("and")? {
+        while self.eat_keyword("and")? {
             terms.push(self.unary(depth)?);
         }
         Ok(join_terms(terms, Expression::All))
@@ -82,7 +82,7 @@ impl<'t> Parser<'t> {
             return Err(self.lexer.too_deep(self.ahead.at));
         }
 
-        if self.keyword("not")? {
+        if self.eat_keyword("not")? {
             return Ok(Expression::Not(Box::new(self.unary(depth + 1)?)));
         }
         if self.ahead.kind == TokenKind::Open {
@@ -120,7 +120,8 @@ impl<'t> Parser<'t> {
         })
     }
 
-    /// Reads an operator. Also returns whether it is negated, as `!=` and `not in` are.
+    /// Consumes the operator of a comparison in a `?filter=` expression, which has up to three
+    /// tokens. Returns its positive form and whether it is negated: `!=` is `(Equal, true)`.
     fn operator(&mut self) -> Result<(OperatorKind, bool), Error> {
         const EXPECTED: &str =
             "\"!=\", \"==\", \"contains\", \"in\", \"is\", \"matches\" or \"not\"";
@@ -130,10 +131,11 @@ impl<'t> Parser<'t> {
             return Ok((OperatorKind::Equal, negated));
         }
 
-        // In `is not empty` the negation is the second word; in all other operators the first.
-        if self.keyword("is")? {
-            let negated = self.keyword("not")?;
-            return if self.keyword("empty")? {
+        // `not` is the second word of `is not empty`, but the first word of `not in`,
+        // `not contains` and `not matches`.
+        if self.eat_keyword("is")? {
+            let negated = self.eat_keyword("not")?;
+            return if self.eat_keyword("empty")? {
                 Ok((OperatorKind::Empty, negated))
             } else if negated {
                 Err(self.expected("\"empty\""))
@@ -142,12 +144,12 @@ impl<'t> Parser<'t> {
             };
         }
 
-        let negated = self.keyword("not")?;
-        if self.keyword("in")? {
+        let negated = self.eat_keyword("not")?;
+        if self.eat_keyword("in")? {
             Ok((OperatorKind::In, negated))
-        } else if self.keyword("contains")? {
+        } else if self.eat_keyword("contains")? {
             Ok((OperatorKind::Contains, negated))
-        } else if self.keyword("matches")? {
+        } else if self.eat_keyword("matches")? {
             Ok((OperatorKind::Matches, negated))
         } else if negated {
             Err(self.expected("\"contains\", \"in\" or \"matches\""))

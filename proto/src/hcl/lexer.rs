@@ -121,15 +121,19 @@ impl<'t> Lexer<'t> {
         }
     }
 
-    /// Reads a quoted string with the escapes of Go. `${…}` is copied unchanged, including quotes.
+    /// Consumes a double-quoted HCL string, starting at its opening quote, and returns its content
+    /// with Go's escape sequences decoded.
+    ///
+    /// An interpolation `${…}` is not evaluated but copied unchanged. Inside it, quotes, line
+    /// breaks and backslashes have no special meaning.
     fn quoted(&mut self) -> Result<String, Error> {
         let begin = self.offset;
         let bytes = self.text.as_bytes();
         self.offset += 1;
 
-        // Bytes, not characters: one character may be written as several escapes.
+        // Collects bytes, because one character may be written as several escapes: `\xc3\xa9`.
         let mut out = Vec::new();
-        // The number of open braces since `${`.
+        // The nesting depth of braces inside an interpolation; 0 outside of one.
         let mut braces = 0_usize;
         loop {
             let at = self.offset;
@@ -138,29 +142,35 @@ impl<'t> Lexer<'t> {
                 .ok_or_else(|| self.expected(begin, "a closing '\"'"))?;
             self.offset += 1;
 
+            let follows_dollar = at > begin + 1 && bytes[at - 1] == b'$';
             match byte {
                 b'"' if braces == 0 => break,
                 b'\n' if braces == 0 => {
                     return Err(self.expected(at, "a closing '\"' in this line"));
                 }
                 b'\\' if braces == 0 => {
+                    // `unescape` appends the decoded bytes, and returns the offset after them.
                     self.offset = unescape(self.text, self.offset, &mut out)
                         .map_err(|expected| self.expected(at, expected))?;
                     continue;
                 }
-                b'{' if braces > 0 || (at > begin + 1 && bytes[at - 1] == b'$') => braces += 1,
+                b'{' if braces > 0 || follows_dollar => braces += 1,
                 b'}' => braces = braces.saturating_sub(1),
                 _ => {}
             }
             out.push(byte);
         }
 
-        // The cause has an offset in the unescaped bytes, which is not a position in the text.
+        // Escapes can produce invalid UTF-8. The `Utf8Error` is dropped, because its offset refers
+        // to the unescaped bytes and not to the user's text.
         String::from_utf8(out).map_err(|_not_utf8| self.expected(begin, "a string of valid UTF-8"))
     }
 
-    /// Reads `<<NAME`, lines, and `NAME` on a line of its own. With `<<-NAME`, the indentation of
-    /// the last line is removed from every line, if all of them have it.
+    /// Consumes an HCL heredoc, and returns the lines between the opening `<<NAME` and the closing
+    /// line, which contains only `NAME`.
+    ///
+    /// With `<<-NAME`, the indentation of the closing line is removed from the returned lines, if
+    /// all of them have it.
     fn heredoc(&mut self) -> Result<String, Error> {
         let begin = self.offset;
         let Some(rest) = self.rest().strip_prefix("<<") else {
@@ -184,11 +194,12 @@ impl<'t> Lexer<'t> {
         }
 
         let mut lines = Vec::new();
+        // `body` extends to the end of the text, so this is the offset of its first line.
         let mut line_offset = self.text.len() - body.len();
         for line in body.split_inclusive('\n') {
             let trimmed = line.trim_end();
             if trimmed.trim_start_matches([' ', '\t']) == name {
-                // The rest of the last line is parsed again, because it may end a list item.
+                // This is the closing line. The lexer continues directly after the name.
                 self.offset = line_offset + trimmed.len();
                 let indent = &trimmed[..trimmed.len() - name.len()];
                 return Ok(join_without_indent(

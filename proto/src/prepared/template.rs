@@ -121,12 +121,13 @@ fn fill_value(value: &mut Value, names: &Names<'_>) -> Result<(), InvalidQuery> 
     Ok(())
 }
 
-/// Replaces each `${variable}` in a text by its value.
+/// Renders one text of a prepared query template, such as the service name `${name.suffix}`, by
+/// replacing each `${variable}`. `names` has the values, which come from the requested query name.
 fn fill_text(text: &str, names: &Names<'_>) -> Result<String, InvalidQuery> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
-        // `$${` is a literal `${`.
+        // `$${` is the escape for a literal `${`.
         if let Some(before) = before.strip_suffix('$') {
             filled.push_str(before);
             filled.push_str("${");
@@ -151,7 +152,8 @@ fn fill_text(text: &str, names: &Names<'_>) -> Result<String, InvalidQuery> {
         filled.push_str(before);
         filled.push_str(value);
         rest = after_variable;
-        // Many variables could multiply a long name, so the length is checked after each.
+        // A text with many variables could expand a long name to a huge string. So the limit is
+        // checked after each variable, before more memory is used.
         if filled.len() > TEXT_MAX {
             return Err(bad_template(format_args!(
                 "a text becomes longer than {TEXT_MAX} bytes"
