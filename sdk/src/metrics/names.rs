@@ -35,8 +35,17 @@ pub const ENDPOINTS: &str = "callboard_client_endpoints";
 /// Gauge by `service` and `policy`: seconds since the registry last confirmed the snapshot.
 pub const SNAPSHOT_AGE: &str = "callboard_client_snapshot_age_seconds";
 
-/// Describes the metrics to the recorder. A [`super::Reporter`] does it when it is built.
+/// Registers the help texts and units of the SDK's metrics with the installed `metrics` recorder,
+/// for exporters such as Prometheus. [`super::Reporter::new`] calls this.
+///
+/// A call is one request of the application. It can have several attempts (the first, retries and
+/// hedges), and each attempt goes to one endpoint.
 pub fn describe() {
+    // These count attempts, also where a text says "calls". `PICKS` is the total. The other four
+    // overlap, so they must not be added up:
+    // - a timeout counts in both `OUTCOMES_FAILED` and `UNANSWERED`;
+    // - a cancellation counts in `ABANDONED`, and usually in `UNANSWERED` if no response had begun;
+    // - a response with status 500 counts in `OUTCOMES_FAILED`, but not in `TRIES_FAILED`.
     describe_counter!(PICKS, "endpoints picked, one per attempt");
     describe_counter!(ABANDONED, "calls dropped without an outcome");
     describe_counter!(OUTCOMES_FAILED, "failures recorded for endpoints");
@@ -46,6 +55,8 @@ pub fn describe() {
     );
     describe_counter!(TRIES_FAILED, "attempts without a response");
 
+    // A call counts once in `CALLS`, however many attempts it has. `CALLS_FAILED` and `RESPONSES`
+    // are disjoint, because even a 5xx is a response. `HEDGES_WON` is a subset of `HEDGES`.
     describe_counter!(CALLS, "calls started");
     describe_counter!(CALLS_FAILED, "calls without a response");
     describe_counter!(
@@ -63,7 +74,9 @@ pub fn describe() {
     );
 
     describe_gauge!(IN_FLIGHT, "calls in flight");
+    // The states `healthy` and `unhealthy` are disjoint. `aside` (ejected) is a part of `healthy`.
     describe_gauge!(ENDPOINTS, "endpoints of a service by state");
+    // The snapshot is the client's copy of the instances of a service.
     describe_gauge!(
         SNAPSHOT_AGE,
         Unit::Seconds,

@@ -115,7 +115,7 @@ impl Reporter {
         service.state = Arc::downgrade(snapshot.ejections());
         let ejections = counter!(EJECTIONS, "service" => Arc::clone(name));
         let ejections_total = snapshot.ejections().ejections();
-        add(&ejections, &mut service.ejections, ejections_total);
+        report_delta(&ejections, &mut service.ejections, ejections_total);
 
         service.report_endpoints(snapshot)
     }
@@ -172,9 +172,13 @@ fn add_call_counts(source: &ServiceCallStats, before: &CallCounts, now: &CallCou
 }
 
 impl Service {
-    /// Adds the growth of each endpoint's statistics to the counters of the service. Returns the
-    /// number of calls in flight.
+    /// Exports the statistics of a service's endpoints as metrics of the whole service, and returns
+    /// the number of its calls in flight. `snapshot` has the endpoints that the registry lists now.
+    ///
+    /// The statistics are cumulative. So each metric is increased by the delta since the last
+    /// report, and the new baseline is stored in `self.endpoints`.
     fn report_endpoints(&mut self, snapshot: &Snapshot) -> f64 {
+        // A new endpoint starts with a baseline of zero.
         let mut listed = HashSet::with_capacity(snapshot.members().len());
         for member in snapshot.members() {
             let key = member.stats().key();
@@ -192,17 +196,18 @@ impl Service {
 
         let mut total_in_flight = 0;
         self.endpoints.retain(|key, reported| {
-            // Read first, so that a call which ends now is reported next time.
+            // Read `in_flight` before the counters. If a call ends in between, the endpoint is then
+            // still kept, and the next report includes the outcome of that call.
             let stats = &reported.stats;
             let in_flight = stats.in_flight();
             total_in_flight += in_flight;
 
-            add(&picks, &mut reported.picks, stats.calls());
-            add(&abandoned, &mut reported.abandoned, stats.abandoned());
-            add(&failures, &mut reported.failures, stats.failures());
-            add(&unanswered, &mut reported.unanswered, stats.unanswered());
+            report_delta(&picks, &mut reported.picks, stats.calls());
+            report_delta(&abandoned, &mut reported.abandoned, stats.abandoned());
+            report_delta(&failures, &mut reported.failures, stats.failures());
+            report_delta(&unanswered, &mut reported.unanswered, stats.unanswered());
 
-            // An endpoint that has left is kept until its last call has ended.
+            // An endpoint that the registry has removed is kept until its last call has ended.
             in_flight > 0 || listed.contains(key)
         });
         total_in_flight as f64
@@ -221,10 +226,11 @@ impl Reported {
     }
 }
 
-/// Adds the growth of a total to a counter, and remembers the total for the next report.
-fn add(counter: &Counter, before: &mut u64, now: u64) {
-    counter.increment(now.saturating_sub(*before));
-    *before = now;
+/// Increases `counter` by the growth of a cumulative `total` since `baseline`, and makes `total`
+/// the new baseline.
+fn report_delta(counter: &Counter, baseline: &mut u64, total: u64) {
+    counter.increment(total.saturating_sub(*baseline));
+    *baseline = total;
 }
 
 impl Client {

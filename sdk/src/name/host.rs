@@ -115,19 +115,24 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
     parse_subdomain(subdomain).ok_or_else(|| HostError::malformed(host, domain))
 }
 
-/// Parses the part of a host in front of the domain; none if it names neither a service nor a
-/// prepared query.
+/// Finds the service that the host of a request names. `subdomain` is the host without the domain
+/// (`.consul`), in one of these forms of the registry's DNS names:
+///
+/// - `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER]`, also with `_NAME._TAG` for `TAG.NAME`
+/// - `NAME.query[.DATACENTER]`, for a prepared query
+///
+/// Returns `None` for any other form, and for an invalid name.
 fn parse_subdomain(subdomain: &str) -> Option<Host> {
     let mut labels: Vec<&str> = subdomain.split('.').collect();
     if labels.iter().any(|label| label.is_empty()) {
         return None;
     }
 
-    // `PORT_NAME.port` is taken out first, so that the rest has the same forms with and without it.
-    let before_port = labels
+    // Remove the two labels `PORT_NAME.port` first, so that the patterns below need not cover them.
+    let service_position = labels
         .windows(3)
         .position(|labels| matches!(labels, ["service", _, "port"]));
-    let port = match before_port {
+    let port_name = match service_position {
         Some(position) => labels.drain(position + 1..position + 3).next(),
         None => None,
     };
@@ -150,10 +155,11 @@ fn parse_subdomain(subdomain: &str) -> Option<Host> {
         _ => return None,
     };
 
-    // A named port is watched like a service of its own, so it becomes part of the name.
-    let at_port = port.map(|port| crate::watch::at_port(name, port));
+    // An instance may have several named ports. The SDK treats each as a service of its own, so the
+    // port becomes a part of the service name: `api.service.grpc.port.consul`.
+    let name_with_port = port_name.map(|port| crate::watch::at_port(name, port));
     Some(Host {
-        service: ServiceName::parse(at_port.as_deref().unwrap_or(name)).ok()?,
+        service: ServiceName::parse(name_with_port.as_deref().unwrap_or(name)).ok()?,
         tag: tag.map(str::to_owned),
         datacenter,
     })

@@ -32,8 +32,11 @@ const SPLIT_LEVELS_MAX: u32 = 4;
 /// Envoy's defaults for the minimum and maximum number of points on a ring.
 const RING_SIZE_DEFAULTS: (u32, u32) = (1024, 8 << 20);
 
-/// Compiles the rules of a service; none when no entry affects its clients. `datacenter` is the
-/// client's own, empty when it is not known.
+/// Compiles the config entries of `service` (router, splitter and resolver) to the rules by which a
+/// client routes each call to a target: a subset of a service in a datacenter.
+///
+/// Returns `None` if the service has no entry that affects its clients. `datacenter` is the
+/// client's own, or empty if that is not known.
 ///
 /// ```
 /// use callboard::route::{CallView, Entries, compile};
@@ -66,7 +69,7 @@ pub fn compile(
         return Ok(None);
     }
 
-    // The targets are collected while the routes are followed.
+    // Compiling the routes also fills `compiler.targets` with the targets that they can reach.
     let mut compiler = Compiler {
         entries,
         datacenter,
@@ -78,20 +81,24 @@ pub fn compile(
     let hashes = hash_sources(entries.resolver(service))?;
     let targets = compiler.targets;
 
-    // These settings come from the resolver of each target, which may be another service. A spill
-    // depends on the failover targets, so all targets must be known first.
+    // These lists have one element for each target, from the resolver of the target's own service.
+    // A `Spill` says when calls move to the failover targets, and how fast they return. Its default
+    // depends on where those targets are, so all targets must be known first.
     let mut ring_sizes = Vec::new();
     let mut spills = Vec::new();
-    let mut strict = Vec::new();
+    let mut strict_subsets = Vec::new();
     for target in &targets {
-        let resolver = entries.resolver(spill::split(&target.service).0);
+        // The name of a remote target includes its datacenter: `web.service.dc2.consul`.
+        let (target_service, _datacenter) = spill::split(&target.service);
+        let resolver = entries.resolver(target_service);
         let mut failover = target.failover.iter().map(|position| &targets[*position]);
         let leaves_datacenter = failover.any(|other| other.datacenter() != target.datacenter());
         let spill = resolver.map(|resolver| Spill::of(resolver, leaves_datacenter));
 
         ring_sizes.push(ring_size(resolver));
         spills.push(spill.unwrap_or_default());
-        strict.push(resolver.is_some_and(spill::has_strict_subsets));
+        // A strict subset keeps its share of a split even while it has no usable endpoint.
+        strict_subsets.push(resolver.is_some_and(spill::has_strict_subsets));
     }
 
     Ok(Some(Rules {
@@ -100,7 +107,7 @@ pub fn compile(
         targets,
         ring_sizes,
         spills,
-        strict,
+        strict_subsets,
         hashes,
         skipped: compiler.skipped,
     }))
@@ -146,7 +153,7 @@ fn size_or(configured: u64, default: u32) -> u32 {
     }
 }
 
-/// Parses the `Policy` of a resolver; none leaves the choice to the application.
+/// Parses the `Policy` of a resolver. `None` leaves the choice to the application.
 fn algorithm(policy: &str) -> Result<Option<Algorithm>, RuleError> {
     match policy {
         "" => Ok(None),
@@ -249,8 +256,12 @@ impl Compiler<'_> {
         })
     }
 
-    /// Flattens the splits of a service into `branches`. `parent` has the weight and the header
-    /// changes of the `depth` splitters that led here.
+    /// Flattens the splitter of `service` and the splitters nested in it, so that a call needs only
+    /// one weighted choice. Appends one branch (a weight, a target and header changes) to
+    /// `branches` for each final destination.
+    ///
+    /// `depth` is the number of splitters that led here. `parent` has the product of their weights,
+    /// and their header changes.
     fn add_branches(
         &mut self,
         service: &str,
@@ -271,13 +282,14 @@ impl Compiler<'_> {
             .filter(|(weight, _)| *weight > 0)
             .collect();
 
+        // Nothing is split, so all calls that get here go to one target.
         if shares.is_empty() {
             let mut branch = parent.clone();
             branch.target = self.target(service, subset)?;
             branches.push(branch);
             return Ok(());
         }
-        // A cycle of splitters ends here too.
+        // The depth limit keeps the product of the weights within a `u64`, and also stops a cycle.
         if depth >= SPLIT_LEVELS_MAX {
             return Err(RuleError::cycle("splits", service));
         }
@@ -298,8 +310,9 @@ impl Compiler<'_> {
             if is_nested {
                 self.add_branches(to_service, "", &branch, depth + 1, branches)?;
             } else {
-                // Each unused level counts as a whole split, so that the weights of all depths
-                // have one unit.
+                // Each level multiplies the weight by up to `WHOLE_SPLIT` (100 %). Scale it as if
+                // every remaining level were a split of 100 %, so that the weights of shallow and
+                // deep branches can be compared.
                 let unused_levels = SPLIT_LEVELS_MAX - 1 - depth;
                 branch.weight = branch.weight.saturating_mul(WHOLE_SPLIT.pow(unused_levels));
                 branch.target = self.target(to_service, &split.service_subset)?;

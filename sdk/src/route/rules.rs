@@ -107,7 +107,7 @@ pub struct Rules {
     // By target: when calls go to its failover.
     pub(crate) spills: Vec<Spill>,
     // By target: whether it keeps its share of a split without a usable endpoint.
-    pub(super) strict: Vec<bool>,
+    pub(super) strict_subsets: Vec<bool>,
     // The hash sources of the service itself, which keep a client on its side of a split.
     pub(super) hashes: Hashes,
     pub(super) skipped: Vec<String>,
@@ -171,19 +171,23 @@ impl Rules {
 
     /// Returns whether `other` may take the share of a split that `target` cannot serve.
     pub(crate) fn may_stand_in(&self, other: usize, target: usize) -> bool {
-        !self.strict[target]
+        !self.strict_subsets[target]
             && other != target
             && self.targets[other].service == self.targets[target].service
     }
 
-    /// As [`Self::choose`]. `is_served` returns whether the target at a position has a usable
-    /// endpoint. The share of a subset without one goes to the other subsets of its service.
+    /// Routes one call: finds its route, chooses a branch of the route's traffic split, and
+    /// computes the hash by which the load balancer then chooses an endpoint of that target.
+    ///
+    /// `application_hash` is the application's own affinity key, which overrides the configured
+    /// hash policies. `turn` grows by one from call to call. `has_usable_endpoint` takes a position
+    /// in [`Self::targets`].
     pub(crate) fn choose_among(
         &self,
         call: &CallView<'_>,
-        hash: Option<u64>,
+        application_hash: Option<u64>,
         turn: u64,
-        is_served: impl Fn(usize) -> bool,
+        has_usable_endpoint: impl Fn(usize) -> bool,
     ) -> Chosen<'_> {
         // The first route that matches applies. The last one matches every call.
         let mut routes = self.routes.iter();
@@ -191,9 +195,11 @@ impl Rules {
         let route = matching.unwrap_or(self.routes.len() - 1);
         let (_, action) = &self.routes[route];
 
-        // The hash of the called service keeps a client on its side of a split.
+        // Calls with the same hash take the same branch, so a user does not alternate between
+        // versions. Calls without a hash are spread by weight. If the policy hashes a cookie that
+        // the call lacks, a new cookie may be made from `random`, to be set in the response.
         let random = crate::balance::hash::mix(turn);
-        let (split_hash, mut cookie) = match hash {
+        let (split_hash, mut cookie) = match application_hash {
             Some(hash) => (Some(hash), None),
             None => self.hashes.hash(call, random),
         };
@@ -203,17 +209,19 @@ impl Rules {
             (Some(split), None) => split.by_turn(turn),
         };
 
+        // If the chosen subset has no usable endpoint, another subset of the same service in this
+        // split takes the call, unless the resolver forbids that or none is usable.
         let mut branch = &action.branches[position];
-        if action.split.is_some() && !is_served(branch.target) {
+        if action.split.is_some() && !has_usable_endpoint(branch.target) {
             let draw = split_hash.unwrap_or(random);
-            let substitute = self.substitute(action, branch.target, draw, &is_served);
+            let substitute = self.substitute(action, branch.target, draw, &has_usable_endpoint);
             branch = substitute.unwrap_or(branch);
         }
 
-        // The target may be another service, whose own hash sources then choose the endpoint.
+        // The target may be another service, whose own hash policies then choose the endpoint.
         let target = &self.targets[branch.target];
         let mut endpoint_hash = split_hash;
-        if hash.is_none() && !target.hashes.is_empty() {
+        if application_hash.is_none() && !target.hashes.is_empty() {
             let (target_hash, target_cookie) = target.hashes.hash(call, random);
             endpoint_hash = target_hash.or(split_hash);
             cookie = target_cookie.or(cookie);
@@ -229,8 +237,8 @@ impl Rules {
         }
     }
 
-    /// Chooses by weight among the branches that may take the calls of the target `unserved`; none
-    /// if there is no such branch. An equal `draw` leads to the same branch.
+    /// Chooses by weight among the branches that may take the calls of `unserved`, a target without
+    /// a usable endpoint. Returns `None` if there is none. The same `draw` gives the same branch.
     fn substitute<'a>(
         &self,
         action: &'a Action,

@@ -41,8 +41,8 @@ struct FaultRule {
     server: String,
     path: String,
     fault: Fault,
-    // How many more requests it affects; none: all.
-    left: Option<u32>,
+    // How many more requests it affects; `None` for no limit.
+    requests_left: Option<u32>,
     // The state that `Fault::Lag` serves. Empty for the other faults.
     snapshot: Arc<State>,
 }
@@ -65,13 +65,15 @@ pub(super) struct Faults(Vec<FaultRule>);
 pub(super) struct ActiveFaults {
     pub(super) delay: Duration,
     pub(super) hang: bool,
-    pub(super) hasty: bool,
+    /// Blocking queries return immediately.
+    pub(super) never_blocks: bool,
     pub(super) leaderless: bool,
-    pub(super) cut: bool,
-    /// Replaces the response.
-    pub(super) instead: Option<Fault>,
-    /// The earlier state of the registry.
-    pub(super) lag: Option<Arc<State>>,
+    /// The connection is closed in the middle of the response body.
+    pub(super) truncates_body: bool,
+    /// The fault that replaces the response.
+    pub(super) replacement: Option<Fault>,
+    /// The earlier state of the registry, from which stale reads are served.
+    pub(super) old_state: Option<Arc<State>>,
 }
 
 impl Faults {
@@ -80,7 +82,7 @@ impl Faults {
         server: &str,
         path: &str,
         fault: Fault,
-        left: Option<u32>,
+        requests_left: Option<u32>,
         state: &State,
     ) {
         let snapshot = if fault == Fault::Lag {
@@ -92,7 +94,7 @@ impl Faults {
             server: server.to_owned(),
             path: path.to_owned(),
             fault,
-            left,
+            requests_left,
             snapshot,
         });
     }
@@ -103,7 +105,11 @@ impl Faults {
             .retain(|rule| !server.is_empty() && rule.server != server);
     }
 
-    /// Returns the faults that affect a request.
+    /// Returns the combined effect of the faults that a test has injected for a request to the fake
+    /// registry. A rule applies if its server and its path are prefixes of the request's.
+    ///
+    /// A rule may be limited to a number of requests. [`Lookup::Arrival`] uses up one of them;
+    /// [`Lookup::Recheck`], for a request that has been waiting, does not.
     pub(super) fn affecting(
         &mut self,
         server: &str,
@@ -111,33 +117,38 @@ impl Faults {
         path: &str,
         lookup: Lookup,
     ) -> ActiveFaults {
-        // The prefix of a rule may begin with a method.
+        // The path of a rule may begin with a method, as in `PUT /v1/kv`.
         let request_line = format!("{method} {path}");
 
         let mut active = ActiveFaults::default();
         for rule in &mut self.0 {
             let matches_path = path.starts_with(&rule.path) || request_line.starts_with(&rule.path);
-            let is_used_up = rule.left == Some(0);
+            let is_used_up = rule.requests_left == Some(0);
             if !server.starts_with(&rule.server) || !matches_path || is_used_up {
                 continue;
             }
 
             if lookup == Lookup::Arrival
-                && let Some(left) = &mut rule.left
+                && let Some(requests_left) = &mut rule.requests_left
             {
-                *left -= 1;
+                *requests_left -= 1;
             }
 
-            // Delays add up. Of the faults that provide a state or a response, the first wins.
+            // Delays add up. If several rules supply an old state or replace the response, the rule
+            // that was injected first wins.
             match rule.fault {
                 Fault::Slow(delay) => active.delay += delay,
                 Fault::Hang => active.hang = true,
-                Fault::Hasty => active.hasty = true,
+                Fault::Hasty => active.never_blocks = true,
                 Fault::Leaderless => active.leaderless = true,
-                Fault::Cut => active.cut = true,
-                Fault::Lag => active.lag = active.lag.or_else(|| Some(Arc::clone(&rule.snapshot))),
+                Fault::Cut => active.truncates_body = true,
+                Fault::Lag => {
+                    active.old_state = active
+                        .old_state
+                        .or_else(|| Some(Arc::clone(&rule.snapshot)));
+                }
                 Fault::Status(..) | Fault::Close | Fault::NoIndex => {
-                    active.instead = active.instead.or(Some(rule.fault));
+                    active.replacement = active.replacement.or(Some(rule.fault));
                 }
             }
         }
@@ -166,20 +177,20 @@ mod tests {
         assert_eq!(
             faults
                 .affecting("one:1", &Method::GET, "/v1/kv/a", Lookup::Recheck)
-                .instead,
+                .replacement,
             Some(Fault::Close),
             "a request that already arrived does not count again"
         );
         assert_eq!(
             faults
                 .affecting("one:1", &Method::GET, "/v1/kv/a", Lookup::Arrival)
-                .instead,
+                .replacement,
             Some(Fault::Close)
         );
         assert_eq!(
             faults
                 .affecting("one:1", &Method::GET, "/v1/kv/a", Lookup::Arrival)
-                .instead,
+                .replacement,
             None,
             "the fault was for one request"
         );

@@ -39,11 +39,14 @@ pub(super) fn handle(state: &State, call: &Call<'_>) -> Option<Reply> {
             intentions(state, call.params.get("name")?),
             state.config_index,
         ),
-        _ => (leaf(&call.after("/v1/agent/connect/ca/leaf/")?), CA_INDEX),
+        _ => (
+            leaf(&call.path_after("/v1/agent/connect/ca/leaf/")?),
+            CA_INDEX,
+        ),
     };
 
     Some(match body {
-        Ok(body) => Reply::json(&body).at(index),
+        Ok(body) => Reply::json(&body).with_index(index),
         Err(error) => Reply::text(500, error.to_string()),
     })
 }

@@ -55,7 +55,7 @@ impl Reply {
     }
 
     /// Sets the index, which lets a read block. The API never reports the index 0.
-    pub(super) fn at(self, index: u64) -> Self {
+    pub(super) fn with_index(self, index: u64) -> Self {
         Self {
             index: Some(index.max(1)),
             ..self
@@ -72,7 +72,7 @@ impl Reply {
 
 impl Call<'_> {
     /// Returns the unescaped rest of the path after a prefix.
-    pub(super) fn after(&self, prefix: &str) -> Option<String> {
+    pub(super) fn path_after(&self, prefix: &str) -> Option<String> {
         let rest = self.path.strip_prefix(prefix)?;
         Some(
             percent_encoding::percent_decode_str(rest)
@@ -86,7 +86,7 @@ impl Call<'_> {
     }
 
     /// Returns the key in `State::rows` of an instance on the request's node.
-    pub(super) fn key(&self, id: &str) -> (String, String) {
+    pub(super) fn instance_key(&self, id: &str) -> (String, String) {
         (id.to_owned(), self.node().to_owned())
     }
 }

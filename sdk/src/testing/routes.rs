@@ -54,28 +54,30 @@ fn no_route(method: &Method, path: &str) -> Reply {
     )
 }
 
-/// Handles a PUT below `/v1/agent/`.
+/// Serves the `PUT /v1/agent/…` endpoints of the fake registry for tests: registration,
+/// deregistration, maintenance mode and the heartbeats of TTL checks.
 fn agent_write(state: &mut State, call: &Call<'_>) -> Reply {
     if call.path == "/v1/agent/service/register" {
         return register(state, call);
     }
 
-    if let Some(id) = call.after("/v1/agent/service/deregister/") {
-        let is_found = state.remove_at(&call.key(&id));
+    if let Some(id) = call.path_after("/v1/agent/service/deregister/") {
+        let is_found = state.remove_at(&call.instance_key(&id));
         return ok_if_found(is_found, "service", &id);
     }
 
-    if let Some(id) = call.after("/v1/agent/service/maintenance/") {
+    if let Some(id) = call.path_after("/v1/agent/service/maintenance/") {
         let Some(enable) = call.params.get("enable").and_then(parse_bool) else {
             return Reply::text(400, "Missing value for enable");
         };
         let reason = call.params.get("reason").unwrap_or_default();
-        let is_found = state.maintain(&call.key(&id), enable, reason);
+        let is_found = state.set_maintenance(&call.instance_key(&id), enable, reason);
         return ok_if_found(is_found, "service", &id);
     }
 
-    // A heartbeat has two forms: with a JSON body, or with the status in the path.
-    if let Some(id) = call.after("/v1/agent/check/update/") {
+    // Consul has two forms of heartbeat: `check/update/ID` with the status in a JSON body, and
+    // `check/pass/ID`, `check/warn/ID` or `check/fail/ID` with the status in the path.
+    if let Some(id) = call.path_after("/v1/agent/check/update/") {
         return match from_slice(call.body, Unknown::Refuse) {
             Ok(update) => heartbeat(state, call, &id, update),
             Err(error) => Reply::text(400, error.to_string()),
@@ -111,7 +113,7 @@ fn heartbeat_in_path(call: &Call<'_>) -> Option<(String, CheckUpdate)> {
         ("/v1/agent/check/warn/", CheckStatus::Warning),
         ("/v1/agent/check/fail/", CheckStatus::Critical),
     ] {
-        if let Some(id) = call.after(prefix) {
+        if let Some(id) = call.path_after(prefix) {
             let update = CheckUpdate {
                 status: status.to_string(),
                 output: call.params.get("note").unwrap_or_default().to_owned(),
@@ -141,15 +143,18 @@ fn ok_if_found(is_found: bool, kind: &str, id: &str) -> Reply {
     )
 }
 
-/// Handles a read below `/v1/agent/`. An agent knows only the instances of its own node.
+/// Serves the `GET /v1/agent/…` endpoints of the fake registry for tests.
+///
+/// A real agent knows only the instances of its own node. This registry holds all nodes, so it
+/// shows only those of the node that the request names, or of the default node.
 fn agent_read(state: &State, call: &Call<'_>) -> Reply {
     let datacenter = datacenter();
-    let local_rows = state
+    let local_instances = state
         .instances()
         .filter(|row| row.node.name.as_str() == call.node());
 
-    if let Some(id) = call.after("/v1/agent/service/") {
-        return match state.rows.get(&call.key(&id)) {
+    if let Some(id) = call.path_after("/v1/agent/service/") {
+        return match state.rows.get(&call.instance_key(&id)) {
             Some(row) => Reply::json(&AgentService::of(&row.instance, &datacenter)),
             None => Reply::text(404, format!("unknown service ID: {id}")),
         };
@@ -158,19 +163,20 @@ fn agent_read(state: &State, call: &Call<'_>) -> Reply {
     match call.path {
         "/v1/agent/services" => {
             let mut services = BTreeMap::new();
-            for Row { instance, .. } in local_rows {
+            for Row { instance, .. } in local_instances {
                 let service = AgentService::of(instance, &datacenter);
                 services.insert(instance.id.to_string(), service);
             }
             Reply::json(&services)
         }
         "/v1/agent/checks" => {
-            let checks: BTreeMap<_, _> = local_rows
+            let checks: BTreeMap<_, _> = local_instances
                 .flat_map(|row| &row.checks)
                 .map(|check| (check.id.to_string(), HealthCheck::of(check)))
                 .collect();
             Reply::json(&checks)
         }
+        // A fixed, minimal part of Consul's much larger response.
         "/v1/agent/self" => {
             Reply::json(&serde_json::json!({"Config": {"Datacenter": "dc1", "NodeName": NODE}}))
         }
@@ -178,15 +184,15 @@ fn agent_read(state: &State, call: &Call<'_>) -> Reply {
     }
 }
 
-/// Handles a request for health, catalog or status; none if it is for another route.
+/// Handles a request for health, catalog or status; `None` if it is for another route.
 fn catalog(state: &State, call: &Call<'_>) -> Option<Reply> {
-    if let Some(service) = call.after("/v1/health/service/") {
+    if let Some(service) = call.path_after("/v1/health/service/") {
         return Some(health_service(state, call, &service));
     }
-    if let Some(service) = call.after("/v1/health/connect/") {
+    if let Some(service) = call.path_after("/v1/health/connect/") {
         return Some(health_connect(state, &service));
     }
-    if let Some(service) = call.after("/v1/catalog/service/") {
+    if let Some(service) = call.path_after("/v1/catalog/service/") {
         return Some(catalog_service(state, &service));
     }
 
@@ -218,7 +224,7 @@ fn health_service(state: &State, call: &Call<'_>, service: &str) -> Reply {
         .collect();
 
     // A service whose instances are all filtered out still exists, and has an index of its own.
-    let reply = Reply::json(&entries).at(state.service_index(service));
+    let reply = Reply::json(&entries).with_index(state.service_index(service));
     let exists = of_service(state, service).next().is_some();
     if exists { reply } else { reply.absent() }
 }
@@ -240,7 +246,7 @@ fn health_connect(state: &State, service: &str) -> Reply {
         .iter()
         .map(|entry| state.service_index(entry.service.service.as_str()))
         .fold(state.services_index(), Ord::max);
-    Reply::json(&entries).at(index)
+    Reply::json(&entries).with_index(index)
 }
 
 fn catalog_service(state: &State, service: &str) -> Reply {
@@ -248,7 +254,7 @@ fn catalog_service(state: &State, service: &str) -> Reply {
     let instances: Vec<_> = of_service(state, service)
         .map(|row| CatalogService::of(&row.node, &row.instance, &datacenter))
         .collect();
-    Reply::json(&instances).at(state.service_index(service))
+    Reply::json(&instances).with_index(state.service_index(service))
 }
 
 /// Lists the names of the services, each with the tags of all its instances.
@@ -258,7 +264,7 @@ fn catalog_services(state: &State) -> Reply {
         let tags = services.entry(instance.service.to_string()).or_default();
         tags.extend(instance.tags.iter().map(ToString::to_string));
     }
-    Reply::json(&services).at(state.services_index())
+    Reply::json(&services).with_index(state.services_index())
 }
 
 /// Lists the nodes. This registry stores a node only as a part of its instances.
@@ -273,7 +279,7 @@ fn catalog_nodes(state: &State) -> Reply {
         .values()
         .map(|node| NodeShown::of(node, &datacenter))
         .collect();
-    Reply::json(&nodes).at(state.services_index())
+    Reply::json(&nodes).with_index(state.services_index())
 }
 
 fn datacenter() -> Text {

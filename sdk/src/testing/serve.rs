@@ -35,9 +35,9 @@ const BODY_MAX: usize = 1 << 20;
 /// A body that may end in the middle.
 #[derive(Debug)]
 pub(super) struct TruncatableBody {
-    left: Option<Bytes>,
-    length: u64,
-    cut: bool,
+    unsent: Option<Bytes>,
+    announced_length: u64,
+    ends_with_error: bool,
 }
 
 impl Body for TruncatableBody {
@@ -49,33 +49,39 @@ impl Body for TruncatableBody {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         let this = self.get_mut();
-        match this.left.take() {
+        match this.unsent.take() {
             Some(bytes) if !bytes.is_empty() => Poll::Ready(Some(Ok(Frame::data(bytes)))),
-            _ if this.cut => Poll::Ready(Some(Err(io::ErrorKind::ConnectionReset.into()))),
+            _ if this.ends_with_error => {
+                Poll::Ready(Some(Err(io::ErrorKind::ConnectionReset.into())))
+            }
             _ => Poll::Ready(None),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.length)
+        SizeHint::with_exact(self.announced_length)
     }
 }
 
-/// Serves one connection until it ends or the registry closes it.
+/// Serves HTTP on one connection to the fake registry for tests, until the client disconnects or
+/// the test closes the registry's connections.
+///
+/// One fake registry can play several servers. `server` names the one that the client connected to,
+/// for the request log and for faults that affect only one server.
 pub(super) async fn connection<S>(shared: Arc<Shared>, server: String, stream: S)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (http2_streams, closed) = shared.connected();
+    let (http2_streams_max, closed) = shared.record_connection();
 
-    let hung_up = closed.clone();
+    let closed_for_requests = closed.clone();
     let service = service_fn(move |request| {
         let shared = shared.clone();
         let server = server.clone();
-        let hung_up = hung_up.is_cancelled();
+        let is_closing = closed_for_requests.is_cancelled();
         async move {
             // A request that arrives while the connection is being closed is not served.
-            if hung_up {
+            if is_closing {
                 Err(io::ErrorKind::ConnectionReset.into())
             } else {
                 handle(&shared, &server, request).await
@@ -83,19 +89,21 @@ where
         }
     });
 
-    // An error means that the client disconnected, or a requested fault.
-    match http2_streams {
+    // The results are ignored: an error means that the client disconnected or that the test
+    // injected a fault, and both are expected.
+    match http2_streams_max {
+        // The test has not enabled HTTP/2.
         None => {
-            let serving = hyper::server::conn::http1::Builder::new()
+            let connection = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
-            let _ = closed.run_until_cancelled(serving).await;
+            let _ = closed.run_until_cancelled(connection).await;
         }
-        Some(streams) => {
-            let mut either = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-            either.http2().max_concurrent_streams(streams);
-            let _ = closed
-                .run_until_cancelled(either.serve_connection(TokioIo::new(stream), service))
-                .await;
+        // The client may use HTTP/1.1 or HTTP/2.
+        Some(streams_max) => {
+            let mut builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
+            builder.http2().max_concurrent_streams(streams_max);
+            let connection = builder.serve_connection(TokioIo::new(stream), service);
+            let _ = closed.run_until_cancelled(connection).await;
         }
     }
 }
@@ -119,7 +127,7 @@ async fn handle(
     shared.log_request(format!("{server} {} {target}", head.method), over_http2);
 
     let (reply, faults) = reply(shared, server, &head, &body).await;
-    let reply = match faults.instead {
+    let reply = match faults.replacement {
         Some(Fault::Close) => return Err(io::ErrorKind::ConnectionReset.into()),
         Some(Fault::Status(status, text)) => Reply::text(status, text),
         Some(Fault::NoIndex) if reply.index.is_some() => Reply {
@@ -132,28 +140,32 @@ async fn handle(
     response(&reply, &faults)
 }
 
-/// Builds the HTTP response of a reply. An error closes the connection without a response.
+/// Converts a reply of the fake registry to an HTTP response with Consul's headers, and applies the
+/// injected faults that change them or the body. An error makes hyper close the connection without
+/// a response.
 fn response(reply: &Reply, faults: &ActiveFaults) -> Result<Response<TruncatableBody>, io::Error> {
-    // A cut response announces its whole length and sends half. An empty body has no middle.
+    // To simulate a connection that breaks in the middle of the body, announce the full length,
+    // send half, and then fail. An empty body cannot be halved, so fail before the headers.
     let whole = Bytes::copy_from_slice(&reply.body);
-    if faults.cut && whole.is_empty() {
+    if faults.truncates_body && whole.is_empty() {
         return Err(io::ErrorKind::ConnectionReset.into());
     }
-    let sent = if faults.cut {
+    let sent = if faults.truncates_body {
         whole.slice(..whole.len() / 2)
     } else {
         whole.clone()
     };
     let body = TruncatableBody {
-        left: Some(sent),
-        length: whole.len() as u64,
-        cut: faults.cut,
+        unsent: Some(sent),
+        announced_length: whole.len() as u64,
+        ends_with_error: faults.truncates_body,
     };
 
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(reply.status).map_err(io::Error::other)?;
 
-    // Only reads that can block have the query metadata.
+    // Only endpoints that support blocking queries have an index, and send `X-Consul-Index` with
+    // its related headers.
     if let Some(index) = reply.index {
         let headers = response.headers_mut();
         headers.insert(INDEX, index.into());
@@ -167,8 +179,12 @@ fn response(reply: &Reply, faults: &ActiveFaults) -> Result<Response<Truncatable
     Ok(response)
 }
 
-/// Handles a request, and repeats a blocking query until it has to return. Returns the reply and
-/// the faults that affected it last.
+/// Executes a request to the fake registry, with Consul's blocking queries and with the faults that
+/// the test has injected for `server`.
+///
+/// A blocking query is evaluated again after each change of the registry, until its data has
+/// changed, its wait time is over, or a fault ends it. Returns the reply and the faults in force at
+/// that moment, because the caller applies those that alter the response.
 async fn reply(shared: &Shared, server: &str, head: &Parts, body: &[u8]) -> (Reply, ActiveFaults) {
     let path = head.uri.path();
     let (params, options) = match parse_query(head.uri.query().unwrap_or_default()) {
@@ -191,18 +207,22 @@ async fn reply(shared: &Shared, server: &str, head: &Parts, body: &[u8]) -> (Rep
     };
 
     loop {
-        // Marked as seen before the state is read, so that no later change is missed.
+        // Clear the notification before reading the state, so that a change after the read ends
+        // the wait below.
         changed.borrow_and_update();
+        // A hanging request waits without a deadline, until the test removes the fault.
         while faults.hang {
             // Cannot fail, because the sender is in `shared`.
             let _ = changed.changed().await;
             faults = shared.faults(server, &head.method, path, Lookup::Recheck);
         }
 
-        // With these faults the request has no effect. `handle` replaces the empty reply.
-        if matches!(faults.instead, Some(Fault::Close | Fault::Status(..))) {
+        // With these faults the request must not be executed. The 500 is only a placeholder: the
+        // caller closes the connection or sends the injected status instead.
+        if matches!(faults.replacement, Some(Fault::Close | Fault::Status(..))) {
             return (Reply::text(500, ""), faults);
         }
+        // As in Consul, only stale reads work without a leader.
         if faults.leaderless && !is_stale_read {
             return (Reply::text(500, "No cluster leader"), faults);
         }
@@ -216,19 +236,21 @@ async fn reply(shared: &Shared, server: &str, head: &Parts, body: &[u8]) -> (Rep
             body,
             now,
         };
-        let reply = match &faults.lag {
+        let reply = match &faults.old_state {
+            // Simulates a follower that lags. It is cloned because `handle` takes `&mut State`.
             Some(snapshot) if is_stale_read => routes::handle(&mut State::clone(snapshot), &call),
             _ if is_read => shared.with(Access::Read, |state| routes::handle(state, &call)),
             _ => shared.with(Access::Write, |state| routes::handle(state, &call)),
         };
 
         let is_satisfied = query.is_satisfied_by(&reply);
-        let fault_ends_wait = faults.hasty || faults.instead.is_some() || faults.cut;
+        let fault_ends_wait =
+            faults.never_blocks || faults.replacement.is_some() || faults.truncates_body;
         if is_satisfied || fault_ends_wait || now >= deadline {
             return (reply, faults);
         }
 
-        // The next iteration determines why the wait ended.
+        // The result is ignored, because the next iteration checks both the data and the deadline.
         let _ = tokio::time::timeout_at(deadline, changed.changed()).await;
         faults = shared.faults(server, &head.method, path, Lookup::Recheck);
     }
@@ -244,7 +266,7 @@ fn parse_query(query: &str) -> Result<(Params<'_>, ReadOptions), Reply> {
 
 /// What a request waits for.
 struct BlockingQuery {
-    /// The index whose data the client already has; none if the request does not block.
+    /// The index whose data the client already has; `None` if the request does not block.
     index: Option<u64>,
     /// Whether the previous reply said that the value does not exist.
     was_absent: bool,

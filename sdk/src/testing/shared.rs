@@ -93,7 +93,7 @@ impl Shared {
 
     /// Counts a connection. Returns its maximum number of HTTP/2 streams, if it may use HTTP/2, and
     /// the token that closes it.
-    pub(super) fn connected(&self) -> (Option<u32>, CancellationToken) {
+    pub(super) fn record_connection(&self) -> (Option<u32>, CancellationToken) {
         let mut inner = self.inner.lock();
         inner.traffic.connections += 1;
         let settings = (inner.http2, inner.closed.clone());

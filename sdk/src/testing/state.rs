@@ -135,12 +135,13 @@ impl State {
         }
     }
 
-    /// Writes an instance with its checks. A write without a change advances no index.
+    /// Registers an instance with its checks in the fake registry, or replaces the one with the
+    /// same ID on `node`. `node_address` is the address of that node.
     pub(super) fn register(
         &mut self,
         request: ServiceRequest,
         node: &str,
-        address: &str,
+        node_address: &str,
         now: Instant,
     ) -> Result<(), InvalidRequest> {
         let node_name = NodeName::parse(node).map_err(|error| InvalidRequest(error.to_string()))?;
@@ -151,7 +152,8 @@ impl State {
             check.service_tags = instance.tags.clone();
         }
 
-        // A repeated registration only restarts the TTL.
+        // An identical registration only restarts the TTL. It advances no index, so it does not end
+        // blocking queries.
         let key = (instance.id.to_string(), node_name.to_string());
         let ttl_deadline = ttl(&checks).map(|ttl| now + ttl);
         if let Some(existing) = self.rows.get_mut(&key)
@@ -161,6 +163,7 @@ impl State {
             return Ok(());
         }
 
+        // A replaced instance keeps its `CreateIndex`, and only gets a new `ModifyIndex`.
         let replaced = self.rows.remove(&key);
         let index = self.next_index();
         instance.created = replaced
@@ -172,10 +175,11 @@ impl State {
             check.modified = Index(index);
         }
 
+        // Service names are case-insensitive, so their indexes are stored by lower-case name.
         let service = instance.service.folded().to_string();
         let node = Node {
             name: node_name,
-            address: address.into(),
+            address: node_address.into(),
             ..Node::default()
         };
         self.rows.insert(
@@ -188,11 +192,12 @@ impl State {
             },
         );
 
-        // The ID may have belonged to another service, which has lost an instance then.
+        // The replaced instance may have belonged to another service. Blocking queries for that
+        // service must see its removal, so the indexes of both services advance.
         if let Some(old) = replaced {
-            self.touch(old.instance.service.folded().as_str(), index);
+            self.set_service_index(old.instance.service.folded().as_str(), index);
         }
-        self.touch(&service, index);
+        self.set_service_index(&service, index);
         Ok(())
     }
 
@@ -209,7 +214,7 @@ impl State {
             return false;
         };
         let index = self.next_index();
-        self.touch(row.instance.service.folded().as_str(), index);
+        self.set_service_index(row.instance.service.folded().as_str(), index);
         true
     }
 
@@ -236,7 +241,7 @@ impl State {
         row.instance.modified = Index(index);
         let service = row.instance.service.folded().to_string();
         self.index = index;
-        self.touch(&service, index);
+        self.set_service_index(&service, index);
         true
     }
 
@@ -290,7 +295,12 @@ impl State {
     }
 
     /// Enables or disables maintenance mode for an instance; false when it is unknown.
-    pub(super) fn maintain(&mut self, key: &(String, String), enable: bool, reason: &str) -> bool {
+    pub(super) fn set_maintenance(
+        &mut self,
+        key: &(String, String),
+        enable: bool,
+        reason: &str,
+    ) -> bool {
         let Some(row) = self.rows.get_mut(key) else {
             return false;
         };
@@ -348,11 +358,11 @@ impl State {
             check.modified = Index(index);
         }
         let service = row.instance.service.folded().to_string();
-        self.touch(&service, index);
+        self.set_service_index(&service, index);
     }
 
     /// Records that a service changed at `index`. `service` is its name in lower case.
-    fn touch(&mut self, service: &str, index: u64) {
+    fn set_service_index(&mut self, service: &str, index: u64) {
         let has_instances = self
             .instances()
             .any(|row| row.instance.service.folded().as_str() == service);

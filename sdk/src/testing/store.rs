@@ -38,55 +38,61 @@ impl State {
         self.write(key, value, 0, None);
     }
 
-    /// Writes a key as requested. Returns false, and writes nothing, if the index of `cas` does not
-    /// match or the session cannot acquire or release the lock.
-    pub(super) fn put_as(
+    /// Executes Consul's `PUT /v1/kv/KEY` in the fake registry. `options` can make it a
+    /// check-and-set (`cas`), or acquire or release the key's lock for a session.
+    ///
+    /// Returns `false`, and writes nothing, if the index of `cas` does not match or the session
+    /// cannot acquire or release the lock.
+    pub(super) fn put_with(
         &mut self,
         key: &str,
         value: &[u8],
-        how: &Put,
+        options: &Put,
         now: Instant,
     ) -> Result<bool, InvalidSession> {
         let existing = self.kv.get(key);
+        // The session that holds the lock; empty if the key is not locked.
         let holder: &str = existing.map_or("", |entry| &entry.session);
 
         // A missing key has the index 0, so `cas=0` only creates.
         let modified = existing.map_or(0, |entry| entry.modified.0);
-        if how.cas.is_some_and(|cas| cas != modified) {
+        if options.cas.is_some_and(|cas| cas != modified) {
             return Ok(false);
         }
 
-        if let Some(session) = &how.acquire {
+        if let Some(session) = &options.acquire {
             if !self.sessions.contains_key(session) {
                 return Err(InvalidSession(session.clone()));
             }
-            // After the end of its holder's session, a key stays unavailable for the lock delay.
+            // An unlocked key is available, except during the lock delay that follows the end of
+            // its last holder's session. A locked key can be acquired again only by its holder.
             let is_available = if holder.is_empty() {
                 self.lock_delays.get(key).is_none_or(|until| *until <= now)
             } else {
                 holder == session
             };
             if is_available {
-                self.write(key, value, how.flags, Some(session));
+                self.write(key, value, options.flags, Some(session));
             }
             return Ok(is_available);
         }
 
-        if let Some(session) = &how.release {
+        if let Some(session) = &options.release {
             let is_holder = !holder.is_empty() && holder == session;
             if is_holder {
-                self.write(key, value, how.flags, Some(""));
+                let no_holder = "";
+                self.write(key, value, options.flags, Some(no_holder));
             }
             return Ok(is_holder);
         }
 
         // Locks are advisory: a plain write succeeds and keeps the holder.
-        self.write(key, value, how.flags, None);
+        self.write(key, value, options.flags, None);
         Ok(true)
     }
 
     /// Writes a key, unless nothing would change. `holder` is the session that has the lock
-    /// afterwards: an empty one releases the lock, and none leaves it unchanged.
+    /// afterwards: an empty one releases the lock, and `None` leaves it unchanged.
     fn write(&mut self, key: &str, value: &[u8], flags: u64, holder: Option<&str>) {
         let existing = self.kv.get(key);
         let old_session: &str = existing.map_or("", |entry| &entry.session);
@@ -207,15 +213,18 @@ impl State {
         self.sessions.values().map(|live| &live.row)
     }
 
-    /// Renews a session; none when it is unknown. Advances no index.
+    /// Renews a session; `None` when it is unknown. Advances no index.
     pub(super) fn renew(&mut self, id: &str, now: Instant) -> Option<Session> {
         let live = self.sessions.get_mut(id)?;
         live.expires = live.row.ttl().map(|ttl| now + ttl);
         Some(Session::of(&live.row))
     }
 
-    /// Ends a session and applies its behavior to its keys, in one write. Returns false when it is
-    /// unknown.
+    /// Invalidates a session, as its expiry or `PUT /v1/session/destroy` does. Returns `false` if
+    /// the session is unknown.
+    ///
+    /// The keys that it has locked are released, or deleted if its `Behavior` is `delete`. All
+    /// these changes happen atomically, at one index.
     pub fn end_session(&mut self, id: &str) -> bool {
         let Some(SessionState { row: session, .. }) = self.sessions.remove(id) else {
             return false;
@@ -232,7 +241,8 @@ impl State {
         for key in locked_keys {
             self.kv_index = index;
 
-            // The former holder gets time to notice its loss before another session takes over.
+            // No session can acquire the key during the lock delay. This gives the former holder
+            // time to notice that it has lost the lock.
             if !session.lock_delay.is_zero() {
                 self.lock_delays
                     .insert(key.clone(), Instant::now() + session.lock_delay);
@@ -240,6 +250,7 @@ impl State {
 
             if session.behavior == SessionBehavior::Delete {
                 self.kv.remove(&key);
+                // The tombstone advances the index of the key's prefixes, for blocking queries.
                 self.tombstones.insert(key, index);
             } else if let Some(entry) = self.kv.get_mut(&key) {
                 entry.session = "".into();

@@ -13,9 +13,9 @@ use super::request::{Call, Reply};
 use super::state::State;
 use super::store::Put;
 
-/// Handles a request; none if it is for another route.
+/// Handles a request; `None` if it is for another route.
 pub(super) fn handle(state: &mut State, call: &Call<'_>) -> Option<Reply> {
-    if let Some(key) = call.after("/v1/kv/") {
+    if let Some(key) = call.path_after("/v1/kv/") {
         return Some(match *call.method {
             Method::PUT => kv_put(state, call, &key),
             Method::DELETE => kv_delete(state, call, &key),
@@ -31,7 +31,8 @@ pub(super) fn handle(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     event(state, call)
 }
 
-/// Reads one key. With the parameter `keys` or `recurse`, lists those that begin with `key`.
+/// Serves Consul's `GET /v1/kv/KEY` in the fake registry. With `?keys` (names only) or `?recurse`
+/// (whole entries), `key` is a prefix, and all keys that begin with it are listed.
 fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
     let under_prefix = state.kv.values().filter(|entry| entry.key.starts_with(key));
     if call.params.has("keys") {
@@ -39,7 +40,8 @@ fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
         let mut names: Vec<&str> = under_prefix
             .map(|entry| up_to_separator(&entry.key, key.len(), separator))
             .collect();
-        // The keys are sorted, so equal names are neighbors.
+        // With the separator `/`, both `a/1` and `a/2` become `a/`. The keys are sorted, so such
+        // duplicates are adjacent.
         names.dedup();
         return kv_list(&names, state.prefix_index(key));
     }
@@ -52,9 +54,11 @@ fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
         return Reply::text(400, "Missing key name");
     }
     let Some(entry) = state.kv.get(key) else {
+        // The 404 has an index too, so that a client can wait for the key to appear.
         return kv_not_found(state.kv_index);
     };
 
+    // `?raw` asks for the bare value. Otherwise Consul returns a list, even for a single key.
     let reply = if call.params.has("raw") {
         Reply {
             body: entry.value.to_vec(),
@@ -63,7 +67,7 @@ fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
     } else {
         Reply::json(&[KvShown::of(entry)])
     };
-    reply.at(entry.modified.0)
+    reply.with_index(entry.modified.0)
 }
 
 /// Cuts a key after the first separator that follows its prefix.
@@ -81,14 +85,17 @@ fn kv_list(items: &[impl serde::Serialize], index: u64) -> Reply {
     if items.is_empty() {
         return kv_not_found(index);
     }
-    Reply::json(&items).at(index)
+    Reply::json(&items).with_index(index)
 }
 
 fn kv_not_found(index: u64) -> Reply {
-    Reply::text(404, "").at(index).absent()
+    Reply::text(404, "").with_index(index).absent()
 }
 
-/// Writes a key. The body of the reply says whether the condition of the write held.
+/// Serves Consul's `PUT /v1/kv/KEY` in the fake registry.
+///
+/// A write whose condition (`cas`, `acquire` or `release`) fails is not an HTTP error: the reply is
+/// a 200 with the body `false` instead of `true`.
 fn kv_put(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
     if key.is_empty() {
         return Reply::text(400, "Missing key name");
@@ -99,25 +106,27 @@ fn kv_put(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
         return Reply::text(413, message);
     }
 
+    // The mistake is the client's, but Consul responds to invalid `flags` with 500, not 400.
     let (Ok(flags), Ok(cas)) = (number(call, "flags"), number(call, "cas")) else {
         return Reply::text(500, "flags and cas must be numbers");
     };
-    let how = Put {
+    let options = Put {
         flags: flags.unwrap_or(0),
         cas,
         acquire: call.params.get("acquire").map(str::to_owned),
         release: call.params.get("release").map(str::to_owned),
     };
 
-    // A write has at most one condition.
-    let conditions = usize::from(how.cas.is_some())
-        + usize::from(how.acquire.is_some())
-        + usize::from(how.release.is_some());
+    // The three conditions exclude each other. "Flags" in Consul's error text means these query
+    // parameters, not the key's `flags`.
+    let conditions = usize::from(options.cas.is_some())
+        + usize::from(options.acquire.is_some())
+        + usize::from(options.release.is_some());
     if conditions > 1 {
         return Reply::text(400, "Conflicting flags");
     }
 
-    match state.put_as(key, call.body, &how, call.now) {
+    match state.put_with(key, call.body, &options, call.now) {
         Ok(is_written) => Reply::json(&is_written),
         Err(error) => Reply::text(500, error.to_string()),
     }
@@ -143,12 +152,12 @@ fn kv_delete(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
     Reply::json(&state.delete(key, cas))
 }
 
-/// Parses a numeric parameter; none if it is missing or empty.
+/// Parses a numeric parameter; `None` if it is missing or empty.
 fn number(call: &Call<'_>, name: &str) -> Result<Option<u64>, std::num::ParseIntError> {
     call.params.filled(name).map(str::parse).transpose()
 }
 
-/// Handles `/v1/session/{rest}`; none for an unknown operation.
+/// Handles `/v1/session/{rest}`; `None` for an unknown operation.
 fn session(state: &mut State, call: &Call<'_>, rest: &str) -> Option<Reply> {
     // The argument is the ID of a session, or the name of a node.
     let (operation, argument) = rest.split_once('/').unwrap_or((rest, ""));
@@ -204,12 +213,12 @@ fn create_session(state: &mut State, call: &Call<'_>) -> Reply {
 fn list_sessions(state: &State, wanted: impl Fn(&SessionRow) -> bool) -> Reply {
     let rows = state.sessions().filter(|row| wanted(row));
     let sessions: Vec<_> = rows.map(Session::of).collect();
-    Reply::json(&sessions).at(state.sessions_index)
+    Reply::json(&sessions).with_index(state.sessions_index)
 }
 
-/// Handles `/v1/config[/KIND[/NAME]]`; none if the method does not fit the path.
+/// Handles `/v1/config[/KIND[/NAME]]`; `None` if the method does not fit the path.
 fn config(state: &mut State, call: &Call<'_>) -> Option<Reply> {
-    let rest = call.after("/v1/config")?;
+    let rest = call.path_after("/v1/config")?;
     let rest = rest.strip_prefix('/').unwrap_or(&rest);
     let (kind, name) = rest.split_once('/').unwrap_or((rest, ""));
 
@@ -251,20 +260,22 @@ fn config_read(state: &State, kind: &str, name: &str) -> Reply {
             .filter(|((entry_kind, _), _)| entry_kind == kind)
             .map(|(_, entry)| entry)
             .collect();
-        return Reply::json(&entries).at(state.config_index);
+        return Reply::json(&entries).with_index(state.config_index);
     }
 
     // The 404 has an index too, so that a client can wait for the entry to appear.
     let Some(entry) = state.config.get(&(kind.to_owned(), name.to_owned())) else {
         let message = format!("Config entry not found for {kind:?} / {name:?}");
-        return Reply::text(404, message).at(state.config_index).absent();
+        return Reply::text(404, message)
+            .with_index(state.config_index)
+            .absent();
     };
-    Reply::json(entry).at(entry["ModifyIndex"].as_u64().unwrap_or(state.config_index))
+    Reply::json(entry).with_index(entry["ModifyIndex"].as_u64().unwrap_or(state.config_index))
 }
 
-/// Fires or lists events; none if the request is for another route.
+/// Fires or lists events; `None` if the request is for another route.
 fn event(state: &mut State, call: &Call<'_>) -> Option<Reply> {
-    if let Some(name) = call.after("/v1/event/fire/") {
+    if let Some(name) = call.path_after("/v1/event/fire/") {
         if name.is_empty() {
             return Some(Reply::text(400, "Missing name"));
         }
@@ -285,6 +296,6 @@ fn event(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     let index = events.last().map_or(1, |event| event.list_index().0);
     Some(Reply {
         has_pseudo_index: true,
-        ..Reply::json(&events).at(index)
+        ..Reply::json(&events).with_index(index)
     })
 }
