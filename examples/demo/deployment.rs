@@ -76,8 +76,11 @@ impl Deployment {
         })
     }
 
-    /// Starts everything. Returns when the service is reachable through the SDK and through the
-    /// sidecar.
+    /// Starts the processes of the demo: a control node, the first instances of the demo service,
+    /// and a sidecar proxy. Also creates the SDK client of this process.
+    ///
+    /// The demo calls the service both through the SDK and through the sidecar, so this returns
+    /// only when both are ready.
     pub(crate) async fn start(&mut self) -> Result<Handles, Error> {
         // Every program chooses a free port, so each must run before those that need its address.
         let control = self.start_control_node().await?;
@@ -90,7 +93,8 @@ impl Deployment {
         let admin = address(&addresses["admin"])?;
         let upstream = address(&addresses["upstreams"][SERVICE])?;
 
-        // The caller's name and the timing of calls are for the console.
+        // The control node's web console shows this client's traffic under the name `by-sdk`.
+        // `time_calls` adds the latencies.
         let client = Client::builder()
             .server(&control)
             .caller("by-sdk")
@@ -98,12 +102,14 @@ impl Deployment {
             .build()?;
         let mut watch = client.watch(SERVICE)?;
 
-        // A call that failed only because it came too early would count against the demo.
+        // The demo is meant to show that no call fails. So no call may start before the SDK and the
+        // sidecar have discovered the instances.
         watch.ready(FIRST.len(), READY_LIMIT).await?;
         tokio::time::timeout(READY_LIMIT, until_ready(&admin))
             .await
             .map_err(|_elapsed| "the sidecar did not become ready")?;
 
+        // Kept so that `stop` can shut the client down.
         self.client = Some(client.clone());
         Ok(Handles {
             control,

@@ -65,13 +65,16 @@ struct Shared {
     arrived: Mutex<PerCaller<u64>>,
 }
 
-/// Serves until SIGTERM or the end of the demo's process, and then exits.
+/// Runs one instance of the demo service, in a child process of the demo: an HTTP server that
+/// registers itself as `id`. On SIGTERM, or when the demo's process ends, it deregisters and exits
+/// the process. So it returns only on an error.
 pub(crate) async fn run(id: &str) -> Result<(), Error> {
-    // It serves before it registers, so that callers can reach it as soon as they find it.
+    // Serve before registering, so that callers can reach the instance as soon as they find it.
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     tokio::spawn(axum::serve(listener, router(id)).into_future());
 
+    // One instance plays the new version in the demo's canary release.
     let version = if id == deployment::RELEASED { "2" } else { "1" };
     let service = Service::new(deployment::SERVICE)
         .id(id)
@@ -83,7 +86,8 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
     let client = Client::from_env()?;
     let registered = client.register(service).await?;
 
-    // The demo waits for this line.
+    // The parent process waits for this line, which tells it the port and that the instance is
+    // registered.
     writeln!(
         std::io::stdout(),
         "{}",
@@ -95,8 +99,8 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
         () = parent_exit() => {}
     }
 
-    // The demo stops its instances after the last call, so there is none to wait for. The registry
-    // is removed next, so it does not matter whether the deregistration succeeds.
+    // The demo stops its instances after its last call, so callers need no time (`settle`) to
+    // notice. The result is ignored, because the control node is stopped and deleted next.
     let drain = Drain {
         settle: Duration::ZERO,
         grace: Duration::from_secs(1),
@@ -104,7 +108,8 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
     _ = registered.drain(drain).await;
     client.shutdown().await;
 
-    // The blocked read of standard input would keep the runtime from ending.
+    // `parent_exit` may have left a blocking read of standard input, which cannot be cancelled. The
+    // Tokio runtime would wait for it at shutdown, so exit directly.
     std::process::exit(0);
 }
 

@@ -63,9 +63,11 @@ pub(crate) fn build() -> Result<Programs, Error> {
     Ok(programs)
 }
 
-/// Builds the programs into `folder`, which is the directory of a profile such as `target/debug`.
+/// Runs `cargo build` for the control node and the sidecar, which the demo starts as child
+/// processes. `folder` is the output directory of the demo's own build, such as `target/debug`. The
+/// two binaries are built there too, with the same profile.
 fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
-    // Only this profile has a directory of another name.
+    // Cargo names the directory after the profile, except that `dev` builds into `debug`.
     let profile = match folder.file_name().and_then(|name| name.to_str()) {
         Some("debug") | None => "dev",
         Some(profile) => profile,
@@ -79,16 +81,16 @@ fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
         .current_dir(workspace)
         .args(["build", "--profile", profile])
         .args(["--bin", "callboard", "--bin", "callboard-sidecar"])
-        // These give the dependencies the features of the demo's own build, so that none is
-        // compiled again.
+        // Cargo unifies the features of all selected packages. Selecting the demo too gives the
+        // dependencies the same features as in the demo's own build, so they are not rebuilt.
         .args(["--workspace", "--example", "demo"])
         .stdin(Stdio::null());
     if let Some(target) = folder.parent() {
         command.arg("--target-dir").arg(target);
     }
 
-    // `cargo run` sets these for this package. In another build, they would make cargo compile
-    // packages again.
+    // `cargo run` has set `CARGO_PKG_*` and `CARGO_MANIFEST_*` for this process. If the nested
+    // cargo inherited them, it would see a changed environment and rebuild packages.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(describes_package) {
             command.env_remove(name);

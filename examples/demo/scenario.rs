@@ -125,8 +125,12 @@ impl<'a> Scenario<'a> {
         }
     }
 
-    /// Measures, draws and performs the events of the script as their times come. Returns how long
-    /// it ran.
+    /// Runs the main loop of the demo, while other tasks call the service and count the results in
+    /// `tally`. It triggers the events of [`SCRIPT`], such as killing an instance, measures how
+    /// many calls each instance receives, and updates the screen.
+    ///
+    /// Ends after `run_for`, if given, or when `interrupt` (Ctrl-C) completes. Returns how long it
+    /// ran.
     async fn follow_script(
         &mut self,
         run_for: Option<Duration>,
@@ -134,12 +138,15 @@ impl<'a> Scenario<'a> {
         interrupt: impl Future<Output = ()>,
     ) -> Result<Duration, Error> {
         let started = Instant::now();
-        let one_percent = run_for.unwrap_or(OPEN_ENDED) / 100;
+        // The script gives the time of each event as a percentage of the run. A run without a time
+        // limit spreads the events over the fixed duration `OPEN_ENDED`, and then keeps running.
+        let script_duration = run_for.unwrap_or(OPEN_ENDED);
+        let one_percent = script_duration / 100;
         let mut script = SCRIPT.into_iter().peekable();
 
         let mut interrupt = pin!(interrupt);
         let mut tick = interval(TICK);
-        // An event may take several ticks, and measurements in a burst after it would be useless.
+        // An event may take several ticks. Skip those, instead of measuring in a burst afterwards.
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
 
         loop {
@@ -148,6 +155,9 @@ impl<'a> Scenario<'a> {
                 _ = tick.tick() => self.measure().await?,
             }
 
+            // The run is extended by a limited overtime while a release is still in progress, or
+            // traffic has not yet returned to a recovered instance. The report can then show how
+            // these events ended.
             let elapsed = started.elapsed();
             if run_for.is_some_and(|run_for| elapsed >= run_for + self.overtime()) {
                 break;

@@ -280,7 +280,9 @@ fn describe_reaction(reaction: &Reaction) -> String {
     format!("ejected {ejected}, critical in the registry {critical}")
 }
 
-/// Describes how the traffic moved during and after a fault.
+/// Returns the lines of the demo's final report about one injected fault, during which an instance
+/// returned 500 or hung. They show whether the callers avoided the instance, and how soon after its
+/// recovery they used it again.
 fn describe_fault(fault: &Fault) -> Vec<String> {
     let title = format!(
         "instance {} that {}",
@@ -291,6 +293,8 @@ fn describe_fault(fault: &Fault) -> Vec<String> {
         return vec![format!("{title}: not recovered yet")];
     };
 
+    // For example "instance hello-c that hangs: calls in those 6.0 s". One line follows for the SDK
+    // and one for the sidecar, with their calls to this instance and, to compare, to a healthy one.
     let mut lines = vec![format!(
         "{title}: calls in those {}",
         duration(recovery.lasted)
@@ -304,6 +308,8 @@ fn describe_fault(fault: &Fault) -> Vec<String> {
         ));
     }
 
+    // `left` says whether the callers were seen to avoid the instance. `returned` is the time from
+    // its recovery until they used it again.
     lines.push(match fault.returned {
         Some(time) => format!(
             "  traffic left it, and was back {} after its recovery",

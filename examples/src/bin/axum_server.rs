@@ -12,6 +12,9 @@ use axum::routing::get;
 use callboard::axum::serve;
 use callboard::{Client, Drain, Service};
 
+/// Shows the life of an axum service: it serves, registers itself, and drains on Ctrl-C or SIGTERM.
+///
+/// With `--once` it does not wait for a signal. It calls itself through the registry and exits.
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let once = std::env::args().any(|argument| argument == "--once");
@@ -21,26 +24,28 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let greeting = format!("hello from port {port}\n");
     let app = Router::new().route("/hello", get(|| async { greeting }));
 
-    // The handler is installed first, so a signal during the start is not lost.
+    // This installs the signal handler now, so that a signal during the registration is not lost.
     let signal = callboard::signal::shutdown();
 
-    // With `--once` there are no other callers that need time to notice the end.
+    // `settle` is the time that callers get to notice that the instance is leaving. With `--once`
+    // there are no other callers, so skip it.
     let mut drain = Drain::default();
     if once {
         drain.settle = Duration::ZERO;
     }
 
-    // It serves before it registers, so that callers can reach it as soon as they find it. Address,
-    // port and id come from the listener; `/live` and `/ready` are added.
+    // `start` serves before it registers, so that callers can reach the instance as soon as they
+    // find it. It takes the address, port and id from the listener, and adds the routes `/live` and
+    // `/ready`. Here, `drain` only sets the options for the shutdown below.
     let client = Client::from_env()?;
-    let serving = serve(listener, app)
+    let server = serve(listener, app)
         .drain(drain)
         .register(&client, Service::new("greeter").tags(["axum"]))
         .start()
         .await?;
     println!(
         "serving as {} on http://127.0.0.1:{port}/hello",
-        serving.registered().id()
+        server.registered().id()
     );
 
     if once {
@@ -52,7 +57,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Draining: the check becomes critical, callers get time to notice, then the server stops
     // accepting, finishes the requests in flight and deregisters.
-    let drained = serving.drain().await;
+    let drained = server.drain().await;
     client.shutdown().await;
     println!(
         "drained: requests finished: {}, deregistered: {}",

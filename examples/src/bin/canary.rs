@@ -19,6 +19,9 @@ use http::{Method, Request};
 use http_body_util::Empty;
 use serde_json::{Value, json};
 
+/// Shows a canary release without a proxy. It starts three instances of `shop`, and uses a
+/// `service-splitter` entry to send 0 %, 5 % and then 100 % of the calls to version 2. For each
+/// step it prints how many of 400 calls each version served.
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_env()?;
@@ -31,24 +34,27 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .ready(instances.len(), Duration::from_secs(10))
         .await?;
 
+    // Define the subsets `v1` and `v2`, and begin with 100 % of the calls on `v1`.
     define_versions(&client).await?;
     write(&client, split(100, 0)).await?;
 
     let shop = client.http::<Empty<Bytes>>("shop", Policy::RoundRobin)?;
+    // Wait until the client has received these entries, or the first calls would ignore the split.
     shop.rules_known(Duration::from_secs(10)).await;
     println!("canary at 0 %: {:?}", calls(&shop, 400).await?);
 
     for share in [5, 100] {
         write(&client, split(100 - share, share)).await?;
 
-        // Callers receive the change within moments. The count begins when they have it.
+        // The client receives the new split asynchronously. Before counting, send small batches
+        // until it shows: `v2` responds and, at 100 %, `v1` has stopped responding.
         while !calls(&shop, 20).await?.contains_key("v2") {}
         while share == 100 && calls(&shop, 20).await?.contains_key("v1") {}
         println!("canary at {share} %: {:?}", calls(&shop, 400).await?);
     }
     println!("failed calls: {}", shop.stats().counts().failures());
 
-    // No caller is left that needs time to notice.
+    // `settle` gives callers time to notice that an instance is leaving. None is left, so skip it.
     let drain = Drain {
         settle: Duration::ZERO,
         ..Drain::default()

@@ -9,12 +9,15 @@ use callboard::Client;
 use callboard::lock::{FencingToken, Leadership};
 use callboard::watch::WatchedValue;
 
+/// Shows two ways to let only one process act at a time: a distributed lock around a job, and then
+/// a leader election. Both candidates of the election run in this process.
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_env()?;
 
-    // One holder at a time. The work stops when the lock is lost, and the resource that it writes
-    // to refuses tokens lower than the highest it has seen.
+    // A lock can be lost during the work, so `select!` cancels the work then. The work also gets a
+    // fencing token, which grows with each holder. A database that refuses tokens lower than the
+    // highest it has seen is safe from a former holder. The value only names the holder.
     let held = client
         .lock("jobs/nightly")
         .value("host-7")
@@ -24,25 +27,28 @@ async fn main() -> Result<(), Box<dyn Error>> {
         () = nightly(held.token().as_u64()) => {}
         lost = held.lost() => return Err(format!("the lock was lost: {lost:?}").into()),
     }
-    println!("released while still held: {}", held.release().await?);
+    let was_still_held = held.release().await?;
+    println!("released while still held: {was_still_held}");
 
-    // The second candidate waits until the first one is no longer the leader. Every client can
-    // observe who leads.
+    // `campaign` returns when the candidate has become the leader, and publishes its value, here an
+    // address. So the second candidate waits in a task. Any client can observe who leads.
     let election = client.election("app/leader");
     let mut observed = election.observe()?;
-    let first = election.campaign("10.0.0.7:8080").await?;
+    let first_leader = election.campaign("10.0.0.7:8080").await?;
     let candidate = client.election("app/leader");
-    let second = tokio::spawn(async move { candidate.campaign("10.0.0.8:8080").await });
+    let second_campaign = tokio::spawn(async move { candidate.campaign("10.0.0.8:8080").await });
     println!("leader: {}", leader(&mut observed, None).await?);
 
-    let first_token = first.token();
-    first.release().await?;
+    // The first leader resigns. Its successor is recognized by a higher fencing token.
+    let first_token = first_leader.token();
+    first_leader.release().await?;
     println!(
         "leader: {}",
         leader(&mut observed, Some(first_token)).await?
     );
 
-    second.await??.release().await?;
+    let second_leader = second_campaign.await??;
+    second_leader.release().await?;
     client.shutdown().await;
     Ok(())
 }

@@ -9,10 +9,14 @@ use std::time::Duration;
 
 use callboard::{Client, Drain, Service};
 
+/// Shows the life of a registration: it registers an instance with a TTL check, keeps it registered
+/// until Ctrl-C or SIGTERM, and then drains it.
+///
+/// With `--once` it does not wait for a signal, but drains directly after the registration.
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let once = std::env::args().any(|argument| argument == "--once");
-    // The handler is installed first, so a signal during the start is not lost.
+    // This installs the signal handler now, so that a signal during the registration is not lost.
     let shutdown = callboard::signal::shutdown();
 
     // A placeholder for a real server.
@@ -27,10 +31,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .tags(["v1"])
         .meta("zone", "a")
         .ttl(Duration::from_secs(10));
-    // Returns when the instance is registered. From then on the guard sends heartbeats, and
-    // registers the instance again if the registry loses it.
-    let me = client.register(service).await?;
-    println!("registered: {} on 127.0.0.1:{port}", me.id());
+    // Returns when the instance is registered. While `registered` lives, the SDK sends heartbeats,
+    // and registers the instance again if the registry loses it.
+    let registered = client.register(service).await?;
+    println!("registered: {} on 127.0.0.1:{port}", registered.id());
 
     if !once {
         shutdown.await;
@@ -40,9 +44,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // then the instance is deregistered.
     let mut drain = Drain::default();
     if once {
+        // `settle` is the time for callers to notice. Such a short run has none, so skip it.
         drain.settle = Duration::ZERO;
     }
-    let drained = me.drain(drain).await;
+    let drained = registered.drain(drain).await;
     client.shutdown().await;
 
     if !drained.deregistered {

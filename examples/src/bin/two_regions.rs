@@ -17,6 +17,11 @@ use callboard::{Client, Drain, Registered, Service};
 use http::Method;
 use serde_json::json;
 
+/// Shows failover between two datacenters. It starts two instances of `checkout` in each, drains
+/// the local ones one by one, and replaces them. At each step it prints the share of the calls that
+/// go to the remote datacenter.
+///
+/// The local control node comes from `CALLBOARD_HTTP_ADDR`, and the remote one is the argument.
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let other = std::env::args()
@@ -25,23 +30,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let near = Client::from_env()?;
     let far = Client::builder().server(other).build()?;
 
-    // A node lists its own datacenter first.
+    // A control node lists its own datacenter first, so this is the name of the remote one.
     let datacenters = far.catalog_datacenters().await?;
     let far_datacenter = datacenters.first().ok_or("no datacenter is listed")?;
 
-    let first = instance(&near, "near").await?;
-    let second = instance(&near, "near").await?;
+    let first_local = instance(&near, "near").await?;
+    let second_local = instance(&near, "near").await?;
     let remote = [instance(&far, "far").await?, instance(&far, "far").await?];
+    // This configures that a datacenter needs two instances to take all calls. With only one, half
+    // of the calls spill over to the remote datacenter.
     spill_over_to(&near, far_datacenter).await?;
 
-    // Each range is the share of the calls, in percent, that the other region should get.
+    // Each step keeps calling until the percentage of remote calls is within the given range.
     let checkout = near.http("checkout", Policy::default())?;
     call_until(&checkout, "two local instances", 0..=0).await?;
-    drain(first).await;
+    drain(first_local).await;
     call_until(&checkout, "one local instance", 35..=65).await?;
-    drain(second).await;
+    drain(second_local).await;
     call_until(&checkout, "no local instance", 100..=100).await?;
 
+    // With two local instances again, the calls return gradually.
     let local = [
         instance(&near, "near").await?,
         instance(&near, "near").await?,

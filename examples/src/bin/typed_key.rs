@@ -15,6 +15,8 @@ struct Limits {
     requests: u32,
 }
 
+/// Shows how a program keeps a setting in the key-value store: it writes a struct as JSON, watches
+/// the key, updates it atomically, and keeps working when the key gets an invalid value.
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     const KEY: &str = "app/limits";
@@ -22,10 +24,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     client.kv_put_as(KEY, &Limits { requests: 100 }).await?;
 
     let mut limits = client.watch_key::<Limits>(KEY)?;
-    let first = limits.wait_for(|now| now.value.is_some()).await?;
-    println!("at first: {:?}", first.value);
+    let initial = limits.wait_for(|now| now.value.is_some()).await?;
+    println!("at first: {:?}", initial.value);
 
-    // Concurrent changes of other processes are not lost: the closure runs again on their result.
+    // `kv_update` uses check-and-set. If another process writes in between, the closure runs again
+    // on the new value, so no update is lost. The watch then sees the doubled limit.
     client
         .kv_update(KEY, |old: Option<Limits>| Limits {
             requests: old.map_or(1, |old| old.requests * 2),
@@ -40,7 +43,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .await?;
     println!("changed: {:?}", next.value);
 
-    // A value that cannot be read does not replace the last good one.
+    // This text is not valid JSON. The watch reports the error, and keeps the last valid value.
     client.kv_put(KEY, "two hundred", &KvPut::default()).await?;
     let kept = limits.wait_for(|now| now.error.is_some()).await?;
     println!(
