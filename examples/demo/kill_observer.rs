@@ -43,7 +43,8 @@ pub(crate) struct KillObserver {
 }
 
 impl KillObserver {
-    /// Starts measuring. `calls_before` is the number of the SDK's calls to `member` until the kill.
+    /// Starts measuring. `calls_before` is the number of the SDK's calls to `member` until the
+    /// kill.
     pub(crate) fn start(
         handles: &Handles,
         member: Arc<Member>,

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use callboard_proto::duration::GoDuration;
 use clap::{Parser, Subcommand};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::deployment::Deployment;
@@ -72,8 +73,12 @@ fn main() -> ExitCode {
     }
 }
 
-#[tokio::main]
-async fn run(flags: &Flags) -> Result<ExitCode, Error> {
+fn run(flags: &Flags) -> Result<ExitCode, Error> {
+    Runtime::new()?.block_on(run_role(flags))
+}
+
+/// Runs the demo, or one of the instances that the demo starts.
+async fn run_role(flags: &Flags) -> Result<ExitCode, Error> {
     if let Some(Role::Instance { id }) = &flags.role {
         instance::run(id).await?;
         return Ok(ExitCode::SUCCESS);

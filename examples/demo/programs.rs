@@ -1,7 +1,7 @@
 //! The programs of the demo: building, starting and stopping them.
 //!
-//! They are built with the cargo, profile and target directory of the demo itself. `deployment` defines
-//! their arguments.
+//! They are built with the cargo, profile and target directory of the demo itself. `deployment`
+//! defines their arguments.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

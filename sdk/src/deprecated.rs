@@ -109,6 +109,9 @@ pub(crate) mod watch {
 
 /// Former names in [`crate::registration`].
 pub(crate) mod registration {
+    use tokio::time::Instant;
+
+    use crate::registration::Act;
     pub use crate::registration::ActResult as Told;
     use crate::registration::{
         InFlightRequest, ReconcilePlan, Registered, RegistrationState, RuntimeWatchdog,
@@ -122,6 +125,32 @@ pub(crate) mod registration {
     pub type Pulse = RuntimeWatchdog;
     #[deprecated(since = "0.6.1", note = "renamed to `RegistrationState`")]
     pub type Standing = RegistrationState;
+
+    impl ReconcilePlan {
+        #[doc(hidden)]
+        #[deprecated(since = "0.6.1", note = "renamed to `record_result`")]
+        pub fn told(&mut self, act: Act, result: Told, now: Instant, random: u32) {
+            self.record_result(act, result, now, random);
+        }
+
+        #[doc(hidden)]
+        #[deprecated(since = "0.6.1", note = "renamed to `request_audit`")]
+        pub fn doubt(&mut self, now: Instant) {
+            self.request_audit(now);
+        }
+
+        #[doc(hidden)]
+        #[deprecated(since = "0.6.1", note = "renamed to `request_heartbeat`")]
+        pub fn news(&mut self) {
+            self.request_heartbeat();
+        }
+
+        #[doc(hidden)]
+        #[deprecated(since = "0.6.1", note = "renamed to `audit_if_reconnected`")]
+        pub fn beaten_over(&mut self, fresh: bool, now: Instant) -> bool {
+            self.audit_if_reconnected(fresh, now)
+        }
+    }
 
     impl Registered {
         /// Returns the state of the registration.

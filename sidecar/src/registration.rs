@@ -73,7 +73,7 @@ pub(crate) struct Registration {
 
 impl Registration {
     /// Starts to register the local application in the background. Registers nothing if the
-    /// settings name no service, or if there is no `client` because the catalog is fixed.
+    /// settings name no service, or if there is no `client` because the catalog is a static list.
     ///
     /// `admin` is the address of the admin port, which is published for Prometheus. `inbound` has
     /// the ports to register instead of the application's own. In a hot restart, `inherited` is the
@@ -85,32 +85,37 @@ impl Registration {
         client: Option<Client>,
         inherited: Option<InheritedRegistration>,
     ) -> Result<Registration, Error> {
-        let (Some(mut config), Some(client)) = (settings.service.clone(), client) else {
+        let (Some(mut service_config), Some(client)) = (settings.service.clone(), client) else {
             return Ok(Registration::default());
         };
-        let service = config.name.clone();
+        let service = service_config.name.clone();
 
         // A new instance is critical until its checks pass. An inherited one is already serving, so
         // it starts as passing and keeps its traffic.
         let mut initial_status = CheckStatus::Critical;
         if let Some(inherited) = inherited {
             initial_status = CheckStatus::Passing;
-            config.id = config.id.or(inherited.instance);
+            service_config.id = service_config.id.or(inherited.instance);
         }
 
         // The checks go to the application directly, not through the inbound port.
         let inbound_config = settings.inbound.as_ref();
         let application = inbound_config
-            .and_then(|inbound| inbound.application.clone())
+            .and_then(|config| config.application.clone())
             .unwrap_or(ListenAddress::Tcp(
-                (Ipv4Addr::LOCALHOST, config.port).into(),
+                (Ipv4Addr::LOCALHOST, service_config.port).into(),
             ));
-        add_admin_port(&mut config, admin);
-        let mut definition = service_definition(&config, &application, inbound, initial_status);
+
+        add_admin_port(&mut service_config, admin);
+        let mut definition =
+            service_definition(&service_config, &application, inbound, initial_status);
+        // Callers learn from the registration whether to use mutual TLS, and which protocol.
         if let Some(inbound_config) = inbound_config {
             definition = declare_inbound(definition, inbound_config);
         }
 
+        // The definition asks for registration in the background, so this does not wait for the
+        // registry's confirmation.
         let registered = client
             .register(definition)
             .await

@@ -200,8 +200,8 @@ impl ServiceRequest {
         let id = InstanceId::parse(non_empty_or(&self.id, &self.name))
             .map_err(|error| InvalidRequest(format!("Invalid service ID: {error}")))?;
 
-        // Only the agent endpoint supports `Connect.SidecarService`, and it removes the field first
-        // (`Sidecar::take`). So a sidecar that is still here was sent to another endpoint.
+        // The agent endpoint and service definition files support `Connect.SidecarService`, and
+        // remove it first (`Sidecar::take`). So a sidecar that is still here came another way.
         if self.has_sidecar() {
             return Err(InvalidRequest(
                 "Invalid SidecarService: accepted only by /v1/agent/service/register".to_owned(),

@@ -215,7 +215,7 @@ impl<'a> Loose<'a> {
             _ => Map::new(),
         };
 
-        // Namespaces and partitions other than `default`, and peers, are refused in every object.
+        // Refuses a `SourcePeer`, and namespaces and partitions other than `default`.
         check_tenancy(&map).map_err(DecodeError::custom)?;
         // Newer API fields that the struct lacks, such as `Ports`, move into fields that it has.
         newer_fields::map_to_existing(structure, &mut map).map_err(DecodeError::custom)?;

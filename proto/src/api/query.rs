@@ -198,7 +198,8 @@ impl ReadOptions {
     /// Parses the query parameters that the read endpoints of Consul's API have in common: those
     /// for blocking queries, the consistency mode, filters and the datacenter.
     ///
-    /// A parameter with an empty value counts as absent, except for flags such as `cached`.
+    /// A parameter with an empty value counts as absent, except for `node-meta` and for flags such
+    /// as `cached`.
     ///
     /// # Errors
     /// A [`QueryError`] whose text is the body of the 400 response.

@@ -361,8 +361,9 @@ impl<'a> Compiler<'a> {
             return Ok(key);
         }
 
+        // A chain lists its targets apart from its nodes. Both have the timeout for connections.
         let connect_timeout = self.add_target(&target, resolver)?;
-        let key = self.add_node(Node {
+        self.add_node(Node {
             kind: NodeType::Resolver,
             name: id.clone(),
             routes: Vec::new(),
@@ -375,12 +376,13 @@ impl<'a> Compiler<'a> {
                     .map(|resolver| resolver.request_timeout)
                     .unwrap_or_default(),
                 target: id,
-                // Set below.
                 failover: None,
             }),
             load_balancer: resolver.and_then(|resolver| resolver.load_balancer.clone()),
         })?;
 
+        // The failover is filled in afterwards, so a chain with too many nodes fails before any
+        // further target is followed.
         if let Some(resolver) = resolver {
             let failover = self.add_failover_targets(&target, resolver)?;
             if let Some(node) = self.nodes.get_mut(&key)

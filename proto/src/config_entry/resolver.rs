@@ -249,7 +249,7 @@ impl ServiceResolver {
     }
 
     /// Validates one value of a resolver's `Failover` map, which says where calls go when a subset
-    /// has no healthy instance. `field_path` is the prefix of error messages.
+    /// has too few healthy instances. `field_path` is the prefix of error messages.
     fn validate_failover(&self, field_path: &str, failover: &Failover) -> Result<(), InvalidEntry> {
         let validator = Validator::at(field_path);
         validator.require_default_tenant("Namespace", &failover.namespace)?;

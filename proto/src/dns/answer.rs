@@ -138,8 +138,8 @@ pub fn answer(
     };
     builder.reply.reports_truncation = settings.enable_truncate;
 
-    // `finish` adds the domain's SOA record to a reply without answers. Foreign names and reverse
-    // names (`….in-addr.arpa`) are not in that domain, so their arms return early.
+    // `finish` adds the domain's SOA record to a reply without answers. Reverse names
+    // (`….in-addr.arpa`) and other names outside the domain get none, so their arms return early.
     match (&name.lookup, result) {
         // These names need nothing from the registry.
         (Lookup::OutsideDomain, _) => return Reply::empty(ResponseCode::Refused, authoritative),
@@ -258,7 +258,7 @@ impl ReplyBuilder<'_> {
         if self.query.record_type.takes(address) {
             self.reply.answers.push(record);
         } else {
-            self.push_extra(0, record);
+            self.push_additional(0, record);
         }
     }
 
@@ -279,7 +279,7 @@ impl ReplyBuilder<'_> {
             match record_type {
                 RecordType::Txt | RecordType::Any => self.reply.answers.push(record),
                 RecordType::A | RecordType::Aaaa if self.settings.node_meta_txt => {
-                    self.push_extra(0, record);
+                    self.push_additional(0, record);
                 }
                 _ => {}
             }
@@ -438,7 +438,7 @@ impl ReplyBuilder<'_> {
                 ttl,
                 data: RecordData::Txt(text),
             };
-            self.push_extra(self.reply.answers.len(), record);
+            self.push_additional(self.reply.answers.len(), record);
         }
     }
 
@@ -467,7 +467,8 @@ impl ReplyBuilder<'_> {
         }
 
         // The servers' names are inside the zone that they serve, so a resolver needs their
-        // addresses as glue records. These belong to no single answer, so they require none.
+        // addresses as glue records. When a reply is truncated, an additional record leaves with
+        // the answer that it belongs to. Glue belongs to no answer, so it may stay without any.
         let answers_min = 0;
         for server in &servers {
             if let Ok(address) = parse_address(server.address) {
@@ -476,7 +477,7 @@ impl ReplyBuilder<'_> {
                     ttl: self.settings.node_ttl,
                     data: RecordData::address(address),
                 };
-                self.push_extra(answers_min, record);
+                self.push_additional(answers_min, record);
             }
         }
     }
@@ -553,7 +554,7 @@ impl ReplyBuilder<'_> {
     }
 
     /// Adds an additional record, which stays while the reply has at least `answers_min` answers.
-    fn push_extra(&mut self, answers_min: usize, record: Record) {
+    fn push_additional(&mut self, answers_min: usize, record: Record) {
         self.reply.extras.push(Extra {
             answers_min,
             is_repeated: false,

@@ -76,8 +76,8 @@ impl<'a> Filter<'a> {
     }
 
     /// Reports whether this pick may return the endpoint at `position`. It may not if the endpoint
-    /// is ejected, loses the random draw for slow start or for a lowered weight, was already tried
-    /// by this call, or is not callable in the newest snapshot.
+    /// has an ejection that `self.rule` respects, loses the random draw for slow start or for a
+    /// lowered weight, was already tried by this call, or is not callable in the newest snapshot.
     #[cold]
     pub(super) fn allows(
         &self,

@@ -315,14 +315,18 @@ impl Localities {
             .find_map(|nth| self.get(nth).pick_filtered(filter, request, counter))
     }
 
-    /// Recomputes which share of the calls each locality (group of zones with one picker) gets.
-    /// Ejected endpoints and those with a very low weight do not count, so calls spill over from a
-    /// zone that loses endpoints. Visits every endpoint.
+    /// Recomputes how calls are divided between the caller's own zone and the other zones, for
+    /// zone-aware balancing. Visits every endpoint.
+    ///
+    /// Each part of the division is a locality: the caller's zone, a zone with its own policy, or
+    /// all remaining zones together. The caller's zone keeps as many calls as its usable endpoints
+    /// can take, and the rest spills over to the other localities by their weight. With
+    /// [`ShareBasis::HealthAndLoad`], the load that the servers report adjusts what it keeps.
     pub(super) fn update_shares(&self, basis: ShareBasis) {
         let Some(zones) = &self.zones else { return };
 
-        // One locality may hold several zones. The share that stays local follows from the weights
-        // of the zones, and the rest is split by the weights of the localities.
+        // Weights are summed twice. Those by zone estimate how many callers the own zone has to
+        // serve, and those by locality divide the calls that spill over.
         let mut zone_weights = vec![0.0; zones.zones_len];
         let mut locality_weights = Vec::new();
         let mut locality_loads = Vec::new();
@@ -334,6 +338,7 @@ impl Localities {
                 let Some(stats) = set.stats(position as usize) else {
                     continue;
                 };
+                // An endpoint that is ejected, or nearly so, adds no capacity.
                 if stats.is_avoided(now_ms) {
                     continue;
                 }
@@ -355,7 +360,7 @@ impl Localities {
         if basis == ShareBasis::HealthAndLoad {
             zones.update_load_factor(&locality_loads);
         }
-        zones.update_share_ends(&locality_weights, zone_weights);
+        zones.store_shares(&locality_weights, zone_weights);
     }
 }
 
@@ -420,7 +425,7 @@ impl ZoneShares {
 
     /// Divides the calls among the localities, given the weight in use in each locality and in
     /// each zone.
-    fn update_share_ends(&self, locality_weights: &[f64], mut zone_weights: Vec<f64>) {
+    fn store_shares(&self, locality_weights: &[f64], mut zone_weights: Vec<f64>) {
         let shares = match self.local_zone {
             Some(local_zone) => {
                 let local_weight = zone_weights.swap_remove(local_zone as usize);

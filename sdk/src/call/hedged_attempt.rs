@@ -37,8 +37,8 @@ pub(super) async fn run<B: RequestBody, T: Transport<B>>(
     log: &mut AttemptLog<'_>,
     refusals: &mut CapacityRefusals<Arc<Member>>,
 ) -> AttemptResult<B, T::Connection> {
-    // `race` gives this flag to both attempts. Once it is set, cancelling the loser does not count
-    // as a failure of its endpoint.
+    // `race` gives this flag to both attempts. Once it is set, the cancelled loser does not count
+    // as unanswered. If it was overdue, it may still count against its endpoint.
     let has_winner = Arc::new(AtomicBool::new(false));
     let stats = &settings.plan.destination.stats;
 

@@ -301,9 +301,8 @@ impl<T> RetryLoop<'_, T> {
         } = *sent;
         let status = response.status();
 
-        // The server's load report is for this hop only. `end_hop` removes it from the headers, and
-        // the balancer gets it.
-        if let Some(load) = load::end_hop(&mut response) {
+        // The server's load report is meant for this client's balancer, not for the application.
+        if let Some(load) = load::take_hop_headers(&mut response) {
             self.log.target().balancer.note_load(&picked, load);
         }
 
@@ -317,6 +316,7 @@ impl<T> RetryLoop<'_, T> {
                 status,
                 StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
             );
+            // This reports the call's latency, and does not release the permit.
             permit.done(is_overloaded);
         }
 
@@ -325,6 +325,9 @@ impl<T> RetryLoop<'_, T> {
 
         // After an upgrade the connection speaks another protocol, and cannot return to the pool.
         let connection = (status != StatusCode::SWITCHING_PROTOCOLS).then_some(connection);
+
+        // `awaited` says whether the body or gRPC's trailers must still arrive before the call
+        // counts as a success of its endpoint.
         let deadline = self.plan.limits.deadline;
         response
             .map(|body| CallBody::new(body, connection, picked, awaited, permit, upload, deadline))

@@ -94,7 +94,7 @@ pub(crate) async fn open(
     alpn: Alpn,
     deadline: Instant,
 ) -> Result<Box<dyn Io>, ProbeError> {
-    // A configured Unix socket replaces `address`, for an application that listens on no port.
+    // Without TLS, a configured Unix socket replaces `address`, for an application without a port.
     #[cfg(unix)]
     if let Some(path) = &network.socket
         && tls.is_none()

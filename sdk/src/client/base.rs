@@ -44,24 +44,25 @@ pub(super) struct Base {
 
 impl Base {
     /// Builds what all parts of a client share: its access to the registry, its identity as a
-    /// caller, and its budgets. May start the thread for watches, but opens no connection.
+    /// caller, and its budgets for retries and for load probes. May start the thread for watches,
+    /// but opens no connection.
     ///
     /// # Errors
     /// [`Error::Config`] when a setting cannot be used.
     pub(super) fn new(config: ClientBuilder) -> Result<Self, Error> {
-        let transport = transport_settings(&config)?;
+        let transport_settings = transport_settings(&config)?;
         let tasks = watch_tasks(&config)?;
         let login = match &config.login {
             Some((auth_method, file)) => Some(Arc::new(Login::new(auth_method, file)?)),
             None => None,
         };
 
-        // The settings and the login are kept, because the heartbeat thread builds its own
-        // transport from them.
-        let shared_transport = Transport::new(transport.clone())?
+        // `transport_settings` and `login` are cloned, because the heartbeat thread builds a
+        // transport of its own from them.
+        let transport = Transport::new(transport_settings.clone())?
             .with_tokens(config.token_file.clone(), login.clone())
             .driven_by(tasks.clone());
-        let api = Arc::new(Api::new(shared_transport, &api_settings(&config)));
+        let api = Arc::new(Api::new(transport, &api_settings(&config)));
         let settings = RegistrySettings {
             wait: config.wait,
             stale_reads: config.stale_reads,
@@ -69,8 +70,8 @@ impl Base {
             follow_max: config.watches_max,
         };
 
-        // Traffic summaries and the client's mTLS certificate use the same service name. If none is
-        // configured, the first registration sets it for both.
+        // The client reports its calls to the registry, and gets its mTLS certificate, under one
+        // service name. If none is configured, the first registration sets it for both.
         let traffic = Arc::new(Traffic::new(config.caller.clone()));
         let identity = Arc::new(CallerIdentity {
             name: Arc::clone(&traffic.caller),
@@ -84,7 +85,7 @@ impl Base {
                 domain,
             }),
             registry: RegistryHandle::new(api, settings, tasks),
-            transport,
+            transport: transport_settings,
             login,
             identity,
             traffic,

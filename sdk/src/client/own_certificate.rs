@@ -16,7 +16,7 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// Obtains the client certificate with which this client calls mesh instances over mutual TLS. A
 /// background task: it tries each time `identity.needed` is notified, and ends at the first
-/// success. Until then calls use plaintext.
+/// success. Calls wait for the first attempt. If that fails, they use plaintext until one succeeds.
 pub(super) async fn obtain(base: Arc<Base>) {
     let identity = &base.identity;
     // Calls wait for the first attempt, until the token `tried` is cancelled. This guard cancels it

@@ -23,19 +23,23 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Status`] when the registry refuses it (4xx), [`Error::NotRegistered`] when it was
-    /// not confirmed within [`Service::patience`]. The registration is cancelled then.
+    /// not confirmed within the timeout that [`Service::patience`] sets. After either error, no
+    /// further attempt to register is made.
     pub async fn register(&self, service: Service) -> Result<Registered, Error> {
         let registry = &self.base.registry;
         let config = &self.base.config;
         registry.ensure_open()?;
 
-        // A client without a configured name calls as the first service that it registers.
+        // Without a configured name, the client takes that of its first service as its identity as
+        // a caller.
         let caller = &self.base.traffic.caller;
         caller.get_or_init(|| service.name().to_owned());
 
-        // A presence is a request that stays open, so that the registry notices at once when this
-        // process dies. Heartbeats carry its ID, and only a service with a TTL sends them.
+        // Heartbeats have a thread of their own, unless the settings turn that off.
         let heartbeats = self.heartbeat_thread();
+
+        // A presence is a request that stays open, so that the registry notices at once when this
+        // process dies. Heartbeats name the presence, and only a service with a TTL sends them.
         let presence = match service.ttl {
             Some(_) => self.hold_presence().map(|held| held.id),
             None => None,

@@ -328,7 +328,7 @@ fn service_loop(
     };
 
     let shared = Arc::clone(&handle.shared);
-    let mesh_seen = Arc::clone(&base.identity.needed);
+    let certificate_needed = Arc::clone(&base.identity.needed);
     ServiceLoop::new(
         service.clone(),
         registry,
@@ -336,7 +336,7 @@ fn service_loop(
         store,
         config.mass_removal,
         endpoint_dialer,
-        mesh_seen,
+        certificate_needed,
     )
 }
 

@@ -278,8 +278,8 @@ impl ProbePool {
     /// find the lowest rank. `fresh` has the usable result, if any, in each place (array slot) of
     /// the pool.
     ///
-    /// Overloaded and slow endpoints come last. Otherwise fewer requests in flight rank better. The
-    /// ranks stay valid until the oldest result expires, because all results age alike.
+    /// Overloaded and slow endpoints come last. Otherwise fewer requests in flight rank better.
+    /// Ageing affects all results alike, so it needs no new ranking until the oldest one expires.
     fn rank(&self, fresh: &Fresh, now_ms: u64) {
         let threshold = self.threshold.load(Relaxed);
 

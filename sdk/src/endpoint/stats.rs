@@ -320,7 +320,7 @@ impl EndpointStats {
     pub(crate) fn record_end(&self, failure: Option<Failure>, label: &CallLabel) {
         let Some(failure) = failure else {
             self.counts.successes.fetch_add(1, Relaxed);
-            self.remember(Class::Good, label.key);
+            self.add_to_history(Class::Good, label.key);
             self.note_success();
             return;
         };
@@ -352,7 +352,7 @@ impl EndpointStats {
     /// Adds a call to the history of the endpoint and to that of its service. Returns the
     /// endpoint's last calls of that class, as [`History::of`] does. `None`, and nothing is added,
     /// if the call's key is at fault and not the endpoint.
-    fn remember(&self, class: Class, key_hash: Option<u64>) -> Option<u64> {
+    fn add_to_history(&self, class: Class, key_hash: Option<u64>) -> Option<u64> {
         let mut history = self.history();
         let now_ms = self.clock().coarse();
         if let Some(key_hash) = key_hash {

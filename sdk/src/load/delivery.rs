@@ -141,7 +141,7 @@ pub fn report<B>(response: &mut Response<B>, load: Load) {
 /// Removes the headers that concern one hop from a received response. Returns the load that it
 /// reported.
 #[inline]
-pub(crate) fn end_hop<B>(response: &mut Response<B>) -> Option<Load> {
+pub(crate) fn take_hop_headers<B>(response: &mut Response<B>) -> Option<Load> {
     if has_header(response.headers(), &UNDELIVERED_HEADER) {
         response.headers_mut().remove(&UNDELIVERED_HEADER);
         // The server may be a service in this process.
@@ -204,7 +204,7 @@ mod tests {
         ] {
             let mut refusal = received(reason);
             assert_eq!(read(&refusal), Some(reason));
-            assert_eq!(end_hop(&mut refusal), Some(LOAD));
+            assert_eq!(take_hop_headers(&mut refusal), Some(LOAD));
             assert!(refusal.headers().is_empty(), "{refusal:?}");
         }
     }

@@ -21,7 +21,7 @@ mod samples;
 mod schedule;
 
 pub use delivery::Undelivered;
-pub(crate) use delivery::{end_hop, is_broken};
+pub(crate) use delivery::{is_broken, take_hop_headers};
 pub use layer::{ReportLoad, ReportLoadLayer, ReportedBody};
 pub use reporter::{LoadReporter, Serving};
 pub use responder::Responder;

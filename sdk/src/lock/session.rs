@@ -362,8 +362,8 @@ async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
     let mut reported = None;
     let mut failures = 0;
     loop {
-        // Wait until the ID changes. After a failure, send again at once: the failed renewal may
-        // have taken effect, so the registry's state is unknown.
+        // Wait until the ID changes. After a failure and its backoff, send again even without a
+        // change: the failed renewal may have taken effect, so the registry's state is unknown.
         let due = presence.id.wait_for(|id| failures > 0 || *id != reported);
         let Ok(id) = due.await.map(|id| *id) else {
             return;

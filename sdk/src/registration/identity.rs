@@ -106,9 +106,9 @@ impl Identity {
     /// Decides the address under which the instance is registered, and checks that other hosts can
     /// reach it.
     ///
-    /// If the instance has no address, `request.address` becomes the local IP address of the
-    /// connection to the control node. If that is a loopback address, it stays empty, and callers
-    /// use the address of the node.
+    /// Without an address, a socket path or a configured node, `request.address` becomes the local
+    /// IP address of the connection to the control node. If that is a loopback address, it stays
+    /// empty, and callers use the address of the node.
     ///
     /// # Errors
     /// [`Error::Config`] when callers on other hosts cannot reach an address that the application

@@ -136,7 +136,7 @@ impl Reconciler {
             // A watch may lag, so a difference leads to a comparison, not yet to a registration.
             () = self.observed.changed() => {
                 if self.observed_matches() == Some(false) {
-                    self.plan.doubt(Instant::now());
+                    self.plan.request_audit(Instant::now());
                 }
             }
             () = end.cancelled() => {}
@@ -152,8 +152,8 @@ impl Reconciler {
     /// Performs one step that keeps the instance registered: a registration, a heartbeat, or an
     /// audit, which compares the registry's copy with what was registered.
     ///
-    /// The result goes to `self.plan`, which schedules the next step, to the log, and to the state
-    /// that the application sees.
+    /// Afterwards it lets `self.plan` schedule the next step, logs the result, and publishes it in
+    /// the state that the application sees.
     async fn carry_out(&mut self, act: Act) {
         let registers_again =
             act == Act::Register && self.state.published.borrow().registrations > 0;
@@ -178,23 +178,25 @@ impl Reconciler {
             Err(_) => ActResult::Failed,
         };
         let now = Instant::now();
-        self.plan.told(act, outcome, now, fastrand::u32(..));
+        let jitter = fastrand::u32(..);
+        self.plan.record_result(act, outcome, now, jitter);
 
-        // `told` has just scheduled the next regular audit. An early audit must be requested after
-        // it, or `told` would postpone it again.
+        // Recording the result may have scheduled the next regular audit. A request for an early
+        // audit must come after that, or it would be overwritten.
         match (act, outcome) {
             (Act::Beat, ActResult::Done) => {
-                // After a reconnect, the server may have restarted with older data. `beaten_over`
-                // then requests an early audit, which must ask the server and not trust the watch.
-                self.audit_needs_server |= self.plan.beaten_over(used_new_connection, now);
+                // After a reconnect, the server may have restarted with older data. The audit must
+                // then ask the server, because this client's watch may not show the loss yet.
+                let is_audit_requested = self.plan.audit_if_reconnected(used_new_connection, now);
+                self.audit_needs_server |= is_audit_requested;
             }
             (Act::Audit, ActResult::Done) => self.audit_needs_server = false,
             (Act::Register, ActResult::Done) => {
                 self.audit_needs_server = false;
-                // Another process may have registered the same ID at the same time, so request an
-                // early audit.
+                // If other processes can derive the same instance ID, one of them may have started
+                // at the same time and overwritten this first registration.
                 if !registers_again && self.identity.shares_id() {
-                    self.plan.doubt(now);
+                    self.plan.request_audit(now);
                 }
             }
             _ => {}
@@ -205,10 +207,9 @@ impl Reconciler {
         self.log(act, &result, registers_again);
         self.publish_result(act, result, status);
 
-        // A registration lacks the check's output and other data that heartbeats carry. `news`
-        // makes a heartbeat due at once.
+        // A registration lacks the check's output and other data that only heartbeats carry.
         if act == Act::Register && outcome == ActResult::Done && self.needs_first_heartbeat() {
-            self.plan.news();
+            self.plan.request_heartbeat();
         }
     }
 
@@ -280,7 +281,7 @@ impl Reconciler {
 
     /// Makes a heartbeat due, or enables maintenance mode for a drain without heartbeats.
     async fn status_changed(&mut self) {
-        self.plan.news();
+        self.plan.request_heartbeat();
         if self.service.ttl.is_some() || !self.state.is_draining() {
             return;
         }
@@ -350,7 +351,7 @@ impl Reconciler {
             // early audit (a comparison with the server's copy), which chooses a new ID.
             Ok(Some(row)) if self.is_foreign(&row) => {
                 self.audit_needs_server = true;
-                self.plan.doubt(Instant::now());
+                self.plan.request_audit(Instant::now());
                 return;
             }
             // Register without `replace-existing-checks`, so that checks that others have added
@@ -377,10 +378,10 @@ impl Reconciler {
         }
 
         // The registry has just accepted the whole registration, so count that as a successful
-        // audit. `news` makes a heartbeat due at once, to send what a registration does not carry.
+        // audit. A heartbeat then sends what a registration does not carry.
         self.plan
-            .told(Act::Audit, ActResult::Done, Instant::now(), 0);
-        self.plan.news();
+            .record_result(Act::Audit, ActResult::Done, Instant::now(), 0);
+        self.plan.request_heartbeat();
         self.state.publish(|state| state.error = None);
     }
 

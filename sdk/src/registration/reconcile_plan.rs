@@ -98,7 +98,7 @@ impl ReconcilePlan {
     }
 
     /// Records a change of the status, which makes a heartbeat due immediately.
-    pub fn news(&mut self) {
+    pub fn request_heartbeat(&mut self) {
         self.has_unsent_change = true;
     }
 
@@ -111,7 +111,7 @@ impl ReconcilePlan {
 
     /// Records that the registry may publish wrong data. The registration is compared within a
     /// second.
-    pub fn doubt(&mut self, now: Instant) {
+    pub fn request_audit(&mut self, now: Instant) {
         let soon = self
             .audited
             .map_or(now, |then| now.max(then + AUDIT_EVERY_MIN));
@@ -122,11 +122,11 @@ impl ReconcilePlan {
     /// be compared for that reason: a control node that restarted with an older copy of its
     /// data knows the check, but may publish another address. Where every heartbeat uses a new
     /// connection this is no indication, and the periodic comparison remains.
-    pub fn beaten_over(&mut self, fresh: bool, now: Instant) -> bool {
+    pub fn audit_if_reconnected(&mut self, fresh: bool, now: Instant) -> bool {
         let has_reconnected = fresh && !self.used_new_connection;
         self.used_new_connection = fresh;
         if has_reconnected {
-            self.doubt(now);
+            self.request_audit(now);
         }
         has_reconnected
     }
@@ -162,7 +162,7 @@ impl ReconcilePlan {
 
     /// Records the result of a registration, a heartbeat or an audit (a comparison with the
     /// registry's copy), and schedules what is due next. `random` is any random number, for jitter.
-    pub fn told(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
+    pub fn record_result(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
         if matches!(act, Act::Register | Act::Audit) {
             self.audited = Some(now);
         }
@@ -185,9 +185,9 @@ impl ReconcilePlan {
             }
             (Act::Audit, ActResult::Done) => self.audit_at = now + self.settings.audit_every,
 
-            // The registry has lost or changed the instance, so register again at once. If no
-            // heartbeat has succeeded since the registration, that could loop, so the last arm
-            // backs off instead.
+            // The registry has lost or changed the instance, so register again at once. If the
+            // first heartbeat after a registration finds it missing, that could loop, so the last
+            // arm backs off instead.
             (Act::Beat, ActResult::Missing) if self.has_heartbeat => self.register_again_at(now),
             (Act::Audit, ActResult::Missing) => self.register_again_at(now),
 
@@ -258,67 +258,67 @@ mod tests {
     fn heartbeats_follow_at_a_third_of_the_ttl() {
         let (mut plan, now) = plan(Some(TTL));
         assert_eq!(plan.next(now), Act::Register);
-        plan.told(Act::Register, ActResult::Done, now, 0);
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
         assert!((seconds(now, plan.next(now)) - 2.7).abs() < 0.001);
         let then = now + Duration::from_secs(3);
         assert_eq!(plan.next(then), Act::Beat);
-        plan.told(Act::Beat, ActResult::Done, then, u32::MAX);
+        plan.record_result(Act::Beat, ActResult::Done, then, u32::MAX);
         assert!((seconds(then, plan.next(then)) - 3.3).abs() < 0.001);
     }
 
     #[test]
     fn a_changed_status_is_sent_at_once() {
         let (mut plan, now) = plan(Some(TTL));
-        plan.told(Act::Register, ActResult::Done, now, 0);
-        plan.news();
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
+        plan.request_heartbeat();
         assert_eq!(plan.next(now), Act::Beat);
         plan.begin();
-        plan.told(Act::Beat, ActResult::Done, now, 0);
+        plan.record_result(Act::Beat, ActResult::Done, now, 0);
         assert!(matches!(plan.next(now), Act::Rest(_)));
     }
 
     #[test]
     fn a_lost_instance_is_registered_at_once_and_a_failure_waits() {
         let (mut plan, now) = plan(Some(TTL));
-        plan.told(Act::Register, ActResult::Done, now, 0);
-        plan.told(Act::Beat, ActResult::Done, now, 0);
-        plan.told(Act::Beat, ActResult::Missing, now, 0);
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
+        plan.record_result(Act::Beat, ActResult::Done, now, 0);
+        plan.record_result(Act::Beat, ActResult::Missing, now, 0);
         assert_eq!(plan.next(now), Act::Register);
-        plan.told(Act::Register, ActResult::Failed, now, 0);
+        plan.record_result(Act::Register, ActResult::Failed, now, 0);
         assert!((seconds(now, plan.next(now)) - 0.1).abs() < 0.001);
-        plan.told(Act::Register, ActResult::Failed, now, 0);
+        plan.record_result(Act::Register, ActResult::Failed, now, 0);
         assert!((seconds(now, plan.next(now)) - 0.2).abs() < 0.001);
-        plan.told(Act::Register, ActResult::Done, now, 0);
-        plan.told(Act::Beat, ActResult::Failed, now, 0);
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
+        plan.record_result(Act::Beat, ActResult::Failed, now, 0);
         assert!(!plan.is_registered());
     }
 
     #[test]
     fn the_registration_is_compared_periodically() {
         let (mut plan, now) = plan(None);
-        plan.told(Act::Register, ActResult::Done, now, 0);
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
         let then = now + Duration::from_secs(30);
         assert_eq!(plan.next(then), Act::Audit);
-        plan.told(Act::Audit, ActResult::Done, then, 0);
+        plan.record_result(Act::Audit, ActResult::Done, then, 0);
         assert!((seconds(then, plan.next(then)) - 30.0).abs() < 0.001);
-        plan.told(Act::Audit, ActResult::Missing, then, 0);
+        plan.record_result(Act::Audit, ActResult::Missing, then, 0);
         assert_eq!(plan.next(then), Act::Register);
     }
 
     #[test]
     fn a_possible_difference_is_compared_soon_but_not_too_often() {
         let (mut plan, now) = plan(Some(TTL));
-        plan.told(Act::Register, ActResult::Done, now, 0);
-        plan.doubt(now);
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
+        plan.request_audit(now);
         assert!(
             (seconds(now, plan.next(now)) - 1.0).abs() < 0.001,
             "the registration was just sent"
         );
         let then = now + Duration::from_secs(2);
-        plan.doubt(then);
+        plan.request_audit(then);
         assert_eq!(plan.next(then), Act::Audit);
-        plan.told(Act::Audit, ActResult::Done, then, 0);
-        plan.doubt(then);
+        plan.record_result(Act::Audit, ActResult::Done, then, 0);
+        plan.request_audit(then);
         assert!(
             (seconds(then, plan.next(then)) - 0.7).abs() < 0.001,
             "the next heartbeat comes first"
@@ -332,14 +332,14 @@ mod tests {
     #[test]
     fn a_new_connection_triggers_a_comparison_unless_every_heartbeat_has_one() {
         let (mut plan, mut now) = plan(Some(TTL));
-        plan.told(Act::Register, ActResult::Done, now, 0);
+        plan.record_result(Act::Register, ActResult::Done, now, 0);
         let mut beat = |plan: &mut ReconcilePlan, fresh| {
             now += Duration::from_secs(3);
-            plan.told(Act::Beat, ActResult::Done, now, 0);
-            let doubtful = plan.beaten_over(fresh, now);
+            plan.record_result(Act::Beat, ActResult::Done, now, 0);
+            let doubtful = plan.audit_if_reconnected(fresh, now);
             assert_eq!(plan.next(now) == Act::Audit, doubtful);
             if doubtful {
-                plan.told(Act::Audit, ActResult::Done, now, 0);
+                plan.record_result(Act::Audit, ActResult::Done, now, 0);
             }
             doubtful
         };
@@ -368,7 +368,7 @@ mod tests {
                 prop_assert!(!matches!(act, Act::Rest(_)), "after a rest an act is due");
                 plan.begin();
                 let told = [ActResult::Done, ActResult::Missing, ActResult::Failed][usize::from(answer)];
-                plan.told(act, told, now, random);
+                plan.record_result(act, told, now, random);
                 if act == Act::Beat && told == ActResult::Done {
                     prop_assert!(seconds(now, plan.next(now)) <= TTL.as_secs_f64() / 2.0);
                 }

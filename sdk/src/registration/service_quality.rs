@@ -10,8 +10,8 @@ use std::time::Duration;
 use callboard_proto::definition::Figures;
 use tokio::time::Instant;
 
-const SLOTS: usize = 6;
-const SLOT: Duration = Duration::from_secs(5);
+const SLOT_COUNT: usize = 6;
+const PERIOD_LENGTH: Duration = Duration::from_secs(5);
 /// Four steps per octave, from a microsecond to more than an hour.
 const STEPS: usize = 128;
 
@@ -33,23 +33,23 @@ pub struct Quality {
 /// Counts finished requests.
 #[derive(Debug)]
 pub(super) struct Meter {
-    // The slot of turn n has the index n % SLOTS.
-    slots: [Slot; SLOTS],
+    // The slot of period n has the index n % SLOT_COUNT.
+    slots: [Slot; SLOT_COUNT],
     began: Option<Instant>,
 }
 
 #[derive(Debug, Clone)]
 struct Slot {
-    turn: u64,
+    period: u64,
     requests: u64,
     failed: u64,
     steps: [u32; STEPS],
 }
 
 impl Slot {
-    fn empty(turn: u64) -> Self {
+    fn empty(period: u64) -> Self {
         Self {
-            turn,
+            period,
             requests: 0,
             failed: 0,
             steps: [0; STEPS],
@@ -69,11 +69,11 @@ impl Default for Meter {
 impl Meter {
     /// Counts a request.
     pub(super) fn record(&mut self, took: Duration, failed: bool, now: Instant) {
-        let turn = self.turn(now);
-        let slot = &mut self.slots[(turn % SLOTS as u64) as usize];
+        let period = self.period(now);
+        let slot = &mut self.slots[(period % SLOT_COUNT as u64) as usize];
         // The slots are a ring: this one may still have the counts of an earlier round.
-        if slot.turn != turn {
-            *slot = Slot::empty(turn);
+        if slot.period != period {
+            *slot = Slot::empty(period);
         }
 
         slot.requests += 1;
@@ -87,21 +87,22 @@ impl Meter {
     pub(super) fn quality(&self, now: Instant) -> Option<Quality> {
         let began = self.began?;
 
-        // A turn is the number of a period of length `SLOT`. Each slot counts one turn's requests.
-        let turn = now.saturating_duration_since(began).as_secs() / SLOT.as_secs();
-        let oldest = turn.saturating_sub(SLOTS as u64 - 1);
+        // This is a sliding window. Time is divided into numbered periods, and each slot counts the
+        // requests of one period.
+        let period = now.saturating_duration_since(began).as_secs() / PERIOD_LENGTH.as_secs();
+        let oldest = period.saturating_sub(SLOT_COUNT as u64 - 1);
 
-        // The slots are a ring buffer that only requests overwrite, so skip those that are outdated
-        // after a quiet time.
+        // A slot is reused only when a request arrives. After a quiet time it still has the counts
+        // of an old period, which must be skipped.
         let window = self
             .slots
             .iter()
-            .filter(|slot| (oldest..=turn).contains(&slot.turn));
+            .filter(|slot| (oldest..=period).contains(&slot.period));
         let requests: u64 = window.clone().map(|slot| slot.requests).sum();
         let failed: u64 = window.clone().map(|slot| slot.failed).sum();
 
         // Divide by at least one second, because a rate over a shorter time is meaningless.
-        let start = began + SLOT * u32::try_from(oldest).unwrap_or(u32::MAX);
+        let start = began + PERIOD_LENGTH * u32::try_from(oldest).unwrap_or(u32::MAX);
         let span = now
             .saturating_duration_since(start)
             .max(Duration::from_secs(1));
@@ -121,9 +122,9 @@ impl Meter {
     }
 
     /// Returns the number of the current period of five seconds, counted from the first request.
-    fn turn(&mut self, now: Instant) -> u64 {
+    fn period(&mut self, now: Instant) -> u64 {
         let began = *self.began.get_or_insert(now);
-        now.saturating_duration_since(began).as_secs() / SLOT.as_secs()
+        now.saturating_duration_since(began).as_secs() / PERIOD_LENGTH.as_secs()
     }
 }
 

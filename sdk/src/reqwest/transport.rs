@@ -109,10 +109,10 @@ impl Transport<Body> for Sender<'_> {
         let mut response = http::Response::<Body>::from(response);
 
         // If a redirect was followed, this is the response to a different request, perhaps from
-        // another server. `end_hop` removes its load report and its mark for an undelivered
-        // request, so that neither is attributed to this attempt.
+        // another server. `take_hop_headers` removes its load report and its mark for an
+        // undelivered request, so that neither is attributed to this attempt.
         if final_url != lease.url {
-            load::end_hop(&mut response);
+            load::take_hop_headers(&mut response);
             if !self.host_from_url && final_url.origin() != lease.url.origin() {
                 warn_of_stale_host_header(&final_url);
             }

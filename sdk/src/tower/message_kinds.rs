@@ -105,7 +105,7 @@ impl<B: Body> Keep<Response<B>> for Bodies {
     fn keep(mut response: Response<B>, mut picked: PickGuard) -> Self::Response {
         let awaited =
             ResponseClassifier::Http.judge(&response, Self::undelivered(&response), &mut picked);
-        load::end_hop(&mut response);
+        load::take_hop_headers(&mut response);
         let judged = JudgedBody::new(picked, awaited, response.body());
         response.map(|body| HeldBody::judged(body, judged))
     }

@@ -163,7 +163,7 @@ impl<'a> Flow<'a> {
         self.first_to_end.get_or_init(|| side);
     }
 
-    /// Runs `work` to its end. Returns `None` if the connection is told to close before that.
+    /// Runs `work` to its end. Returns `None` if the connection gets `ShutdownSignal::Drop` first.
     pub(super) async fn run_until_aborted<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         poll_fn(|cx| {

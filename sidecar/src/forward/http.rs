@@ -106,7 +106,8 @@ pub(crate) async fn forward(
     }
     if !to_http2 {
         prepare_http1(&mut request, offered_upgrade);
-        // Relay 1xx responses, but not to an HTTP/1.0 client (RFC 9110 section 15.2).
+        // Relay 1xx responses only to an HTTP/1.1 client. An HTTP/1.0 client must not get them (RFC
+        // 9110 section 15.2), and hyper cannot send them over HTTP/2.
         if version == Version::HTTP_11 {
             exchange.relay_interim_responses(&mut request);
         }
@@ -370,7 +371,7 @@ impl Exchange<'_> {
                 Ok((client, server)) => {
                     let links = [&mut Link::upgraded(client), &mut Link::upgraded(server)];
                     let flow = Flow::new(&state, upstream.counters());
-                    tunnel::join(links, &worker, &upstream, body.endpoint(), &flow).await;
+                    tunnel::relay(links, &worker, &upstream, body.endpoint(), &flow).await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");

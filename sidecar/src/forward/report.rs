@@ -208,30 +208,34 @@ impl Report {
         self.failure.get_or_insert((failure, text.into()));
     }
 
-    /// Ends the request: counts its outcome in the metrics, and writes its access log line and its
-    /// span. `responder` is the id and the address of the instance that responded. `Drop` calls
-    /// this too; a second call counts and logs nothing.
+    /// Ends the request: counts its outcome in the metrics, and passes it to the access log, which
+    /// also exports its span. `responder` is the id and the address of the instance that responded.
+    /// `Drop` calls this too; a second call counts and logs nothing.
+    ///
+    /// A request without an outcome is cancelled: its client has left, or the sidecar has closed
+    /// the connection after a timeout or at the end of a drain.
     #[inline]
     pub(crate) fn finish(&mut self, responder: Option<(&str, &str)>) {
         // If the client left after a successful head but before any of the body, it has not
-        // received its response. So do not count a success.
+        // received its response. So the request is cancelled, and no success.
         let has_only_head = !self.complete && self.bytes == 0;
         if has_only_head && self.outcome == Some(CallOutcome::Success) {
             self.outcome = None;
         }
 
-        // `take` here, and for the log below, leaves nothing to do for a second call.
+        // The service and the log are taken, so that a second call finds neither.
         let service = self.service.take();
         let outcome = self.outcome.unwrap_or(CallOutcome::Unanswered);
         if let Some(service) = &service {
             service.counters().ended(outcome);
-            // Without a status, the client has left before any response.
+            // The counter of failures has only the requests that got no response head at all.
             if self.status.is_none() {
                 service.counters().failed(Failure::Cancelled);
             }
         }
 
-        // Failures are often fast, so exclude them from the latency that is reported to callers.
+        // An inbound port reports its latency to callers. Failures are often fast, and would make
+        // a broken instance attract calls, so `fail` keeps this request out of that latency.
         if let Some(load_guard) = &mut self.load_guard
             && outcome == CallOutcome::Failure
         {
@@ -242,7 +246,6 @@ impl Report {
             return;
         };
         record.trace = self.trace.take();
-        // The outcome is unset only if the client has cancelled the request.
         if self.outcome.is_none() {
             let text = Bytes::from_static(
                 b"the client's connection or stream ended before the response did",

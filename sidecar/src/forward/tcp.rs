@@ -125,7 +125,7 @@ async fn relay(
     };
 
     let instance = Arc::clone(picked.member());
-    let joined = pin!(tunnel::join(
+    let joined = pin!(tunnel::relay(
         [&mut client.link, &mut server],
         worker,
         upstream,

@@ -35,7 +35,7 @@ thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].i
 /// Runs a tunnel between a client and `instance`: copies bytes both ways until both directions have
 /// ended, one fails, or the sidecar closes the tunnel. `flow` counts the bytes, and notes which
 /// side has failed.
-pub(crate) async fn join(
+pub(crate) async fn relay(
     [client, server]: [&mut Link; 2],
     worker: &Worker,
     upstream: &Arc<WorkerUpstream>,
@@ -64,10 +64,11 @@ pub(crate) async fn join(
                 "tunnel failed; resetting both sides"
             );
         }
-        // The sidecar has aborted the tunnel, for one of the reasons above or in a shutdown.
+        // The sidecar has aborted the tunnel: it was idle, its instance has left, or the drain time
+        // is over.
         None => {
             tunnel.log(tunnel.close_reason());
-            // An idle tunnel gets an orderly close.
+            // The end of an idle connection is no error, so its peers get an orderly close.
             if matches!(tunnel.close_reason(), CloseReason::Idle(_)) {
                 return;
             }

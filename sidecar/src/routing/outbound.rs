@@ -190,7 +190,7 @@ async fn connect(
         let flow = Flow::new(&state, upstream.counters());
         let instance = Arc::clone(picked.member());
         let links = [&mut Link::upgraded(upgraded), &mut server];
-        let copying = pin!(tunnel::join(
+        let copying = pin!(tunnel::relay(
             links,
             &worker,
             &upstream,

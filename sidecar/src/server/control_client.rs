@@ -29,8 +29,8 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
         builder = builder.caller(&service.name);
     }
 
-    // Take the token and the TLS options from Consul's environment variables, unless they are set
-    // above.
+    // Consul's environment variables supply the TLS options, and the token if the sidecar's
+    // settings have none.
     builder = builder.or_env();
 
     if let Some((method, file)) = &control.login {
@@ -45,7 +45,8 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(service) = &config.service
         && let Some(node) = &service.node
     {
-        // The application is registered on this node, which needs an address.
+        // The application is registered on this node, which needs an address. Without any address
+        // in the settings, only callers on the same host can use the node's.
         let address = service.node_address.as_ref().or(service.address.as_ref());
         builder = builder.node(node, address.map_or("127.0.0.1", String::as_str));
     }

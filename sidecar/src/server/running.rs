@@ -67,8 +67,8 @@ impl Running {
             tokio::select! {
                 () = &mut lifecycle.shutdown => return Ok(()),
                 () = self.hooks.requested() => {
-                    // A pod's `preStop` hook starts the drain before SIGTERM. Make the drain wait
-                    // for that signal, which means that the application has ended.
+                    // A pod's `preStop` hook starts the drain before SIGTERM. Unless the sidecar
+                    // runs the application, that signal marks its end, so the drain waits for it.
                     self.defer_shutdown_signal(lifecycle);
                     return Ok(());
                 }

@@ -127,13 +127,14 @@ impl Directory {
         Ok(self.mesh.get_or_init(|| mesh).clone())
     }
 
-    /// Returns the client of the control node's own datacenter; `None` for a fixed catalog.
+    /// Returns the client of the default datacenter: the one in the settings, or else the control
+    /// node's own. `None` for a fixed catalog.
     pub(crate) fn local_client(&self) -> Result<Option<Client>, SdkError> {
         self.client(None)
     }
 
     /// Returns the client of a datacenter, which is built on first use. Without a name, that is the
-    /// control node's datacenter. A fixed catalog has no client.
+    /// default datacenter. A fixed catalog has no client.
     pub(crate) fn client(&self, datacenter: Option<&str>) -> Result<Option<Client>, SdkError> {
         let Source::Control(builder) = &self.source else {
             return Ok(None);

@@ -282,6 +282,8 @@ impl Upstream {
     /// Takes a snapshot of this upstream for `/metrics`: the states of its instances, its call
     /// counters, and the age of its catalog data.
     pub(crate) fn view(&self) -> UpstreamView {
+        // Rules may send calls to several targets, such as subsets. `instances` and `members` both
+        // list the instances of all of them: the first for display, the second with their health.
         let targets = self.targets();
         let instances = targets.instances();
         let healthy = targets
@@ -289,8 +291,8 @@ impl Upstream {
             .filter(|(.., member)| is_healthy(member))
             .count();
 
-        // Each worker has two SDK clients, and they may all share one set of counters. Remove the
-        // duplicates, so that no call is counted twice.
+        // Each worker has an SDK client for HTTP/1.1 and one for HTTP/2. Either all of them share
+        // one set of counters, or each has its own. No set may be counted twice.
         let mut calls: Vec<_> = self
             .services
             .iter()
@@ -299,7 +301,9 @@ impl Upstream {
             .collect();
         calls.dedup_by(|a, b| Arc::ptr_eq(a, b));
 
-        // The address of the application comes from the settings, so it is never out of date.
+        // The upstream of an inbound port is the local application. Its address comes from the
+        // settings, so it is never out of date. A watch has no age while nothing is known, nor for
+        // static endpoints.
         let age = if self.is_application {
             Duration::ZERO
         } else {

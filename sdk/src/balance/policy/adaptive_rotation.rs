@@ -197,7 +197,7 @@ pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now_us
 }
 
 /// Returns how many times slower than `baseline_us` an endpoint is at least; 1 if it is not clearly
-/// slower, or the standard is 0, which means unknown.
+/// slower, or the baseline is 0, which means unknown.
 fn latency_ratio(stats: &EndpointStats, baseline_us: u32, now_us: u64) -> f32 {
     let times = stats.response_times();
     let at_least_us = times.at_least(now_us) as f32;

@@ -36,6 +36,17 @@ const WORSE_THAN_PEERS: u64 = EjectionMark::SOFT | EjectionMark::OUTLIER;
 /// The flags that tell the cause.
 const CAUSE_MASK: u64 = EjectionMark::SOFT | EjectionMark::OUTLIER;
 
+/// A call that was not a success, with what the endpoint's history says about it.
+#[derive(Clone, Copy)]
+struct BadCall {
+    class: Class,
+    /// A bit for each of the endpoint's recent calls, set if it had this class. Bit 0 is this call.
+    calls_of_class: u64,
+    has_hash_key: bool,
+    /// The endpoint's failures in a row, with this one; 0 if this call is not counted among them.
+    consecutive_failures: u32,
+}
+
 impl EndpointStats {
     /// Claims the one trial request to an endpoint whose ejection time is over. True when the
     /// caller may call: the endpoint is not ejected, or this call is the trial.
@@ -93,40 +104,47 @@ impl EndpointStats {
         self.outlier.is_cleared.store(false, Relaxed);
     }
 
-    /// Runs outlier detection after a call that was not good: compares the endpoint with the others
-    /// of its service (its peers), and lowers its weight or ejects it if it is worse. `key_hash` is
-    /// the call's key for consistent hashing, if it has one.
+    /// Runs outlier detection after a call that was not a success, and lowers the endpoint's weight
+    /// or ejects it if it is at fault.
     ///
-    /// Returns whether the call counts as a failure. A call of [`Class::Failed`] always does. Any
-    /// other class, such as a 404, may be the right response: it counts only at an endpoint that is
-    /// an outlier or that the registry suspects.
+    /// `failure` says what happened, such as status 404 or a timeout, and `class` is its group.
+    /// [`Class::Failed`] has what is wrong for any request: 5xx, timeouts and broken connections.
+    /// The other classes, such as that of 404, may be the right response. `key_hash` is the call's
+    /// key for consistent hashing, if it has one.
+    ///
+    /// The first of these that applies decides:
+    ///
+    /// 1. The connection was refused: the endpoint is ejected.
+    /// 2. The same hash key has failed before while other keys succeed: the key is at fault.
+    /// 3. The call timed out while the whole service is overloaded: the endpoint is not at fault.
+    /// 4. Otherwise the endpoint is compared with the others of its service.
+    ///
+    /// Returns whether the call counts as a failure of the endpoint in its statistics.
     pub(super) fn judge(&self, failure: Failure, class: Class, key_hash: Option<u64>) -> bool {
-        let shared = self.shared();
-        // The endpoint's ejection state, before this call changes it.
-        let mark = self.load().mark();
+        let service = self.shared();
+        let mark_before = self.load().mark();
         let is_certain_failure = class == Class::Failed;
 
-        // An endpoint that does not listen needs no comparison.
         if failure == Failure::Connect {
-            self.count_failure_in_row();
+            self.count_consecutive_failure();
             self.eject(CONNECT_REFUSED);
             return true;
         }
 
-        // `bad_calls` has a bit for each recent call, set if it had this class. The newest is bit
-        // 0.
-        let Some(bad_calls) = self.remember(class, key_hash) else {
-            // The call's key is at fault, not the endpoint.
+        // The history does not take a call whose hash key is at fault.
+        let Some(calls_of_class) = self.add_to_history(class, key_hash) else {
             return is_certain_failure;
         };
-        shared.bad_calls.fetch_add(1, Relaxed);
-        // The registry compares this count between endpoints. Calls with a key are left out,
-        // because each endpoint gets different keys.
+
+        // The service's count tells failover that it has to look at its targets again. The
+        // endpoint's count goes to the registry, which compares endpoints. It leaves out calls with
+        // a hash key, because each endpoint gets different keys.
+        service.bad_calls.fetch_add(1, Relaxed);
         if key_hash.is_none() {
             self.counts.bad.fetch_add(1, Relaxed);
         }
-        let failures_in_row = if is_certain_failure && failure != Failure::Cancelled {
-            self.count_failure_in_row()
+        let consecutive_failures = if is_certain_failure && failure != Failure::Cancelled {
+            self.count_consecutive_failure()
         } else {
             0
         };
@@ -134,48 +152,70 @@ impl EndpointStats {
         // An overloaded service needs all of its endpoints, so none is penalized for a timeout.
         let now_ms = self.clock().exact();
         if matches!(failure, Failure::Timeout | Failure::Cancelled) {
-            if mark == EjectionMark::NONE {
-                shared.note_unanswered(now_ms);
+            if mark_before == EjectionMark::NONE {
+                service.note_unanswered(now_ms);
             }
-            if shared.is_overloaded() {
+            if service.is_overloaded() {
                 return true;
             }
         }
 
-        let comparison = shared.compare_with_peers(OutlierCandidate {
-            key: self.key.0,
+        let call = BadCall {
             class,
-            bad_calls,
+            calls_of_class,
+            has_hash_key: key_hash.is_some(),
+            consecutive_failures,
+        };
+        self.judge_beside_peers(call, mark_before, now_ms)
+    }
+
+    /// Compares this endpoint with the others of its service (its peers) after a bad call, and
+    /// penalizes it if it does worse. `mark` is its ejection state before the call.
+    ///
+    /// Returns whether the call counts as a failure. One of [`Class::Failed`] always does. A status
+    /// that may be right, such as 404, counts only at an outlier.
+    fn judge_beside_peers(&self, call: BadCall, mark: EjectionMark, now_ms: u64) -> bool {
+        let service = self.shared();
+        let is_certain_failure = call.class == Class::Failed;
+
+        let comparison = service.compare_with_peers(OutlierCandidate {
+            key: self.key.0,
+            class: call.class,
+            bad_calls: call.calls_of_class,
             has_lowered_weight: self.outlier.weight.is_lowered(now_ms),
         });
-        // For the same reason, a status such as 404 to calls with a key counts only after a long
-        // run.
+
+        // Under a hash policy each endpoint gets different keys, so one may rightly respond with
+        // more 404s than its peers. Such a status is held against it only after a long run.
+        let run_length = call.calls_of_class.trailing_ones();
         let may_be_due_to_keys =
-            !is_certain_failure && key_hash.is_some() && bad_calls.trailing_ones() < KEYED_IN_ROW;
+            !is_certain_failure && call.has_hash_key && run_length < KEYED_IN_ROW;
         if let PeerComparison::Outlier { weight } = comparison
-            && shared.rule().compares()
+            && service.rule().compares()
             && !may_be_due_to_keys
         {
             self.penalize(WORSE_THAN_PEERS, weight, mark, now_ms);
             return true;
         }
 
-        // The endpoint is no outlier, so take the status as the right response to the request.
+        // The endpoint is not penalized, so take the status as the right response. It still counts
+        // as a failure if the registry has found an outlier in the reports of all callers.
         if !is_certain_failure {
             self.note_success();
             return self.is_suspect();
         }
 
-        // Fall back on counting consecutive failures. A trial is the one call that tests an
-        // endpoint after its ejection time.
+        // What is left is the classic rule: eject after consecutive failures, or when the trial
+        // fails, which is the one call that tests an endpoint after its ejection time.
         let is_trial = mark.has(EjectionMark::TRIAL);
         if comparison == PeerComparison::PeersFailToo {
             // Avoiding the endpoint would gain nothing, so even a failed trial brings it back.
             if is_trial {
                 self.restore(mark);
             }
-        } else if is_trial || failures_in_row >= shared.rule().failures_max {
-            self.penalize(FAILURES_IN_ROW, 0.0, mark, now_ms);
+        } else if is_trial || call.consecutive_failures >= service.rule().failures_max {
+            let no_weight = 0.0;
+            self.penalize(FAILURES_IN_ROW, no_weight, mark, now_ms);
         }
         true
     }
@@ -199,7 +239,7 @@ impl EndpointStats {
     }
 
     /// Counts a failure or a timeout, and returns how many there were in a row.
-    fn count_failure_in_row(&self) -> u32 {
+    fn count_consecutive_failure(&self) -> u32 {
         let before = self
             .counts
             .failures_in_row
@@ -265,8 +305,8 @@ impl EndpointStats {
     /// Afterwards one trial call decides whether it returns.
     ///
     /// `cause` is `CONNECT_REFUSED` for a hard ejection, or `FAILURES_IN_ROW` or `WORSE_THAN_PEERS`
-    /// for a soft one. Only a share of a service may be softly ejected; at that limit this does
-    /// nothing.
+    /// for a soft one. Only a share of a service may be softly ejected; at that limit a further
+    /// soft ejection does nothing.
     fn eject(&self, cause: u64) {
         let load = self.load();
         let shared = self.shared();
