@@ -17,21 +17,28 @@ type Row<'a> = (u32, &'a Arc<Member>);
 
 /// Returns the endpoints over which a balancer builds its pickers, with their weights.
 ///
-/// The filter `settings.only` applies first. Subsetting then keeps the endpoints assigned to the
-/// client with the ordinal `client`. If too few of the rest are healthy, panic mode adds the
-/// critical ones, as in Envoy. `subset` holds the assignment, and is updated to this snapshot.
+/// Usually these are all healthy endpoints ([`EndpointSet::whole`]). Three steps can change that:
+///
+/// 1. The filter `settings.only` removes endpoints.
+/// 2. Subsetting keeps those that are assigned to the client with the ordinal `client`, unless none
+///    of them is healthy. `subset` holds the assignment, and is updated to this snapshot.
+/// 3. If too few of the rest are healthy, panic mode adds the critical ones, as in Envoy. With a
+///    threshold of 50 % and two of five healthy, all five are returned.
+///
+/// A *drained* endpoint, one with no weight even while it passes, takes no part in these steps.
 pub(super) fn candidates(
     settings: &BalancerSettings,
     snapshot: &Arc<Snapshot>,
     subset: &mut Subset,
     client: Ordinal,
 ) -> EndpointSet {
-    // Fast path: without a restriction or panic mode, no endpoint has to be visited. `order`
-    // includes drained endpoints, so this test may suspect panic mode wrongly. The exact count
-    // below corrects that.
+    // Fast path, which visits no endpoint. `listed` includes drained endpoints, so it can rule
+    // panic mode out but cannot prove it.
     let is_restricted = settings.only.is_some() || settings.subset.is_some();
     let eligible = snapshot.eligible_len() as usize;
-    if !is_restricted && !is_below_panic_threshold(settings, eligible, snapshot.order().len()) {
+    let listed = snapshot.order().len();
+    let may_be_panic = is_below_panic_threshold(settings, eligible, listed);
+    if !is_restricted && !may_be_panic {
         return EndpointSet::whole(Arc::clone(snapshot));
     }
 
@@ -54,7 +61,8 @@ pub(super) fn candidates(
         return EndpointSet::whole(Arc::clone(snapshot));
     }
 
-    // A critical endpoint has an effective weight of 0. Panic mode gives it its configured weight.
+    // A critical endpoint has an effective weight of 0, so `part` leaves it out. Panic mode gives
+    // it its configured weight instead.
     let weighted = rows.into_iter().map(|(at, member)| {
         let weight = match member.endpoint().weight_effective() {
             0 if is_panic => member.endpoint().weight(),

@@ -75,9 +75,13 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Reports whether this pick may return the endpoint at `position`. It may not if the endpoint
-    /// has an ejection that `self.rule` respects, loses the random draw for slow start or for a
-    /// lowered weight, was already tried by this call, or is not callable in the newest snapshot.
+    /// Reports whether this pick may return the endpoint at `position`. It may not if the endpoint:
+    ///
+    /// 1. has an ejection that `self.rule` respects;
+    /// 2. gets only a part of its calls, and this call is not among them. That part is set by slow
+    ///    start, or by outlier detection as a weight from 0 to 1;
+    /// 3. was already tried by this call;
+    /// 4. is not callable in the newest snapshot.
     #[cold]
     pub(super) fn allows(
         &self,
@@ -92,17 +96,13 @@ impl<'a> Filter<'a> {
             return false;
         }
 
-        // Slow start and a weight that outlier detection has lowered (0 to 1) each let only a share
-        // of the calls through. `salt`, the call's hash or a random number, decides which calls.
+        // `salt` is the call's hash if it has one, so calls with the same key get the same draws.
         if let Some(slow_start) = self.slow_start
             && !slow_start.accepts(position, self.salt, self.now_ms)
         {
             return false;
         }
-        if self.rule == EjectionRule::Respect
-            && let Some(stats) = set.stats(position)
-            && stats.weight(self.now_ms) <= hash::fraction(self.salt ^ WEIGHT_SALT)
-        {
+        if self.rule == EjectionRule::Respect && self.loses_weight_draw(set, position) {
             return false;
         }
 
@@ -117,6 +117,15 @@ impl<'a> Filter<'a> {
         // `newest` is set if `set` belongs to an older snapshot, so the endpoint may have left
         // since. This test comes last because it needs a search.
         self.newest.is_none() || self.find(set, position).is_some()
+    }
+
+    /// Reports whether the weight from outlier detection turns this call away from an endpoint. A
+    /// weight of 0.25 turns away three calls in four, and the normal weight of 1 none.
+    #[inline]
+    fn loses_weight_draw(&self, set: &EndpointSet, position: usize) -> bool {
+        let draw = hash::fraction(self.salt ^ WEIGHT_SALT);
+        set.stats(position)
+            .is_some_and(|stats| stats.weight(self.now_ms) <= draw)
     }
 
     /// Returns the endpoint at a position of the set, as the newest snapshot lists it.

@@ -105,8 +105,7 @@ impl Localities {
             });
         }
 
-        // The caller's zone is the first locality, unless it has no endpoint. One of its endpoints
-        // is remembered, to look up the number of that zone below.
+        // The caller's zone is the first locality, if that zone is known and has an endpoint.
         let localities = split_into_localities(settings, &candidates);
         let any_local_position = match localities.first() {
             Some(locality) if locality.is_local => Some(locality.set.at(0)),
@@ -126,21 +125,14 @@ impl Localities {
 
         // A single locality gets all calls, and needs no shares.
         let zones = (!others.is_empty()).then(|| {
-            let (zone_of, zones_len) = number_zones(candidates.snapshot());
             let previous_shares = previous.and_then(|previous| previous.zones.as_ref());
-            // This factor shrinks the local share while the local servers report more load than the
-            // others. 1 has no effect.
-            let load_factor = previous_shares.map_or(1.0, ZoneShares::load_factor);
-            ZoneShares {
-                spillover: settings.spill.clone(),
-                local_zone: any_local_position.and_then(|at| zone_of.get(at)).copied(),
-                zone_of,
-                zones_len,
-                // The cumulative shares of the localities. These are placeholders until
-                // `update_shares` below computes them.
-                share_ends: others.iter().map(|_| AtomicU32::new(u32::MAX)).collect(),
-                load_factor: AtomicU64::new(load_factor.to_bits()),
-            }
+            ZoneShares::undivided(
+                &settings.spill,
+                candidates.snapshot(),
+                any_local_position,
+                others.len(),
+                previous_shares,
+            )
         });
 
         let built = Self {
@@ -248,8 +240,11 @@ impl Localities {
     }
 
     /// Picks an endpoint on the slow path, where some must be skipped: ejected ones, those that the
-    /// call has tried, and the like. If that leaves none, ejections are ignored step by step,
-    /// because calling a suspect endpoint is better than calling none.
+    /// call has tried, and the like.
+    ///
+    /// If that leaves none, the search is repeated, because calling a suspect endpoint is better
+    /// than calling none. It then ignores lowered weights, next also *soft* ejections (for bad
+    /// calls), and last also *hard* ones (for refused connections).
     ///
     /// `preferred` is the index of the locality that is searched first. `newer` is the current
     /// snapshot, if the pickers were built for an earlier one.
@@ -264,12 +259,11 @@ impl Localities {
         let snapshot = newer.unwrap_or(self.first.set().snapshot());
         let ejections = snapshot.ejections();
 
-        // In panic mode (too many endpoints are ejected) and under overload, every reachable
-        // endpoint is needed. So soft ejections, those for failed calls and not for refused
-        // connections, are ignored.
+        // In panic mode (too many endpoints are ejected) and under overload (calls time out
+        // everywhere), every reachable endpoint is needed from the first search on.
         let eligible = u64::from(snapshot.eligible_len());
-        let healthy = eligible.saturating_sub(ejections.marked().into());
-        let is_panic = healthy * 100 < eligible * u64::from(self.panic_threshold);
+        let not_ejected = eligible.saturating_sub(ejections.marked().into());
+        let is_panic = not_ejected * 100 < eligible * u64::from(self.panic_threshold);
         let rule = if is_panic || ejections.is_overloaded() {
             EjectionRule::IgnoreSoft
         } else {
@@ -318,15 +312,16 @@ impl Localities {
     /// Recomputes how calls are divided between the caller's own zone and the other zones, for
     /// zone-aware balancing. Visits every endpoint.
     ///
-    /// Each part of the division is a locality: the caller's zone, a zone with its own policy, or
-    /// all remaining zones together. The caller's zone keeps as many calls as its usable endpoints
-    /// can take, and the rest spills over to the other localities by their weight. With
-    /// [`ShareBasis::HealthAndLoad`], the load that the servers report adjusts what it keeps.
+    /// 1. The caller's zone keeps as many calls as its usable endpoints can take, which
+    ///    [`zone::stays`] estimates from the weight of every *zone*. By default, it keeps all calls
+    ///    with a weight of 10 beside two zones of 10, and 78 % with a weight of 5.
+    /// 2. The load factor scales that part down while the local servers report more load than the
+    ///    others. [`ShareBasis::HealthAndLoad`] first moves this factor by one step.
+    /// 3. The rest spills over by the weight of every other *locality*. That is a zone with its own
+    ///    policy, or all remaining zones together.
     pub(super) fn update_shares(&self, basis: ShareBasis) {
         let Some(zones) = &self.zones else { return };
 
-        // Weights are summed twice. Those by zone estimate how many callers the own zone has to
-        // serve, and those by locality divide the calls that spill over.
         let mut zone_weights = vec![0.0; zones.zones_len];
         let mut locality_weights = Vec::new();
         let mut locality_loads = Vec::new();
@@ -386,6 +381,30 @@ impl ZoneLoad {
 }
 
 impl ZoneShares {
+    /// Prepares the shares of a first locality and `others_len` more. They are placeholders until
+    /// [`Localities::update_shares`] divides the calls.
+    ///
+    /// `any_local_position` is that of an endpoint in the caller's zone, and identifies that zone.
+    /// The load factor continues from `previous`.
+    fn undivided(
+        spillover: &ZoneSpillover,
+        snapshot: &Snapshot,
+        any_local_position: Option<usize>,
+        others_len: usize,
+        previous: Option<&Self>,
+    ) -> Self {
+        let (zone_of, zones_len) = number_zones(snapshot);
+        let load_factor = previous.map_or(1.0, Self::load_factor);
+        Self {
+            spillover: spillover.clone(),
+            local_zone: any_local_position.and_then(|at| zone_of.get(at)).copied(),
+            zone_of,
+            zones_len,
+            share_ends: (0..others_len).map(|_| AtomicU32::new(u32::MAX)).collect(),
+            load_factor: AtomicU64::new(load_factor.to_bits()),
+        }
+    }
+
     fn load_factor(&self) -> f64 {
         f64::from_bits(self.load_factor.load(Relaxed))
     }

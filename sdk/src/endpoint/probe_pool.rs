@@ -241,7 +241,7 @@ impl ProbePool {
     fn used_up(&self, removed: Rank, now_ms: u64) {
         let remaining = self.usable().count();
         if remaining < CHOICE_MIN || removed.latency() <= self.lowest_latency.load(Relaxed) {
-            self.rank(&self.fresh(now_ms), now_ms);
+            self.update_ranks(&self.fresh(now_ms), now_ms);
         }
     }
 
@@ -252,7 +252,7 @@ impl ProbePool {
         if self.has_only_old_results(now_ms) {
             return false;
         }
-        self.rank(&self.fresh(now_ms), now_ms);
+        self.update_ranks(&self.fresh(now_ms), now_ms);
         now_ms <= self.ranked_until_ms.load(Relaxed)
     }
 
@@ -278,24 +278,31 @@ impl ProbePool {
     /// find the lowest rank. `fresh` has the usable result, if any, in each place (array slot) of
     /// the pool.
     ///
-    /// Overloaded and slow endpoints come last. Otherwise fewer requests in flight rank better.
-    /// Ageing affects all results alike, so it needs no new ranking until the oldest one expires.
-    fn rank(&self, fresh: &Fresh, now_ms: u64) {
-        let threshold = self.threshold.load(Relaxed);
+    /// 1. Overloaded and slow endpoints come last. *Overloaded* means more requests in flight than
+    ///    the [`OVERLOAD_PERCENTILE`] of the recent results. *Slow* means more than about 2.4 times
+    ///    the lowest latency of the endpoints that are not overloaded.
+    /// 2. Within each of the two groups, fewer requests in flight rank better. They are the
+    ///    reported ones, this process's picks since, and an estimate that grows with the age.
+    ///
+    /// That estimate grows alike for all results, so time alone needs no new ranking until the
+    /// oldest result expires.
+    fn update_ranks(&self, fresh: &Fresh, now_ms: u64) {
+        let overload_threshold = self.threshold.load(Relaxed);
 
-        let mut count = 0;
+        let mut usable_results = 0;
         let mut oldest_age_ms = 0;
         let mut lowest_latency = NO_LATENCY;
         for usable in fresh.iter().flatten() {
-            count += 1;
+            usable_results += 1;
             oldest_age_ms = oldest_age_ms.max(usable.age_ms);
             // Overloaded servers, and those without a latency, say nothing about how fast a server
             // can be.
-            if usable.in_flight <= threshold && usable.result.latency() > 0 {
+            if usable.in_flight <= overload_threshold && usable.result.latency() > 0 {
                 lowest_latency = lowest_latency.min(usable.result.latency());
             }
         }
 
+        // Latencies are stored as logarithms, so this addition multiplies by about 2.4.
         let latency_limit = lowest_latency.saturating_add(SLACK);
         for (place, (stored_rank, usable)) in self.ranks.iter().zip(fresh).enumerate() {
             let Some(usable) = usable else {
@@ -303,7 +310,7 @@ impl ProbePool {
                 continue;
             };
 
-            let is_overloaded = usable.in_flight > threshold;
+            let is_overloaded = usable.in_flight > overload_threshold;
             let is_slow = usable.result.latency() > latency_limit;
             let rank = Rank::new(
                 usable.result,
@@ -320,7 +327,7 @@ impl ProbePool {
         }
 
         // With too few results the ranks expire at once, so that no pick uses them.
-        let ranked_until_ms = if count < CHOICE_MIN {
+        let ranked_until_ms = if usable_results < CHOICE_MIN {
             0
         } else {
             ProbeResult::usable_until_ms(oldest_age_ms, now_ms)
@@ -353,29 +360,23 @@ impl ProbePool {
             return;
         }
 
-        // `arrival` numbers the results. They also update the overload threshold, and how many
-        // picks may use one result.
+        // `arrival` is the sequence number of this result.
         let arrival = self.arrivals.fetch_add(1, Relaxed);
         self.update_threshold(arrival, load.in_flight);
         if arrival.is_multiple_of(BUDGET_EVERY) {
             self.update_uses();
         }
 
+        // Picks may outnumber probes, so a result serves several picks (`uses`) before it is
+        // removed. Failing is fast, so a failing endpoint is usually recorded as slower.
         let latency = self.penalized_latency_us(stats, load.latency, arrival, now_ms);
         let uses = self.uses.load(Relaxed);
         let result = ProbeResult::new(position, Load { latency, ..load }, now_ms, uses);
 
-        let previous_arrival_ms = self.newest_ms.fetch_max(now_ms, Relaxed);
-        if now_ms.saturating_sub(previous_arrival_ms) > AGE_MAX_MS {
-            // All stored results have expired. Remove them, because their timestamps wrap around
-            // and could look recent again.
-            for rank in &self.ranks {
-                rank.store(Rank::NONE.0, Relaxed);
-            }
-        }
+        self.advance_newest_and_clear_if_expired(now_ms);
 
-        // This provisional rank only marks the place as used. `self.rank` below computes the real
-        // one.
+        // A place is in use while it has a rank, so the result needs one now. The real rank depends
+        // on the other results, and `update_ranks` below computes it.
         let mut fresh = self.fresh(now_ms);
         let place = self.place_for(position, arrival, &fresh);
         let comes_last = false;
@@ -384,7 +385,19 @@ impl ProbePool {
         self.ranks[place].store(rank.0, Relaxed);
 
         fresh[place] = Some(UsableResult::new(result, rank, 0));
-        self.rank(&fresh, now_ms);
+        self.update_ranks(&fresh, now_ms);
+    }
+
+    /// Records `now_ms` as the arrival of the newest result. If even the previous one has expired,
+    /// empties the pool: the timestamps in results wrap around, and could look recent again.
+    #[inline]
+    fn advance_newest_and_clear_if_expired(&self, now_ms: u64) {
+        let previous_arrival_ms = self.newest_ms.fetch_max(now_ms, Relaxed);
+        if now_ms.saturating_sub(previous_arrival_ms) > AGE_MAX_MS {
+            for rank in &self.ranks {
+                rank.store(Rank::NONE.0, Relaxed);
+            }
+        }
     }
 
     /// Returns the latency to record for an endpoint. Failing is fast, so a failing endpoint gets

@@ -276,7 +276,7 @@ proptest! {
         }
         // Repeat until the results are used up.
         loop {
-            pool.rank(&pool.fresh(now), now);
+            pool.update_ranks(&pool.fresh(now), now);
             let due = best_by_definition(&result, threshold, now);
             prop_assert_eq!(pool.take(now, |_| true), due);
             let Some(position) = due else { break };

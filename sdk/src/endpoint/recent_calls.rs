@@ -193,14 +193,25 @@ impl RecentCalls {
     /// Computes the baseline for outlier detection: how often the recent calls to the other
     /// endpoints (the peers) were bad, that is, ended in `candidate.class`. `peers` is the number
     /// of those endpoints. Peers that are broken themselves may be left out.
+    ///
+    /// A burst of failures must not count against the candidate if it hit the peers too. So the
+    /// peers' calls are also counted from each of the candidate's own calls until now. With `C` for
+    /// a call to the candidate, and the others to peers:
+    ///
+    /// ```text
+    /// newest first:  bad  C  good  good  C  good
+    /// since[0]:      1 of 1 is bad
+    /// since[1]:      1 of 3
+    /// all:           1 of 4
+    /// ```
     fn baseline(&self, candidate: OutlierCandidate, peers: u32) -> Baseline {
-        let is_left_out = self.broken_peers(candidate, peers);
+        let is_left_out = self.peers_to_leave_out(candidate, peers);
 
         let mut all = PeerCalls::default();
         // The rate over the newest `WINDOW` calls only, which shows a shared failure that has just
         // begun.
         let mut latest_rate = 0.0;
-        // `since[n]` counts the calls to peers after the candidate's n-th newest call.
+        // One element for each bit of `candidate.bad_calls`.
         let mut since = [PeerCalls::default(); u64::BITS as usize];
         let mut candidate_calls = 0;
         for entry in self.newest_first() {
@@ -231,18 +242,26 @@ impl RecentCalls {
     }
 
     /// Returns which of the other endpoints (the peers) outlier detection leaves out when it judges
-    /// `candidate`. A peer is broken if its last [`BROKEN`] calls all ended in `candidate.class`.
-    /// If broken peers counted, several broken endpoints would make each other look normal.
+    /// `candidate`: either all broken peers, or none. A peer is *broken* if its last [`BROKEN`]
+    /// calls all ended in `candidate.class`.
     ///
-    /// The result is indexed by [`Entry::bucket`], the low byte of an endpoint's key. `peers` is
-    /// the number of peers.
-    fn broken_peers(&self, candidate: OutlierCandidate, peers: u32) -> [bool; BUCKETS] {
+    /// If broken peers always counted, several broken endpoints would make each other look normal.
+    /// If they never counted, a service that fails everywhere at some rate would be compared with
+    /// the few endpoints that look healthy by chance, and the rest would be ejected. So they are
+    /// left out in two cases:
+    ///
+    /// 1. The class is [`Class::Failed`], and at most half of the `peers` are broken. A service
+    ///    with more peers than half of [`KEPT`] counts as having that many.
+    /// 2. None of the newest [`WINDOW`] calls to the remaining peers ended in the class.
+    ///
+    /// The result is indexed by [`Entry::bucket`], the low byte of an endpoint's key.
+    fn peers_to_leave_out(&self, candidate: OutlierCandidate, peers: u32) -> [bool; BUCKETS] {
         let class = candidate.class;
 
         let mut is_seen = [false; BUCKETS];
         let mut is_broken = [false; BUCKETS];
-        let mut broken = 0;
-        let mut other_peers = PeerCalls::default();
+        let mut broken_peers = 0;
+        let mut calls_to_remaining = PeerCalls::default();
         for entry in self.newest_first() {
             if entry.is_of(candidate.key) {
                 continue;
@@ -254,20 +273,16 @@ impl RecentCalls {
             is_seen[bucket] = true;
             if is_newest && entry.was_broken_with(class) {
                 is_broken[bucket] = true;
-                broken += 1;
-            } else if !is_broken[bucket] && other_peers.calls < WINDOW {
-                other_peers.add(entry, class);
+                broken_peers += 1;
+            } else if !is_broken[bucket] && calls_to_remaining.calls < WINDOW {
+                calls_to_remaining.add(entry, class);
             }
         }
 
-        // If the whole service fails at some rate, a few endpoints look healthy by chance, and
-        // comparing with only those would eject the rest. So leave the broken peers out only if
-        // they are at most half of the peers and really fail, or if the latest calls to the others
-        // were all good.
         let is_failing_minority =
-            class == Class::Failed && broken * 2 <= peers.min(KEPT as u32 / 2);
-        let others_succeed = other_peers.calls == WINDOW && other_peers.bad == 0;
-        if is_failing_minority || others_succeed {
+            class == Class::Failed && broken_peers * 2 <= peers.min(KEPT as u32 / 2);
+        let remaining_do_better = calls_to_remaining.calls == WINDOW && calls_to_remaining.bad == 0;
+        if is_failing_minority || remaining_do_better {
             is_broken
         } else {
             [false; BUCKETS]

@@ -157,33 +157,37 @@ impl ResponseTimes {
     }
 
     /// Updates the latency estimates by which the default policy compares endpoints, with the time
-    /// of one good response. They are a moving average, its mean deviation, and the "usual" time: a
-    /// much slower average that shows how fast the endpoint is when it is well. 0 means unknown.
+    /// of one good response. In each, 0 means unknown.
+    ///
+    /// - The *mean* and its *deviation* show how fast the endpoint is now. They move by 1/8 of the
+    ///   difference, as TCP's smoothed round-trip time does.
+    /// - The *usual* time shows how fast it is when it is well. It follows their sum by only 1/64,
+    ///   so it stays low for a while after the endpoint has turned slow.
     fn add_sample(&self, took_us: u32) {
         let is_among_first_two = self.before_last_us.load(Relaxed) == 0;
         self.push(took_us);
 
         let old_mean_us = self.mean_us.load(Relaxed);
         let distance_us = old_mean_us.abs_diff(took_us);
-        let mean_us;
-        let deviation_us;
-        if old_mean_us == 0 {
-            mean_us = took_us;
-            deviation_us = 0;
+        let (mean_us, deviation_us) = if old_mean_us == 0 {
+            (took_us, 0)
         } else if is_among_first_two {
-            // The first call also opened a connection, so cap its time at twice that of the second.
+            // This is the second call. The first also opened a connection, so cap its time at twice
+            // this one: 900 µs and then 10 µs give a mean of 15 and a deviation of 10.
             let first_us = old_mean_us.min(took_us.saturating_mul(2));
-            mean_us = first_us.midpoint(took_us);
-            deviation_us = distance_us.min(took_us);
+            (first_us.midpoint(took_us), distance_us.min(took_us))
         } else {
-            mean_us = moving_mean(old_mean_us, took_us);
-            // Pass at least 1, because `moving_mean` treats 0 as unknown.
-            deviation_us = moving_mean(self.deviation_us.load(Relaxed).max(1), distance_us);
-        }
+            // At least 1, because `moving_mean` treats 0 as unknown.
+            let old_deviation_us = self.deviation_us.load(Relaxed).max(1);
+            (
+                moving_mean(old_mean_us, took_us),
+                moving_mean(old_deviation_us, distance_us),
+            )
+        };
         self.mean_us.store(mean_us, Relaxed);
         self.deviation_us.store(deviation_us, Relaxed);
 
-        // The slow average divides by `USUAL_SAMPLES`, so below that many microseconds its steps
+        // `follow_slowly` divides by `USUAL_SAMPLES`, so below that many microseconds its steps
         // would round to 0. Use the mean then, as for the first samples.
         let old_usual_us = self.usual();
         let usual_us = if is_among_first_two || old_usual_us < USUAL_SAMPLES {

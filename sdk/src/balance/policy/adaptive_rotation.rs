@@ -107,11 +107,17 @@ impl Picker for AdaptiveRotation {
     }
 }
 
-/// Decides whether round robin skips the endpoint at `position`. Returns a peer that should get the
-/// call because it is clearly faster or less busy; `None` if the endpoint keeps the call.
+/// Decides whether round robin skips the endpoint at `position`. Returns the peer that beats it, or
+/// `None` if the endpoint keeps the call.
 ///
-/// `peers` is a sample of the other endpoints, fastest first. `draw` is a random number from 0 to
-/// 1.
+/// 1. A slow endpoint loses to the quickest peer by chance. It always keeps its turn at up to twice
+///    the [baseline](latency_baseline_us), in 9 % of the picks at three times, and in 1.6 % at four
+///    times. So it still gets a few calls, which show when it has recovered.
+/// 2. Otherwise it loses to the first peer that has clearly fewer calls in flight per weight, and
+///    [may relieve](may_relieve) it.
+///
+/// `peers` is a sample of the other endpoints, sorted by expected response time. `draw` is a random
+/// number from 0 to 1.
 fn better_peer(
     set: &EndpointSet,
     position: usize,
@@ -121,30 +127,18 @@ fn better_peer(
 ) -> Option<usize> {
     let stats = set.stats(position)?;
 
-    // Compare latency first. Peers that have never responded sort first, with a time of 0, and are
-    // left out.
+    // Peers without a good response so far sort first, with a time of 0.
     let measured = &peers[peers.partition_point(|peer| peer.expected_us == 0)..];
     if let Some(quickest) = measured.first() {
-        let median = measured[measured.len() / 2];
-        let median_us = set.stats(median.position)?.response_times().mean()?;
-        // The baseline is the peers' median. If most endpoints have become slow, the median would
-        // hide that, so the endpoint's own long-term response time caps it.
-        let baseline_us = match stats.response_times().usual() {
-            0 => median_us,
-            usual_us => usual_us.min(median_us),
-        };
-
-        // Skipping gains at most the speed of the quickest peer, so the baseline is not lower than
-        // that. The chance is 1 or more up to a ratio of `SLOWER_MIN`, and then falls steeply.
-        let ratio = latency_ratio(stats, baseline_us.max(quickest.expected_us), now_us);
+        let baseline_us = latency_baseline_us(set, stats, measured)?;
+        let ratio = latency_ratio(stats, baseline_us, now_us);
         let chance_to_keep_turn = (SLOWER_MIN / ratio).powi(SLOWER_EXPONENT);
         if draw >= chance_to_keep_turn {
             return Some(quickest.position);
         }
     }
 
-    // Then compare the calls in flight. `may_relieve` excludes a peer that is idle for a bad
-    // reason, such as failing fast.
+    // `may_relieve` excludes a peer that is idle for a bad reason, such as failing fast.
     for peer in peers {
         let Some(peer_stats) = set.stats(peer.position) else {
             continue;
@@ -164,6 +158,24 @@ fn better_peer(
     None
 }
 
+/// Returns the response time with which the endpoint that has `stats` is compared: that of the
+/// median peer, within two limits. `measured` has the peers with a response time, quickest first.
+#[inline]
+fn latency_baseline_us(set: &EndpointSet, stats: &EndpointStats, measured: &[Peer]) -> Option<u32> {
+    let quickest = measured.first()?;
+    let median = measured[measured.len() / 2];
+    let median_us = set.stats(median.position)?.response_times().mean()?;
+
+    // If most endpoints have become slow, the median would hide that. So the endpoint's own
+    // long-term response time, if it has one, is the upper limit.
+    let capped_us = match stats.response_times().usual() {
+        0 => median_us,
+        usual_us => usual_us.min(median_us),
+    };
+    // Skipping gains at most the speed of the quickest peer, so that is the lower limit.
+    Some(capped_us.max(quickest.expected_us))
+}
+
 /// Reports whether an endpoint has more calls in flight per weight than `factor` times those of
 /// another, plus one call of the endpoint with the lower weight.
 pub(super) fn is_busier(set: &EndpointSet, load: InFlight, other: InFlight, factor: f32) -> bool {
@@ -176,8 +188,8 @@ pub(super) fn is_busier(set: &EndpointSet, load: InFlight, other: InFlight, fact
 }
 
 /// Reports whether `helper` may take calls from a busier endpoint. It may not if it is idle for a
-/// bad reason: it fails fast, is avoided for being slow, has never responded, or is too quick to be
-/// doing the same work.
+/// bad reason: it fails fast, is avoided for being slow, has kept a call waiting without any good
+/// response so far, or is too quick to be doing the same work.
 pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now_us: u64) -> bool {
     let helper_times = helper.response_times();
     let busier_times = busier.response_times();

@@ -190,29 +190,35 @@ fn rehash(key: u64, nth: u64) -> u64 {
 
 impl Picker for Bounded {
     /// Picks by consistent hashing with bounded loads: rehashes the key until it leads to an
-    /// endpoint below its capacity, which is a share of all calls in flight. If no try finds one,
-    /// returns the least loaded endpoint that was tried.
+    /// endpoint below its capacity. If no try finds one, returns the least loaded endpoint that was
+    /// tried.
     ///
-    /// The total of calls in flight is a running sum, so that no pick visits all endpoints. Each
-    /// pick recounts the endpoints that it visits, and corrects the sum by the difference.
+    /// The capacity is a share of all calls in flight, this one included. With four equal
+    /// endpoints, a factor of 125 % and 15 other calls, it is 16 / 4 × 1.25 = 5.
+    ///
+    /// The total of calls in flight is a running sum that all picks share, so that none has to
+    /// visit all endpoints. A pick recounts the endpoints that it visits. It applies each
+    /// difference to its own copy of the sum, and at the end adds them all to the shared one.
     fn pick(
         &self,
         set: &EndpointSet,
         request: &PickRequest<'_>,
         context: &mut PickContext<'_>,
     ) -> Option<usize> {
+        // The pick's sequence number, spread over the range of a `u64`. It stands in for a missing
+        // key, and selects an endpoint to recount.
         let golden_turn = context.turn().wrapping_mul(hash::GOLDEN);
         let key = request.hashed().unwrap_or_else(|| hash::mix(golden_turn));
         let now_ms = set.snapshot().ejections().clock().coarse();
 
-        // Also recount one endpoint in rotation, so that the sum follows endpoints to which no key
+        // Recount one endpoint in rotation, so that the sum also follows endpoints to which no key
         // leads. Multiples of the golden ratio visit every endpoint within three rounds, whatever
         // their number (Steinhaus).
         let in_turn = set.at(hash::below((golden_turn >> 32) as u32, set.len()));
         let (_, mut pending_correction) = self.recount(set, in_turn, now_ms);
-        let mut totals = self.totals();
-        totals += pending_correction.unwrap_or_default();
-        let mut total_in_flight = totals.in_flight(self.all_shares);
+        let mut own_totals = self.totals();
+        own_totals += pending_correction.unwrap_or_default();
+        let mut total_in_flight = own_totals.in_flight(self.all_shares);
 
         let mut with_room = None;
         let mut least_loaded: Option<(u64, usize)> = None;
@@ -225,8 +231,8 @@ impl Picker for Bounded {
             let (in_flight, correction) = self.recount(set, position, now_ms);
             if let Some(correction) = correction {
                 *pending_correction.get_or_insert_default() += correction;
-                totals += correction;
-                total_in_flight = totals.in_flight(self.all_shares);
+                own_totals += correction;
+                total_in_flight = own_totals.in_flight(self.all_shares);
             }
 
             if in_flight < self.capacity(position, total_in_flight) {

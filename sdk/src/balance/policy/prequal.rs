@@ -39,8 +39,14 @@ fn answers_probes(set: &EndpointSet, position: usize) -> bool {
 }
 
 impl Picker for Prequal {
-    /// Picks for the default policy. Adaptive round robin proposes an endpoint. If recent load
-    /// probes show a better one, as `choose_result` decides, that one gets the call instead.
+    /// Picks for the default policy, which combines what this client has seen of its own calls with
+    /// the load that servers report to background probes. The service's *pool* holds the latest of
+    /// those reports, the probe results.
+    ///
+    /// 1. Adaptive round robin proposes an endpoint. One that takes no probes keeps the call.
+    /// 2. The pool offers its best result among the endpoints that may take this call. With fewer
+    ///    than two such results, the proposed endpoint keeps the call.
+    /// 3. [`choose_result`] decides between the proposed endpoint and the best result.
     #[inline]
     fn pick(
         &self,
@@ -58,7 +64,7 @@ impl Picker for Prequal {
         let now_us = proposed_stats.clock().micros();
         let now_ms = now_us / 1000;
 
-        // Find the best probe result. The closure returns an endpoint's weight, or 0 to exclude it.
+        // The closure returns an endpoint's weight, or 0 to exclude it.
         // An endpoint that hangs or fails reports little load too, so `may_relieve` checks it
         // against this client's own calls.
         let best = pool.best(now_ms, |position| {
@@ -88,6 +94,10 @@ impl Picker for Prequal {
 
 /// Chooses between the result of the proposed endpoint and the best result. `None` if the proposed
 /// endpoint keeps the call without having a result.
+///
+/// The best result wins if it has clearly fewer requests in flight per weight. While the service is
+/// *busy*, that is, requests overlap at many servers, it also wins if the proposed endpoint is
+/// clearly slower or has no result, or if the set is larger than the pool.
 #[inline]
 fn choose_result(
     set: &EndpointSet,

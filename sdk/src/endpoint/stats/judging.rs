@@ -116,14 +116,14 @@ impl EndpointStats {
     ///
     /// 1. The connection was refused: the endpoint is ejected.
     /// 2. The same hash key has failed before while other keys succeed: the key is at fault.
-    /// 3. The call timed out while the whole service is overloaded: the endpoint is not at fault.
+    /// 3. The call timed out or was cancelled while the whole service is overloaded: it counts as a
+    ///    failure, but the endpoint is not penalized.
     /// 4. Otherwise the endpoint is compared with the others of its service.
     ///
     /// Returns whether the call counts as a failure of the endpoint in its statistics.
     pub(super) fn judge(&self, failure: Failure, class: Class, key_hash: Option<u64>) -> bool {
         let service = self.shared();
         let mark_before = self.load().mark();
-        let is_certain_failure = class == Class::Failed;
 
         if failure == Failure::Connect {
             self.count_consecutive_failure();
@@ -131,25 +131,13 @@ impl EndpointStats {
             return true;
         }
 
-        // The history does not take a call whose hash key is at fault.
-        let Some(calls_of_class) = self.add_to_history(class, key_hash) else {
-            return is_certain_failure;
+        let Some(call) = self.record_unless_key_at_fault(failure, class, key_hash) else {
+            return class == Class::Failed;
         };
 
-        // The service's count tells failover that it has to look at its targets again. The
-        // endpoint's count goes to the registry, which compares endpoints. It leaves out calls with
-        // a hash key, because each endpoint gets different keys.
-        service.bad_calls.fetch_add(1, Relaxed);
-        if key_hash.is_none() {
-            self.counts.bad.fetch_add(1, Relaxed);
-        }
-        let consecutive_failures = if is_certain_failure && failure != Failure::Cancelled {
-            self.count_consecutive_failure()
-        } else {
-            0
-        };
-
-        // An overloaded service needs all of its endpoints, so none is penalized for a timeout.
+        // The service counts as overloaded for a while after an endpoint that is not ejected leaves
+        // a call unanswered while the last calls to every endpoint have failed. It then needs all
+        // of its endpoints, so none is penalized for an unanswered call.
         let now_ms = self.clock().exact();
         if matches!(failure, Failure::Timeout | Failure::Cancelled) {
             if mark_before == EjectionMark::NONE {
@@ -160,20 +148,54 @@ impl EndpointStats {
             }
         }
 
-        let call = BadCall {
+        self.judge_beside_peers(call, mark_before, now_ms)
+    }
+
+    /// Adds a bad call to the histories and counters of the endpoint and its service. Returns
+    /// `None`, and leaves the call out of them, if its hash key is at fault and not the endpoint.
+    fn record_unless_key_at_fault(
+        &self,
+        failure: Failure,
+        class: Class,
+        key_hash: Option<u64>,
+    ) -> Option<BadCall> {
+        let calls_of_class = self.add_to_history(class, key_hash)?;
+
+        // A change of this count tells failover that it has to look at its targets again.
+        self.shared().bad_calls.fetch_add(1, Relaxed);
+        // This count goes to the registry, which compares endpoints. It leaves out calls with a
+        // hash key, because each endpoint gets different keys.
+        if key_hash.is_none() {
+            self.counts.bad.fetch_add(1, Relaxed);
+        }
+
+        let consecutive_failures = if class == Class::Failed && failure != Failure::Cancelled {
+            self.count_consecutive_failure()
+        } else {
+            0
+        };
+        Some(BadCall {
             class,
             calls_of_class,
             has_hash_key: key_hash.is_some(),
             consecutive_failures,
-        };
-        self.judge_beside_peers(call, mark_before, now_ms)
+        })
     }
 
-    /// Compares this endpoint with the others of its service (its peers) after a bad call, and
-    /// penalizes it if it does worse. `mark` is its ejection state before the call.
+    /// Compares this endpoint with the others of its service (its peers) after a bad call, and acts
+    /// on the result. `mark` is its ejection state before the call. It is *on trial* during the one
+    /// call that tests it after its ejection time.
     ///
-    /// Returns whether the call counts as a failure. One of [`Class::Failed`] always does. A status
-    /// that may be right, such as 404, counts only at an outlier.
+    /// The first of these that applies decides:
+    ///
+    /// 1. It has this class clearly more often than its peers, its hash keys do not explain that,
+    ///    and the settings enable the comparison: it is penalized as an outlier.
+    /// 2. The response may be right, such as a 404: it is treated like a success.
+    /// 3. Its peers fail too: it is not penalized, and even a failed trial ends its ejection.
+    /// 4. It was on trial, or has `failures_max` failures in a row: it is penalized for those.
+    ///
+    /// Returns whether the call counts as a failure. It does, except in case 2 for an endpoint that
+    /// the registry does not suspect.
     fn judge_beside_peers(&self, call: BadCall, mark: EjectionMark, now_ms: u64) -> bool {
         let service = self.shared();
         let is_certain_failure = call.class == Class::Failed;
@@ -198,18 +220,15 @@ impl EndpointStats {
             return true;
         }
 
-        // The endpoint is not penalized, so take the status as the right response. It still counts
-        // as a failure if the registry has found an outlier in the reports of all callers.
         if !is_certain_failure {
             self.note_success();
+            // The registry finds outliers in the reports of all callers, so it may know better.
             return self.is_suspect();
         }
 
-        // What is left is the classic rule: eject after consecutive failures, or when the trial
-        // fails, which is the one call that tests an endpoint after its ejection time.
         let is_trial = mark.has(EjectionMark::TRIAL);
         if comparison == PeerComparison::PeersFailToo {
-            // Avoiding the endpoint would gain nothing, so even a failed trial brings it back.
+            // Avoiding the endpoint would gain nothing.
             if is_trial {
                 self.restore(mark);
             }
@@ -220,8 +239,9 @@ impl EndpointStats {
         true
     }
 
-    /// Takes calls away from the endpoint, by an ejection or by a lower weight. `mark` is the one
-    /// that it had when the bad call ended.
+    /// Takes calls away from the endpoint. Tries to eject it if it was on trial or `weight` is
+    /// below [`Weight::USABLE`]; an endpoint that stays in use gets `weight` instead. `mark` is the
+    /// one that it had when the bad call ended.
     fn penalize(&self, cause: u64, weight: f32, mark: EjectionMark, now_ms: u64) {
         if mark.has(EjectionMark::TRIAL) || weight < Weight::USABLE {
             self.eject(cause);
@@ -304,9 +324,13 @@ impl EndpointStats {
     /// Takes the endpoint out of load balancing for a time that grows with each ejection in a row.
     /// Afterwards one trial call decides whether it returns.
     ///
-    /// `cause` is `CONNECT_REFUSED` for a hard ejection, or `FAILURES_IN_ROW` or `WORSE_THAN_PEERS`
-    /// for a soft one. Only a share of a service may be softly ejected; at that limit a further
-    /// soft ejection does nothing.
+    /// `cause` is `CONNECT_REFUSED` for a *hard* ejection, or `FAILURES_IN_ROW` or
+    /// `WORSE_THAN_PEERS` for a *soft* one. A softly ejected endpoint is still reachable, so picks
+    /// may use it in panic mode or under overload. Only a share of a service may be softly ejected;
+    /// at that limit a further soft ejection does nothing.
+    ///
+    /// The whole ejection state is one atomic word, the *mark*: an end time, the cause, and whether
+    /// the endpoint is on trial. It stays set after the end time, until the endpoint is restored.
     fn eject(&self, cause: u64) {
         let load = self.load();
         let shared = self.shared();
@@ -325,27 +349,23 @@ impl EndpointStats {
             return;
         }
 
-        // After a failed trial, keep the cause of the earlier ejection: a hard one stays hard.
-        let was_hard = seen != EjectionMark::NONE && !seen.has(EjectionMark::SOFT);
-        let flags = if cause == CONNECT_REFUSED || was_hard {
-            CONNECT_REFUSED
-        } else {
-            cause | seen.flags(CAUSE_MASK)
-        };
-
-        let level = self.next_ejection_level(seen, now_ms);
+        let cause = prevailing_cause(cause, seen);
+        let ejections_in_row = self.next_ejection_level(seen, now_ms);
         let jitter = fastrand::u32(..);
-        let pause_ms = if flags == WORSE_THAN_PEERS {
-            shared.rule().outlier_pause_ms(level.into(), jitter)
+        let rule = shared.rule();
+        let pause_ms = if cause == WORSE_THAN_PEERS {
+            rule.outlier_pause_ms(ejections_in_row.into(), jitter)
         } else {
-            shared.rule().pause(level.into(), jitter)
+            rule.pause(ejections_in_row.into(), jitter)
         };
 
-        let ejected = EjectionMark::new(now_ms + pause_ms, flags);
+        let ejected = EjectionMark::new(now_ms + pause_ms, cause);
         // This is a compare-and-swap. It fails if another thread was first, or at the limit of soft
         // ejections.
         if shared.replace_mark(load, seen, ejected) {
-            self.outlier.ejections_in_row.store(level, Relaxed);
+            self.outlier
+                .ejections_in_row
+                .store(ejections_in_row, Relaxed);
             // The ejection takes the place of the lowered weight.
             self.outlier.weight.restore();
             shared.ejections.fetch_add(1, Relaxed);
@@ -367,6 +387,19 @@ impl EndpointStats {
         earlier
             .saturating_sub(calm_intervals.try_into().unwrap_or(u16::MAX))
             .saturating_add(1)
+    }
+}
+
+/// Returns the cause to record for a new ejection of an endpoint whose mark is `earlier`. If that
+/// still holds an ejection, as after a failed trial, the stronger cause prevails:
+/// `CONNECT_REFUSED`, then `WORSE_THAN_PEERS`, then `FAILURES_IN_ROW`.
+fn prevailing_cause(cause: u64, earlier: EjectionMark) -> u64 {
+    let was_hard = earlier != EjectionMark::NONE && !earlier.has(EjectionMark::SOFT);
+    if cause == CONNECT_REFUSED || was_hard {
+        CONNECT_REFUSED
+    } else {
+        // The flags of `WORSE_THAN_PEERS` include those of `FAILURES_IN_ROW`.
+        cause | earlier.flags(CAUSE_MASK)
     }
 }
 
