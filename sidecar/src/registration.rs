@@ -142,8 +142,12 @@ impl Registration {
         }
     }
 
-    /// Follows the state of the registration: logs its changes, and publishes them for `/ready`.
+    /// Follows the state of the registration, and keeps two values current for the admin port:
+    /// - `reason`, for `/ready`: why the application is not registered. Each change is logged.
+    /// - `is_critical`, for `/ready?application`: whether its check status keeps callers away.
+    ///
     /// Returns only if the registry refuses the first registration, which a retry would not change.
+    /// Can be cancelled and called again, because the last reason is kept in `self`.
     pub(crate) async fn monitor_until_refused(&self) -> Error {
         let Some(registered) = &self.registered else {
             return pending().await;
@@ -153,11 +157,11 @@ impl Registration {
             let last_reason = self.reason.borrow().clone();
             let state = registered
                 .wait_for(|state| {
-                    // `/ready?application` reads this flag. Set it in here, because a changed check
-                    // status alone does not end the wait.
+                    // Set the flag in here, because a changed check status does not end the wait.
                     let is_critical = state.status == Some(CheckStatus::Critical);
                     self.is_critical.store(is_critical, Relaxed);
-                    self.unready_reason(state) != last_reason || is_refused(state)
+
+                    self.unready_reason(state) != last_reason || is_refused_at_start(state)
                 })
                 .await;
 
@@ -176,7 +180,7 @@ impl Registration {
             }
             self.reason.send_replace(reason);
 
-            if is_refused(&state)
+            if is_refused_at_start(&state)
                 && let Some(source) = state.error
             {
                 return Error::Register {
@@ -243,7 +247,7 @@ impl Registration {
 }
 
 /// Returns whether the registry has refused the first registration.
-fn is_refused(state: &RegistrationState) -> bool {
+fn is_refused_at_start(state: &RegistrationState) -> bool {
     state.phase == Phase::Refused && state.registrations == 0
 }
 

@@ -36,12 +36,16 @@ impl Verifier {
 }
 
 impl ServerCertVerifier for Verifier {
-    /// Verifies the certificate of a server whose health is checked: it must be a trusted root or
-    /// chain to one, and be valid for `name`.
+    /// Verifies the certificate (the leaf) of a server whose health is checked. For compatibility
+    /// with Consul, this also accepts some home-made certificates that webpki refuses.
     ///
-    /// For compatibility with Consul, this also accepts some home-made certificates that webpki
-    /// refuses: X.509 version 1, a CA certificate as the leaf, and a host that is named only in the
-    /// common name.
+    /// 1. The leaf must be trusted, in one of three ways:
+    ///    - It is one of the roots.
+    ///    - It is an ordinary certificate, and webpki finds a chain to a root.
+    ///    - It is of X.509 version 1 or marked as a CA, which webpki refuses in a leaf, and a root
+    ///      without name constraints has signed it directly.
+    /// 2. It must be valid for `name`: by an alternative name or, if it has none, by its common
+    ///    name.
     fn verify_server_cert(
         &self,
         der: &CertificateDer<'_>,
@@ -65,8 +69,8 @@ impl ServerCertVerifier for Verifier {
             Some(ParsedCertificate::try_from(der)?)
         };
 
-        let is_trusted_itself = roots.contains(der);
-        if is_trusted_itself {
+        let is_root = roots.contains(der);
+        if is_root {
             check_validity_and_purpose(&leaf, now)?;
         } else if let Some(webpki_leaf) = &webpki_leaf
             && !leaf.is_ca()
@@ -78,21 +82,23 @@ impl ServerCertVerifier for Verifier {
                 now,
                 self.algorithms.all,
             )?;
-        } else if is_issued_by_root(&leaf, roots) {
-            // webpki refuses a leaf that is of version 1 or a CA. Such a leaf is accepted only if a
-            // root has signed it directly.
+        } else if is_issued_by_unconstrained_root(&leaf, roots) {
             check_validity_and_purpose(&leaf, now)?;
         } else {
             return Err(CertificateError::UnknownIssuer.into());
         }
 
-        // The common name could bypass the name constraints of a CA. So it is accepted only if no
-        // constraints can apply: the leaf is a root itself, or a root without any has signed it.
-        let matches_by_common_name = has_only_common_name(&leaf, name)
-            && (is_trusted_itself || is_issued_by_root(&leaf, roots));
-        if !matches_by_common_name {
-            verify_server_name(&webpki_leaf.ok_or(CertificateError::NotValidForName)?, name)?;
+        // The common name could bypass the name constraints of a CA, so it is accepted only where
+        // no constraints can apply.
+        if has_only_common_name(&leaf, name)
+            && (is_root || is_issued_by_unconstrained_root(&leaf, roots))
+        {
+            return Ok(ServerCertVerified::assertion());
         }
+
+        // A certificate of version 1 has no alternative names.
+        let webpki_leaf = webpki_leaf.ok_or(CertificateError::NotValidForName)?;
+        verify_server_name(&webpki_leaf, name)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -160,7 +166,10 @@ fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
 }
 
 /// Whether a trusted CA without name constraints has signed the certificate itself.
-fn is_issued_by_root(leaf: &X509Certificate<'_>, roots: &[CertificateDer<'_>]) -> bool {
+fn is_issued_by_unconstrained_root(
+    leaf: &X509Certificate<'_>,
+    roots: &[CertificateDer<'_>],
+) -> bool {
     roots
         .iter()
         .filter_map(|root| parse(root).ok())

@@ -214,22 +214,14 @@ impl Watcher {
                     continue;
                 }
             };
-            let mut listing = response.listing;
-
-            // Consul does not state its default action, so `query_default` finds it out by asking
-            // whether an unknown caller is allowed. Skip that if an intention has the source `*`,
-            // because the response would show that intention and not the default.
-            let has_wildcard_source = listing.rows.iter().any(IntentionRow::covers_every_caller);
-            if !response.states_default && !has_wildcard_source {
-                match self.query_default().await {
-                    Ok(default) => listing.default = default,
-                    Err(error) => {
-                        self.record_error(error);
-                        query.retry();
-                        continue;
-                    }
+            let listing = match self.resolve_default(response).await {
+                Ok(listing) => listing,
+                Err(error) => {
+                    self.record_error(error);
+                    query.retry();
+                    continue;
                 }
-            }
+            };
 
             // Publishing makes the connections authorize their open calls again, so skip it if
             // nothing has changed.
@@ -244,6 +236,22 @@ impl Watcher {
             self.publish(&listing);
             published = Some(listing);
         }
+    }
+
+    /// Returns the listing of a response with its default: the action that applies where no
+    /// intention decides. The default comes from the first of these:
+    ///
+    /// 1. The response, if the registry states it there. Consul does not.
+    /// 2. The registry's decision about a caller that no intention names. An intention with the
+    ///    source `*` rules this out, because it would match that caller too.
+    /// 3. The default of access control, which the listing already has as a guess.
+    async fn resolve_default(&self, response: Response) -> Result<Listing, Error> {
+        let mut listing = response.listing;
+        let has_wildcard_source = listing.rows.iter().any(IntentionRow::covers_every_caller);
+        if !response.states_default && !has_wildcard_source {
+            listing.default = self.query_default().await?;
+        }
+        Ok(listing)
     }
 
     /// Finds out the default by asking about a caller that no intention names. Consul and earlier

@@ -39,6 +39,12 @@ impl Progress {
         *self.0.borrow()
     }
 
+    /// Returns how far a failed or cancelled request has come. reqwest may still hold its body and
+    /// send it, so this waits until the sending has begun or the body is dropped.
+    pub(super) async fn final_stage(&mut self) -> Stage {
+        self.until(Stage::Sending).await
+    }
+
     /// Waits until a stage is reached or the body is dropped, and returns the stage then.
     pub(super) async fn until(&mut self, wanted: Stage) -> Stage {
         let reached = self

@@ -134,58 +134,50 @@ impl Sender<'_> {
     /// endpoint. That decides whether a retry is safe. reqwest's errors do not tell, so the body is
     /// wrapped in an observer that reports how far the request has come: its `Stage`.
     ///
-    /// The wrapped body is a stream, which cannot be cloned. Where a redirect or a later middleware
-    /// needs a clone, the request is sent once more with its original body.
+    /// The wrapped body is a stream, which cannot be cloned. That breaks two things, which are
+    /// repaired by sending a copy with the original body, if that body is not a stream too:
+    /// - reqwest does not follow a redirect that needs the body again, such as 307. The copy
+    ///   follows it, if it stays on the same endpoint.
+    /// - A later middleware may reject a request that it cannot clone. The copy is sent if a
+    ///   middleware fails before reqwest has seen the body.
     async fn exchange(
         &self,
         lease: &Lease,
         mut request: Request,
         upload: Option<&Upload<Body>>,
     ) -> Result<Response, SendFailure<Body>> {
-        // `None` if the original body is a stream too.
         let copy = request.try_clone();
         let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
         *request.body_mut() = Some(Body::wrap(body));
 
-        // The outer `Err` is the connect timeout, and the inner result is reqwest's.
         let result = tokio::select! {
-            result = self.execute(request) => Ok(result),
-            Some(timeout) = connect_timed_out(&mut progress, lease.connect_timeout) => Err(timeout),
+            result = self.execute(request) => result,
+            Some(timeout) = connect_timed_out(&mut progress, lease.connect_timeout) => {
+                let stage = progress.final_stage().await;
+                return Err(connect_timeout_failure(lease, timeout, stage));
+            }
         };
 
         match result {
-            // reqwest cannot follow a redirect that needs the body again, such as 307. Follow it
-            // here, if it stays on the same endpoint.
-            Ok(Ok(response)) => match copy.and_then(|copy| request_for_redirect(copy, &response)) {
-                Some(next) => self
-                    .execute(next)
+            Ok(response) => match copy.and_then(|copy| request_for_redirect(copy, &response)) {
+                // The endpoint has received the first request, however far this one comes.
+                Some(redirected) => self
+                    .execute(redirected)
                     .await
                     .map_err(|error| classify_failure(error, Stage::Sending, upload)),
                 None => Ok(response),
             },
-
-            // A middleware that failed before reqwest saw the body may have rejected it for being a
-            // stream. So try once more with the original body.
-            Ok(Err(error @ Error::Middleware(_))) => {
-                match copy.filter(|_| progress.stage() == Stage::Middleware) {
-                    Some(copy) => self
-                        .execute(copy)
-                        .await
-                        .map_err(|error| classify_failure(error, Stage::Middleware, upload)),
-                    None => Err(classify_failure(error, progress.stage(), upload)),
-                }
-            }
-
-            // reqwest may still hold the body. Wait until it has begun to send it or has dropped
-            // it, because only then is it known whether anything was sent.
-            Ok(Err(error)) => Err(classify_failure(
-                error,
-                progress.until(Stage::Sending).await,
-                upload,
-            )),
-            Err(timeout) => {
-                let stage = progress.until(Stage::Sending).await;
-                Err(connect_timeout_failure(lease, timeout, stage))
+            Err(error @ Error::Middleware(_)) => match copy {
+                // The copy has no observer, so its failure is never taken for `Unreachable`.
+                Some(copy) if progress.stage() == Stage::Middleware => self
+                    .execute(copy)
+                    .await
+                    .map_err(|error| classify_failure(error, Stage::Middleware, upload)),
+                _ => Err(classify_failure(error, progress.stage(), upload)),
+            },
+            Err(error) => {
+                let stage = progress.final_stage().await;
+                Err(classify_failure(error, stage, upload))
             }
         }
     }
@@ -278,7 +270,12 @@ fn connect_timeout_failure(lease: &Lease, after: Duration, stage: Stage) -> Send
 
 /// Classifies the error of an attempt for the retry loop, which decides by the `Fault` whether to
 /// retry and whether to count the failure against the endpoint. `stage` is how far the request has
-/// come, and `upload` tells whether the caller's own request body has failed.
+/// come. The first case that applies decides:
+///
+/// 1. `Caller`, which is not the endpoint's fault: a middleware or a redirect has failed, the
+///    request is invalid, or the caller's own request body (`upload`) has failed.
+/// 2. `Unreachable`: reqwest was still waiting for a connection, so nothing was sent.
+/// 3. `Timeout` or `Connection`: the endpoint may have received the request.
 fn classify_failure(
     error: Error,
     stage: Stage,
@@ -287,9 +284,9 @@ fn classify_failure(
     // A connect error after the request was sent cannot concern the endpoint: reqwest was
     // connecting to the target of a redirect.
     let is_redirect_error = error.is_redirect() || (stage == Stage::Sending && error.is_connect());
-    // Redirects, invalid requests and middlewares do not count against the endpoint.
+    let may_concern_endpoint = !is_redirect_error && !error.is_builder();
     let error = match error {
-        Error::Reqwest(error) if !(error.is_builder() || is_redirect_error) => error,
+        Error::Reqwest(error) if may_concern_endpoint => error,
         other => {
             return SendFailure {
                 fault: Fault::Caller,

@@ -306,11 +306,8 @@ where
         Poll::Ready(Ok(()))
     }
 
-    /// Balances one request: picks an endpoint, calls the tower service of that endpoint, and
-    /// retries on other endpoints as far as the retry policy allows.
-    ///
-    /// `C` defines whether a request can be copied for a retry, and whether it has an HTTP head.
-    /// `K` defines how a response is judged, and when its call ends.
+    /// Balances one request. First plans the call: its deadline, its target and its retry policy.
+    /// Then sends the request to an endpoint of that target, with retries as the plan allows.
     fn call(&mut self, request: R) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
@@ -320,13 +317,13 @@ where
                 ..
             } = this.layer.clone();
 
-            // `with_head` lends the head of an HTTP request to a closure; other requests have none.
-            // The head gives the deadline, and selects the route in the registry's rules. The
-            // resulting plan holds the target and the retry policy for all attempts.
+            // After `http_requests`, the head of the request can set the deadline and select a
+            // route in the registry's rules. Otherwise `head` is `None`. It is lent twice, because
+            // the time limits also apply to the wait for the rules.
             let (request, limits) =
                 C::with_head(request, |head| TimeLimits::new(&settings, head.as_deref()));
             let rules = destination.begin(&limits).await;
-            let (mut request, plan) = C::with_head(request, |head| {
+            let (request, plan) = C::with_head(request, |head| {
                 let subject = head.map_or(Subject::Opaque(None), Subject::Request);
                 CallPlan::new(
                     &destination,
@@ -337,80 +334,121 @@ where
                     PickRequest::any(),
                 )
             });
-            let deadline = plan.limits.deadline;
 
-            // To "connect" to an endpoint means here to get its service and wait until that is
-            // ready.
-            let mut ready_service = move |target: CallTarget<'_>, member| {
-                this.clone()
-                    .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
-            };
-            let mut attempts = AttemptLog::new(&plan)?;
-            let mut next_pick = attempts.pick();
-            loop {
-                // This moves on to other endpoints by itself if a service does not become ready.
-                let (mut service, attempt) =
-                    attempts.connect(next_pick, &mut ready_service).await?;
-
-                // Copy the request before `describe` adds the headers of this attempt, such as the
-                // deadline. Without a copy, a request that a service has received cannot be
-                // retried.
-                let copy = C::copy(&request);
-                let (sent, _) = C::with_head(request, |head| {
-                    head.map(|head| attempt.describe(&head.method, &mut head.headers, deadline))
-                });
-                let calling = service.call(sent).instrument(attempt.span.0.clone());
-
-                // Each arm either returns, or yields the request and the endpoint for a retry.
-                (request, next_pick) = match Deadline::within(deadline, calling).await {
-                    Some(Ok(mut response)) => {
-                        let status = K::head(&mut response).map(|(status, _)| status);
-                        attempt.span.answered(status);
-
-                        let retry_pick = if copy.is_some() {
-                            pick_for_retry::<K, _>(&plan, &mut attempts, &attempt, &mut response)
-                        } else {
-                            None
-                        };
-                        let (Some(copy), Some(retry_pick)) = (copy, retry_pick) else {
-                            // No retry. `keep` records the outcome for the endpoint, and lets the
-                            // call count as in flight until it ends.
-                            plan.answered(K::head(&mut response));
-                            return Ok(K::keep(response, attempt.picked));
-                        };
-
-                        // The retry replaces this response, but its outcome still counts for its
-                        // endpoint. "Undelivered" is a server's mark that the application has not
-                        // seen the request.
-                        match K::undelivered(&response) {
-                            Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
-                            None => drop(K::keep(response, attempt.picked)),
-                        }
-                        (copy, Some(retry_pick))
-                    }
-                    Some(Err(error)) => {
-                        attempts.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
-
-                        // The service failed after it received the request, which may have taken
-                        // effect. So retry only a request that is safe to repeat.
-                        let may_retry = plan.repeatable && plan.retry.on_broken;
-                        match copy {
-                            Some(copy) if may_retry => (copy, attempts.pick_again()),
-                            _ => return Err(attempts.take_error().into()),
-                        }
-                    }
-                    None => {
-                        let cause = "no response in time".into();
-                        attempts.fail(attempt, Outcome::Failed, Reason::Deadline, cause);
-                        return Err(attempts.take_error().into());
-                    }
-                };
-            }
+            this.send_with_retries(&plan, request).await
         })
     }
 }
 
-/// Picks the next endpoint, if a response allows a retry.
+impl<M, S, K, C> Balanced<M, S, K, C>
+where
+    M: Service<Arc<Endpoint>, Response = S, Error: Into<Cause>> + Clone,
+    S: Clone,
+{
+    /// Makes the attempts of one call, until one has a response for the caller or the call fails.
+    ///
+    /// An attempt has two steps:
+    /// 1. Get a ready service for an endpoint. The request is not used yet, so any request can move
+    ///    on to another endpoint if this fails.
+    /// 2. Call that service, which consumes the request. From here on a retry needs a copy, and `C`
+    ///    makes one only after [`BalanceLayer::retry_undelivered`].
+    async fn send_with_retries<R>(
+        self,
+        plan: &CallPlan<'_>,
+        mut request: R,
+    ) -> Result<K::Response, Error>
+    where
+        S: Service<R, Error: Into<Cause>>,
+        K: Keep<S::Response>,
+        C: CopyRequest<R>,
+    {
+        let deadline = plan.limits.deadline;
+        let mut ready_service = move |target: CallTarget<'_>, member| {
+            self.clone()
+                .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
+        };
+        let mut attempts = AttemptLog::new(plan)?;
+        let mut next_pick = attempts.pick();
+
+        loop {
+            // `connect` makes the retries of step 1 itself. Without a pick, it fails the call.
+            let (mut service, attempt) = attempts.connect(next_pick, &mut ready_service).await?;
+
+            // Copy first, so that a retry does not inherit the headers of this attempt.
+            let copy = C::copy(&request);
+            let (sent, _) = C::with_head(request, |head| {
+                head.map(|head| attempt.describe(&head.method, &mut head.headers, deadline))
+            });
+            let calling = service.call(sent).instrument(attempt.span.0.clone());
+
+            (request, next_pick) = match Deadline::within(deadline, calling).await {
+                Some(Ok(response)) => {
+                    match accept_or_retry::<K, _, _>(plan, &mut attempts, attempt, response, copy) {
+                        Verdict::Accept(response) => return Ok(response),
+                        Verdict::Retry(copy, pick) => (copy, Some(pick)),
+                    }
+                }
+                Some(Err(error)) => {
+                    attempts.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
+
+                    // The service failed after it received the request, which may have taken
+                    // effect. So retry only a request that is safe to repeat.
+                    let may_retry = plan.repeatable && plan.retry.on_broken;
+                    match copy {
+                        Some(copy) if may_retry => (copy, attempts.pick_again()),
+                        _ => return Err(attempts.take_error().into()),
+                    }
+                }
+                None => {
+                    let cause = "no response in time".into();
+                    attempts.fail(attempt, Outcome::Failed, Reason::Deadline, cause);
+                    return Err(attempts.take_error().into());
+                }
+            };
+        }
+    }
+}
+
+/// What follows an attempt that got a response.
+enum Verdict<T, R> {
+    /// The caller gets this response, even if it has an error status.
+    Accept(T),
+    /// The response is discarded, and this copy of the request goes to the picked endpoint.
+    Retry(R, PickGuard),
+}
+
+/// Ends an attempt that got a response. The call is retried if there is a `copy` of the request
+/// and [`pick_for_retry`] returns an endpoint. Either way, the outcome of the response is recorded
+/// for the endpoint that sent it.
+fn accept_or_retry<K: Keep<T>, T, R>(
+    plan: &CallPlan<'_>,
+    attempts: &mut AttemptLog<'_>,
+    attempt: OpenAttempt,
+    mut response: T,
+    copy: Option<R>,
+) -> Verdict<K::Response, R> {
+    let status = K::head(&mut response).map(|(status, _)| status);
+    attempt.span.answered(status);
+
+    if let Some(copy) = copy
+        && let Some(pick) = pick_for_retry::<K, _>(plan, attempts, &attempt, &mut response)
+    {
+        match K::undelivered(&response) {
+            Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
+            // `keep` is called here only to judge the response.
+            None => drop(K::keep(response, attempt.picked)),
+        }
+        return Verdict::Retry(copy, pick);
+    }
+
+    // `keep` judges the response, and counts the call as in flight until it ends.
+    plan.answered(K::head(&mut response));
+    Verdict::Accept(K::keep(response, attempt.picked))
+}
+
+/// Picks the endpoint for a retry, if the plan retries this response: one that the server has
+/// marked as undelivered, or one with a retryable status. Returns `None` also if the attempts, the
+/// retry budget or the endpoints are used up.
 fn pick_for_retry<K: Keep<R>, R>(
     plan: &CallPlan<'_>,
     attempts: &mut AttemptLog<'_>,

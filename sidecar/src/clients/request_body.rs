@@ -49,8 +49,12 @@ impl RequestBody {
     /// Wraps the body of a client's request for forwarding. If an HTTP/1 body is dropped unread,
     /// the wrapper drains it, because closing a socket with unread data could destroy the response.
     ///
-    /// `state` belongs to the client's connection, which counts as busy as long as the body exists.
-    /// It is `None` on the admin port, whose connections are not tracked.
+    /// Also tells `state`, the client's connection, about the request. If there is a body:
+    /// - The connection counts as busy while the body exists, even after an early response.
+    /// - An HTTP/1 connection does not check whether its client has left until the upload is over.
+    ///   That check reads from the socket.
+    ///
+    /// `state` is `None` on the admin port, whose connections are not tracked.
     pub(crate) fn of(
         request: Request<Incoming>,
         state: Option<&Arc<ConnectionState>>,
@@ -58,31 +62,19 @@ impl RequestBody {
         let awaits_continue =
             !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
         let is_http1 = request.version() <= Version::HTTP_11;
+        if is_http1 && let Some(state) = state {
+            state.begin_request();
+        }
 
         request.map(|body| {
             let has_body = !body.is_end_stream();
-            let mut busy = None;
-            let mut upload = None;
-            if let Some(state) = state {
-                if is_http1 {
-                    state.begin_request();
-                }
-                if has_body {
-                    busy = Some(RequestGuard::new(state));
-                }
-                // When this guard is dropped, the upload is over, and the connection begins to
-                // check whether the client has disconnected. Only HTTP/1 needs that.
-                if has_body && is_http1 {
-                    upload = Some(UploadGuard::new(state));
-                }
-            }
-
-            // HTTP/2 can end a single stream, so it need not read an unused body.
-            let on_drop = if has_body && is_http1 {
-                OnDrop::Drain
+            let busy = state.filter(|_| has_body).map(RequestGuard::new);
+            let (upload, on_drop) = if has_body && is_http1 {
+                (state.map(UploadGuard::new), OnDrop::Drain)
             } else {
-                OnDrop::Ignore
+                (None, OnDrop::Ignore)
             };
+
             RequestBody {
                 stream: has_body.then_some(body),
                 on_drop,

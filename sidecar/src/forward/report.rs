@@ -38,7 +38,9 @@ pub(crate) struct Report {
     outcome: Option<CallOutcome>,
     grpc_status: Option<u16>,
     failure: Option<(Failure, Bytes)>,
-    bytes: u64,
+    /// The bytes of the response body so far.
+    body_bytes: u64,
+    /// Whether the response body has ended without an error.
     complete: bool,
     broken: bool,
 }
@@ -70,7 +72,7 @@ impl Report {
             outcome: None,
             grpc_status: None,
             failure: None,
-            bytes: 0,
+            body_bytes: 0,
             complete: false,
             broken: false,
         })
@@ -132,6 +134,12 @@ impl Report {
     /// Records the status and the outcome of a request from its response head, for the metrics and
     /// the access log. `local_reply` is set if this sidecar has generated the response itself, and
     /// has its outcome and its error text.
+    ///
+    /// The first case that applies gives the outcome:
+    /// 1. A local reply brings its own.
+    /// 2. The sidecar in front of the instance has denied or rate-limited the request. That is a
+    ///    failure, although other 4xx responses are not.
+    /// 3. The SDK classifies the head. For gRPC, the outcome may stay open until `record_end`.
     #[inline]
     pub(crate) fn record_head<B>(
         &mut self,
@@ -142,14 +150,15 @@ impl Report {
         let (local_outcome, local_text) = local_reply.unzip();
         self.status = Some(response.status());
 
-        // A sidecar names the kind of its own errors in the header `x-callboard-error`. That may be
-        // this sidecar, or the one in front of the instance. If the latter has denied or
-        // rate-limited the request, count a failure, although other 4xx responses are no failures.
-        let failure =
+        // Set if the response is an error of a sidecar: this one, or the instance's.
+        let sidecar_failure =
             find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
         self.outcome = if local_outcome.is_some() {
             local_outcome
-        } else if matches!(failure, Some(Failure::Denied | Failure::RateLimited)) {
+        } else if matches!(
+            sidecar_failure,
+            Some(Failure::Denied | Failure::RateLimited)
+        ) {
             Some(CallOutcome::Failure)
         } else {
             ResponseClassifier::Http
@@ -157,12 +166,9 @@ impl Report {
                 .map(CallOutcome::from)
         };
 
-        // A local reply says nothing about the application's speed, so `fail` excludes this request
-        // from the latency that the inbound port reports to callers.
-        if let Some(load_guard) = &mut self.load_guard
-            && local_outcome.is_some()
-        {
-            load_guard.fail();
+        // A local reply says nothing about the application's speed.
+        if local_outcome.is_some() {
+            self.exclude_from_reported_latency();
         }
 
         // Only the access log and the spans need the gRPC status and the error text.
@@ -172,7 +178,7 @@ impl Report {
         if is_grpc(headers) {
             self.grpc_status = grpc_status(headers);
         }
-        if let Some(failure) = failure {
+        if let Some(failure) = sidecar_failure {
             let message = headers
                 .get(GRPC_MESSAGE)
                 .map(|text| Bytes::copy_from_slice(text.as_bytes()));
@@ -183,7 +189,7 @@ impl Report {
     /// Counts bytes of the response body.
     #[inline]
     pub(crate) fn record_data(&mut self, bytes: u64) {
-        self.bytes += bytes;
+        self.body_bytes += bytes;
     }
 
     /// Notes the end of the response body, with its trailers if it has any.
@@ -218,35 +224,54 @@ impl Report {
     pub(crate) fn finish(&mut self, responder: Option<(&str, &str)>) {
         // If the client left after a successful head but before any of the body, it has not
         // received its response. So the request is cancelled, and no success.
-        let has_only_head = !self.complete && self.bytes == 0;
+        let has_only_head = !self.complete && self.body_bytes == 0;
         if has_only_head && self.outcome == Some(CallOutcome::Success) {
             self.outcome = None;
         }
 
-        // The service and the log are taken, so that a second call finds neither.
+        // The service is taken, so that a second call counts nothing.
         let service = self.service.take();
         let outcome = self.outcome.unwrap_or(CallOutcome::Unanswered);
         if let Some(service) = &service {
             service.counters().ended(outcome);
-            // The counter of failures has only the requests that got no response head at all.
+            // `ended` counts every request. A cancelled one also counts in `failed`, but only if it
+            // got no response head.
             if self.status.is_none() {
                 service.counters().failed(Failure::Cancelled);
             }
         }
 
-        // An inbound port reports its latency to callers. Failures are often fast, and would make
-        // a broken instance attract calls, so `fail` keeps this request out of that latency.
-        if let Some(load_guard) = &mut self.load_guard
-            && outcome == CallOutcome::Failure
-        {
-            load_guard.fail();
+        // Failures are often fast, and would make a broken instance attract calls.
+        if outcome == CallOutcome::Failure {
+            self.exclude_from_reported_latency();
         }
 
+        self.write_log(service.as_deref(), responder, outcome);
+    }
+
+    /// Keeps this request out of the latency that the inbound port reports to callers. Does nothing
+    /// on other ports.
+    #[inline]
+    fn exclude_from_reported_latency(&mut self) {
+        if let Some(load_guard) = &mut self.load_guard {
+            load_guard.fail();
+        }
+    }
+
+    /// Passes the ended request to the access log, if that is on. A second call does nothing.
+    #[inline]
+    fn write_log(
+        &mut self,
+        service: Option<&WorkerUpstream>,
+        responder: Option<(&str, &str)>,
+        outcome: CallOutcome,
+    ) {
         let Some((log, mut record)) = self.log.take() else {
             return;
         };
         record.trace = self.trace.take();
-        if self.outcome.is_none() {
+        let is_cancelled = self.outcome.is_none();
+        if is_cancelled {
             let text = Bytes::from_static(
                 b"the client's connection or stream ended before the response did",
             );
@@ -263,15 +288,13 @@ impl Report {
             .as_ref()
             .map(|(failure, text)| (failure.name(), String::from_utf8_lossy(text)));
         let ending = Ending {
-            service: service
-                .as_ref()
-                .map_or("-", |service| &service.shared.label),
+            service: service.map_or("-", |service| &service.shared.label),
             instance,
             outcome,
             status: Some(self.status.unwrap_or_else(|| Failure::Cancelled.status())),
             grpc_status: self.grpc_status,
             failure: reason.as_ref().map(|(kind, text)| (*kind, &**text)),
-            bytes_to_client: self.bytes,
+            bytes_to_client: self.body_bytes,
             bytes_from_client: None,
             complete: self.complete,
         };

@@ -2,7 +2,7 @@
 //! Its connection counts as busy while it exists.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,9 +30,9 @@ struct Parts {
     /// A frame or an error that the next poll returns. It has been reported already.
     buffered: Option<Result<Frame<Bytes>, BodyError>>,
     busy: Option<RequestGuard>,
-    /// Whether reading from the instance pauses while writes to the client are blocked. Set for
-    /// HTTP/1; HTTP/2 has flow control.
-    backpressure: bool,
+    /// Whether the client speaks HTTP/1. Reading from the instance then pauses while writes to the
+    /// client are blocked (HTTP/2 has flow control), and an error of the stream is delayed.
+    is_http1: bool,
     /// The outcome of a failure that the sidecar itself reports.
     outcome: Option<CallOutcome>,
     report: Option<Box<Report>>,
@@ -51,13 +51,49 @@ enum Kind {
     },
 }
 
+impl Kind {
+    /// Polls the text or the instance's stream. An error comes with the kind of failure to record:
+    /// `Timeout` after the call's deadline or the idle timeout, and otherwise `Reset`.
+    #[inline]
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<FrameOrFailure>> {
+        let (body, idle_timeout) = match self {
+            Kind::Text(text) => return Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
+            Kind::Stream {
+                body, idle_timeout, ..
+            } => (body, idle_timeout),
+        };
+
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+            let Some(idle_timeout) = idle_timeout else {
+                return Poll::Pending;
+            };
+            let stalled = ready!(idle_timeout.poll(cx));
+            return Poll::Ready(Some(Err((Failure::Timeout, stalled.into()))));
+        };
+        if let Some(idle_timeout) = idle_timeout {
+            idle_timeout.restart();
+        }
+
+        Poll::Ready(frame).map_err(|error| {
+            let failure = if is_past_deadline(body) {
+                Failure::Timeout
+            } else {
+                Failure::Reset
+            };
+            (failure, BodyError::from(error))
+        })
+    }
+}
+
+type FrameOrFailure = Result<Frame<Bytes>, (Failure, BodyError)>;
+
 impl ResponseBody {
     fn new(kind: Kind) -> ResponseBody {
         ResponseBody(Box::new(Parts {
             kind,
             buffered: None,
             busy: None,
-            backpressure: false,
+            is_http1: false,
             outcome: None,
             report: None,
             admission: None,
@@ -109,11 +145,11 @@ impl ResponseBody {
         response.body_mut().0.report = Some(report);
     }
 
-    /// Counts the request as in flight until the body is dropped. With `backpressure`, nothing is
-    /// read from the instance while writes to the client are blocked.
-    pub(crate) fn hold_request_guard(&mut self, busy: RequestGuard, backpressure: bool) {
+    /// Counts the request as in flight until the body is dropped. With `is_http1`, nothing is read
+    /// from the instance while writes to the client are blocked.
+    pub(crate) fn hold_request_guard(&mut self, busy: RequestGuard, is_http1: bool) {
         self.0.busy = Some(busy);
-        self.0.backpressure = backpressure;
+        self.0.is_http1 = is_http1;
     }
 
     /// Lets a short chunked response leave in one write instead of two. Never waits for the
@@ -163,47 +199,18 @@ impl http_body::Body for ResponseBody {
 
         // Do not read from the instance while writes to an HTTP/1 client are blocked. No waker is
         // needed, because hyper polls the body again when it can write.
-        if this.backpressure && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
+        if this.is_http1 && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;
         }
 
-        // If the frame turns out to be an error, it is recorded as this kind of failure.
-        let mut failure = Failure::Reset;
-        let frame = match &mut this.kind {
-            Kind::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Kind::Stream {
-                body, idle_timeout, ..
-            } => match Pin::new(&mut *body).poll_frame(cx) {
-                Poll::Ready(frame) => {
-                    if let Some(idle_timeout) = idle_timeout {
-                        idle_timeout.restart();
-                    }
-                    if matches!(frame, Some(Err(_))) && is_past_deadline(body) {
-                        failure = Failure::Timeout;
-                    }
-                    Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
-                }
-                Poll::Pending => {
-                    let Some(idle_timeout) = idle_timeout else {
-                        return Poll::Pending;
-                    };
-                    failure = Failure::Timeout;
-                    idle_timeout
-                        .poll(cx)
-                        .map(|stalled| Some(Err(stalled.into())))
-                }
-            },
-        };
-
-        if let Some(report) = &mut this.report
-            && let Poll::Ready(frame) = &frame
-        {
-            match frame {
+        let frame = ready!(this.kind.poll_frame(cx));
+        if let Some(report) = &mut this.report {
+            match &frame {
                 Some(Ok(frame)) => match frame.data_ref() {
                     Some(data) => report.record_data(data.len() as u64),
                     None => report.record_end(frame.trailers_ref()),
                 },
-                Some(Err(error)) => report.record_error(failure, error.to_string()),
+                Some(Err((failure, error))) => report.record_error(*failure, error.to_string()),
                 None => report.record_end(None),
             }
         }
@@ -211,12 +218,12 @@ impl http_body::Body for ResponseBody {
         match frame {
             // On a body error, hyper discards its HTTP/1 write buffer. So delay the error by one
             // poll: `Pending` makes hyper send the earlier bytes first.
-            Poll::Ready(Some(Err(error))) if this.backpressure => {
+            Some(Err((_, error))) if this.is_http1 => {
                 this.buffered = Some(Err(error));
                 cx.waker().wake_by_ref();
                 Poll::Pending
             }
-            frame => frame,
+            frame => Poll::Ready(frame).map_err(|(_, error)| error),
         }
     }
 

@@ -52,9 +52,13 @@ struct Port {
 /// The targets of the open listeners, each with the token that is cancelled when it closes.
 type SharedTargets = Arc<Mutex<Vec<(Weak<ListenerTarget>, CancellationToken)>>>;
 
-/// The main loop of a worker thread: accepts connections on each listener that it receives from
-/// `listeners`, and drains them when `phase` announces the shutdown. Call it on the worker's own
-/// runtime.
+/// The main loop of a worker thread. Call it on the worker's own runtime. It follows `phase`:
+///
+/// 1. Before `Serving`, it accepts nothing. In a hot restart, the old process serves meanwhile.
+/// 2. Until `Closing`, it accepts connections on each listener that it receives from `listeners`.
+/// 3. Then it drains the open connections, and returns when the last one has ended.
+///
+/// If the sender of `phase` is dropped, every phase counts as reached.
 ///
 /// # Errors
 /// When a listener cannot be registered with the runtime.
@@ -69,9 +73,6 @@ pub(super) async fn run(
     // closes pooled connections to removed instances.
     let sweeping = tokio::spawn(sweep(Arc::clone(&worker), Arc::clone(&targets)));
 
-    // In a hot restart, accept nothing until the services are known and the phase is `Serving`. The
-    // error is ignored: it means that the server was dropped, and then every phase counts as
-    // reached.
     let mut closing = phase.clone();
     let mut closing = pin!(closing.wait_for(|phase| *phase >= ShutdownPhase::Closing));
     let _ = phase
@@ -103,15 +104,22 @@ pub(super) async fn run(
     accepting.close();
     accepting.wait().await;
 
-    // Drain the open connections. After a hot restart there is no hurry, so an HTTP/1 connection
-    // stays open until its next response: its client may be sending a request right now.
+    drain_connections(&worker, &mut phase).await;
+    sweeping.abort();
+    Ok(())
+}
+
+/// Asks the worker's connections to finish, and waits until they have ended. Closes those that are
+/// still open when `phase` reaches `Aborting`.
+async fn drain_connections(worker: &Worker, phase: &mut watch::Receiver<ShutdownPhase>) {
+    // After a hot restart there is no hurry, so an HTTP/1 connection stays open until its next
+    // response: its client may be sending a request right now.
     if worker.replaced.load(Relaxed) {
         worker.connections.finish_when_used();
     } else {
         worker.connections.send(ShutdownSignal::Finish);
     }
 
-    // Wait for the connections to end, and abort those that outlast the drain time.
     worker.tasks.close();
     tokio::select! {
         () = worker.tasks.wait() => {}
@@ -120,8 +128,6 @@ pub(super) async fn run(
             worker.tasks.wait().await;
         }
     }
-    sweeping.abort();
-    Ok(())
 }
 
 /// Advances the worker's coarse clock, and enforces the time limits of its connections. Runs until

@@ -45,6 +45,14 @@ const HEADER_COUNT_MAX: usize = 1_024;
 /// where its listener leads: to one upstream, to the shared outbound port, or to the local
 /// application.
 ///
+/// After the PROXY protocol header and the mutual TLS handshake, where the port has them, the first
+/// case that applies decides the protocol:
+/// 1. The upstream is known to be raw TCP. The client's first bytes are not awaited, because the
+///    server may speak first.
+/// 2. The first bytes are not HTTP, and the port allows raw TCP as a fallback.
+/// 3. They are the preface of HTTP/2.
+/// 4. Everything else is served as HTTP/1, where hyper rejects what is malformed.
+///
 /// Most connections are idle HTTP/1 connections. The futures of all other cases are boxed, to keep
 /// this one small.
 pub(super) async fn serve(
@@ -62,12 +70,10 @@ pub(super) async fn serve(
     };
     let address = proxy_addresses.map_or(address, |addresses| addresses.source.ip());
 
-    // `open` performs the mutual TLS handshake if the port needs one. It returns an upstream if
-    // that is known to be raw TCP. Then skip the protocol detection, because the server may speak
-    // first.
-    let (stream, tcp_upstream) = Box::pin(target.open(socket, &worker)).await?;
+    // `open` performs the mutual TLS handshake.
+    let (stream, known_tcp_upstream) = Box::pin(target.open(socket, &worker)).await?;
     let caller = stream.caller().cloned();
-    if let Some(upstream) = tcp_upstream {
+    if let Some(upstream) = known_tcp_upstream {
         let client = TcpClient {
             link: Link::accepted(stream, Bytes::new()),
             proxy_addresses,
@@ -78,21 +84,22 @@ pub(super) async fn serve(
         return Ok(());
     }
 
+    // Until its protocol is known, the connection has the time limits of HTTP/1.
     let state = worker.connections.add(ConnectionKind::Http1);
     let Some((protocol, io)) = detect_protocol(stream, &state).await? else {
         log_silent_client(&target, &state);
         return Ok(());
     };
 
-    // A client that does not speak HTTP is proxied as raw TCP, if the port allows that.
     if protocol == ClientProtocol::Other
         && let Some(upstream) = target.tcp_fallback()
     {
-        let (stream, ahead) = io.into_stream(Bytes::new());
+        let (stream, first_bytes) = io.into_stream(Bytes::new());
         let client = TcpClient {
-            link: Link::accepted(stream, ahead),
+            link: Link::accepted(stream, first_bytes),
             proxy_addresses,
             address,
+            // A port with mutual TLS has no fallback, so this client has no certificate.
             caller: None,
         };
         Box::pin(tcp::serve(client, upstream, &worker)).await;
@@ -114,7 +121,6 @@ pub(super) async fn serve(
 
     let service = service_fn(|request| request::start(&client, &target, request));
     let result = match protocol {
-        // hyper rejects any other protocol as a malformed request.
         ClientProtocol::Http1 | ClientProtocol::Other => {
             let connection = pin!(http1_server().serve_connection(io, service).with_upgrades());
             drive(connection, &state).await

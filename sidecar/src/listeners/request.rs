@@ -103,8 +103,7 @@ async fn respond(
 
     // The request lasts until its response body ends, so the body takes the report and the guard.
     ResponseBody::attach(&mut response, report);
-    let backpressure = is_http1;
-    response.body_mut().hold_request_guard(busy, backpressure);
+    response.body_mut().hold_request_guard(busy, is_http1);
     if is_http1 {
         // Fetch the first chunk if it has arrived, so that a short response needs only one write.
         response.body_mut().read_ahead().await;

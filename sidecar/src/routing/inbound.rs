@@ -87,9 +87,15 @@ impl Inbound {
         self.mesh.is_none().then(|| Arc::clone(&self.application))
     }
 
-    /// Admits a new connection to the inbound port. In the mesh, this performs the mutual TLS
-    /// handshake, unless the caller may use plaintext. An error means that the connection is
-    /// closed.
+    /// Admits a new connection to the inbound port. An error means that the connection is closed.
+    ///
+    /// Outside the mesh, every connection is admitted. In the mesh there are two ways in:
+    /// 1. In plaintext, if the caller begins no TLS handshake, and the service is in permissive
+    ///    mode or exposes HTTP paths.
+    /// 2. Otherwise with mutual TLS.
+    ///
+    /// Raw TCP has no requests, so the connection is authorized and counted here. HTTP is
+    /// authorized and counted for each request: by `call` in plaintext, and else by `call_from`.
     pub(crate) async fn admit(&self, socket: Socket, worker: &Worker) -> io::Result<ClientStream> {
         let Some((mesh, plaintext)) = &self.mesh else {
             return Ok(ClientStream::Plain(socket));
@@ -100,29 +106,22 @@ impl Inbound {
         };
 
         let is_http = !self.application.shared.is_tcp();
-        // Admit a caller without a certificate if it does not begin a TLS handshake, and the
-        // service is in permissive mode or exposes HTTP paths. `call` then checks each plaintext
-        // request.
         if plaintext.accepts(&socket, is_http).await? {
-            // The counter shows what strict mode would refuse. For HTTP, `call` counts each
-            // request.
+            // The counter shows what strict mode would refuse.
             if !is_http {
                 worker.counters.plaintext.fetch_add(1, Relaxed);
             }
             return Ok(ClientStream::Plain(Socket::Tcp(socket)));
         }
 
-        // `authenticate` only verifies the certificate, because the intentions are applied to each
-        // HTTP request later. Raw TCP has no requests, so `accept_with_alpn` also applies the
-        // intentions to the connection. It offers no ALPN protocol.
         let accepted = if is_http {
             mesh.authenticate(socket).await
         } else {
-            mesh.accept_with_alpn(socket, &[]).await
+            // Unlike `authenticate`, this also applies the intentions. It offers no ALPN protocol.
+            mesh.accept_with_alpn(socket, &[])
+                .await
+                .inspect_err(|_| self.application.counters().failed(Failure::Denied))
         };
-        if !is_http && accepted.is_err() {
-            self.application.counters().failed(Failure::Denied);
-        }
         accepted.map(ClientStream::Mesh).map_err(|error| {
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)

@@ -67,9 +67,7 @@ impl Running {
             tokio::select! {
                 () = &mut lifecycle.shutdown => return Ok(()),
                 () = self.hooks.requested() => {
-                    // A pod's `preStop` hook starts the drain before SIGTERM. Unless the sidecar
-                    // runs the application, that signal marks its end, so the drain waits for it.
-                    self.defer_shutdown_signal(lifecycle);
+                    self.prepare_drain_for_hook(lifecycle);
                     return Ok(());
                 }
 
@@ -103,9 +101,16 @@ impl Running {
         }
     }
 
-    /// The hook of a pod begins the drain before SIGTERM. The signal then marks the end of the
-    /// application, for which the drain waits while the upstreams are still open.
-    fn defer_shutdown_signal(&self, lifecycle: &mut Lifecycle) {
+    /// Adapts `lifecycle` to a drain that a pod's `preStop` hook has requested with `POST /drain`.
+    /// Kubernetes sends SIGTERM only after that hook has returned, so the order becomes:
+    ///
+    /// 1. The inbound requests are drained.
+    /// 2. The hook gets its response.
+    /// 3. The upstreams stay open while the application shuts down. If the sidecar has started the
+    ///    application, it ends it. Otherwise it waits for the shutdown signal.
+    ///
+    /// Steps 2 and 3 become the new `before_close`, which takes over the shutdown signal.
+    fn prepare_drain_for_hook(&self, lifecycle: &mut Lifecycle) {
         let end_application = lifecycle.before_close.take();
         let signal = mem::replace(&mut lifecycle.shutdown, Box::pin(pending()));
         let stopped = self.hooks.clone().until_stopped(end_application, signal);

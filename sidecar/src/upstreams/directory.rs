@@ -327,8 +327,13 @@ impl Directory {
     /// Starts to watch a service, and builds the upstream that balances calls over its instances.
     /// Returns a handle to it for each worker.
     ///
-    /// `selection` has the optional tag, filter, prepared query and named port. `label` names the
-    /// upstream in logs and metrics.
+    /// `selection` has the optional tag, filter, prepared query and named port. A service has up to
+    /// four names here:
+    /// - `service` is as the user wrote it, and may have a tag: `primary.pg`.
+    /// - `selector.service` has no tag: `pg`. Certificates are verified against this name.
+    /// - `watched_name` is what the SDK looks up. It is `pg` too, unless `selection` has a prepared
+    ///   query or a named port.
+    /// - `label` names the upstream in logs and metrics.
     fn open_upstream(
         &self,
         service: &str,
@@ -349,16 +354,14 @@ impl Directory {
         let selector = Selector::parse(&service.to_ascii_lowercase())?;
         let balancing = selector.narrow(settings.balancing(filter));
 
-        // Certificates are verified against the plain service name. The name that is watched,
-        // below, differs from it for a prepared query or a named port.
         let mesh = settings.calls.mesh;
         let tls = match mesh {
             Some(true) => Some(self.mesh_tls(&selector.service)?),
             Some(false) | None => None,
         };
-        let service = &*selection.source(&selector.service);
+        let watched_name = &*selection.source(&selector.service);
         let _runtime_guard = self.runtime.enter();
-        let (watch, client) = self.watch(service, datacenter, tls.is_some())?;
+        let (watch, client) = self.watch(watched_name, datacenter, tls.is_some())?;
 
         let declarations = client.as_ref().map(Client::declarations);
         let upstream = Arc::new(Upstream::new(
@@ -374,24 +377,26 @@ impl Directory {
                 let Some(client) = &client else {
                     return Ok(HttpService::with(watch.balancer(balancing), http, budget));
                 };
+
+                // `mesh = true` forces mutual TLS, and `mesh = false` forces plaintext. If it is
+                // unset, each instance declares whether it needs mutual TLS.
                 if let Some(tls) = &tls {
-                    client.http_with(service, balancing, http.tls(tls.clone()), budget)
+                    client.http_with(watched_name, balancing, http.tls(tls.clone()), budget)
                 } else if mesh == Some(false) {
-                    let balancer = client.plaintext_balancer(service, balancing)?;
+                    let balancer = client.plaintext_balancer(watched_name, balancing)?;
                     Ok(HttpService::with(balancer, http, budget))
                 } else {
-                    // `mesh` is unset, so each instance declares whether it needs mutual TLS.
-                    client.http_with(service, balancing, http, budget)
+                    client.http_with(watched_name, balancing, http, budget)
                 }
             },
         )?);
 
         if let Some(client) = &client {
             // Include this upstream in the traffic summaries that are sent to the control nodes.
-            client.summarize(service, Arc::downgrade(&upstream) as _);
+            client.summarize(watched_name, Arc::downgrade(&upstream) as _);
             // The client would keep the watch for its own lifetime. Make it drop its handle, so
             // that the watch ends when the upstream is dropped.
-            client.forget(service);
+            client.forget(watched_name);
         }
         Ok(upstream.parts())
     }
