@@ -404,19 +404,27 @@ impl ResolvedTarget {
         shares
     }
 
-    /// Measures how much of this routing target is usable: the weight of its usable endpoints, and
-    /// that of all its endpoints. The failover rule `spill` decides from these how many calls go to
-    /// other targets. The sums may be partial where `spill` needs no more.
+    /// Measures how much of this routing target is usable: the number and the weight of its usable
+    /// endpoints, and the weight of all its endpoints. The failover rule `spill` decides from these
+    /// how many calls go to other targets.
+    ///
+    /// A rule may have a threshold, such as "divert calls below 70 % of the weight". Without one,
+    /// a single usable endpoint keeps all calls, so the count may stop at that endpoint. Use the
+    /// result with the same `spill`.
     fn capacity(&self, spill: &Spill) -> Capacity {
         let snapshot = self.balancer.snapshot();
 
         // The result is cached per snapshot. Ejections begin and end without a new snapshot, so the
         // cache is bypassed while there are any.
-        let has_ejected = snapshot.ejections().any_avoided();
+        let is_cacheable = !snapshot.ejections().any_avoided();
         let cached = *self.measured.lock();
-        if !has_ejected && cached.generation == snapshot.generation() {
+        if is_cacheable && cached.generation == snapshot.generation() {
             return cached.capacity;
         }
+
+        // Without the cache the loop runs for each call, so it stops early if it can. A cached
+        // count must be complete, because it serves rules with a threshold too.
+        let stops_at_first_usable = !is_cacheable && !spill.has_threshold();
 
         let now_ms = snapshot.ejections().clock().coarse();
         let mut capacity = Capacity::default();
@@ -435,14 +443,12 @@ impl ResolvedTarget {
             };
             capacity.add(usable_weight, endpoint.weight());
 
-            // Without the cache this loop runs for each call, so stop early if possible. A rule
-            // without a threshold only asks whether there is any usable endpoint.
-            if has_ejected && !spill.has_threshold() && spill.room(&capacity) > 0.0 {
+            if stops_at_first_usable && spill.room(&capacity) > 0.0 {
                 break;
             }
         }
 
-        if !has_ejected {
+        if is_cacheable {
             *self.measured.lock() = MeasuredCapacity {
                 generation: snapshot.generation(),
                 capacity,

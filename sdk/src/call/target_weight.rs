@@ -49,8 +49,10 @@ impl TargetWeight {
     }
 
     /// Runs outlier detection for a whole routing target, whose endpoints are those of `balancer`.
-    /// If they fail clearly more calls than the best failover target, lowers the target's weight,
-    /// which is the share of calls that it keeps.
+    ///
+    /// The target's weight is the share of its calls that it keeps. It drops when the endpoints
+    /// fail clearly more calls than the best failover target, and recovers by itself: at 1/4, three
+    /// of four calls are diverted now, half of them in 3 s, and none in 6 s.
     ///
     /// Returns that share and the failover target for the rest; `None` if the target keeps all
     /// calls. `failover` yields the position and the balancer of each usable failover target.
@@ -64,11 +66,12 @@ impl TargetWeight {
         let now_ms = ejections.clock().coarse();
 
         // This runs for every call, so return early unless the service has new bad calls or the
-        // weight is already lowered. `compares` is false if outlier detection is off.
+        // weight is already lowered.
         let bad_calls_before = self.service_bad_calls.swap(ejections.bad_calls(), Relaxed);
         let has_new_bad_calls = bad_calls_before != ejections.bad_calls();
         let is_suspect = has_new_bad_calls || self.weight.is_lowered(now_ms);
-        if !ejections.rule().compares() || !is_suspect {
+        let detects_outliers = ejections.rule().compares();
+        if !detects_outliers || !is_suspect {
             return None;
         }
 
@@ -79,22 +82,17 @@ impl TargetWeight {
             .min_by(|(_, one), (_, other)| one.total_cmp(other))?;
         let failover_fails_too = failover_rate > RATE_PRESUMED;
 
+        // Judge anew when either side has failures to show. Otherwise let the weight recover.
         if has_new_bad_calls || failover_fails_too {
-            let weight = deserved_weight(balancer, &snapshot, failover_rate);
+            let deserved = deserved_weight(balancer, &snapshot, failover_rate);
             let mark = failure_mark(balancer, &snapshot);
 
-            // If the failover target is no better, diverting gains nothing, so all calls return at
-            // once.
-            if weight >= 1.0 && failover_fails_too {
+            let is_no_worse_than_failover = deserved >= 1.0;
+            if is_no_worse_than_failover && failover_fails_too {
+                // Diverting gains nothing, so all calls return at once.
                 self.weight.restore();
             } else {
-                // `mark` rises with each bad call to this target. Lower the weight only if it has
-                // risen: the service's new bad calls may belong to another subset or have a
-                // harmless status, and old failures must not keep the weight low.
-                let mark_before = self.failure_mark.swap(mark, Relaxed);
-                if mark > mark_before {
-                    self.weight.lower(weight, now_ms);
-                }
+                self.lower_if_failed_again(deserved, mark, now_ms);
             }
         }
 
@@ -102,6 +100,18 @@ impl TargetWeight {
             kept_share: self.weight.at(now_ms),
             target: best_failover,
         })
+    }
+
+    /// Lowers the weight to `deserved` if this target has had a new bad call, which shows in a
+    /// higher [`failure_mark`] than last time. Stores `mark` for the next comparison.
+    ///
+    /// New bad calls of the service do not prove that: they may belong to another subset or have a
+    /// harmless status. The target's old failures would then keep its weight low.
+    fn lower_if_failed_again(&self, deserved: f32, mark: u64, now_ms: u64) {
+        let mark_before = self.failure_mark.swap(mark, Relaxed);
+        if mark > mark_before {
+            self.weight.lower(deserved, now_ms);
+        }
     }
 }
 

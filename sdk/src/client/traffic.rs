@@ -91,6 +91,14 @@ impl Traffic {
     /// Sends the registry a periodic summary of this client's calls, for the console and `callboard
     /// top`. Runs until the future is dropped. `snapshots` returns the current snapshot of every
     /// watched service.
+    ///
+    /// A summary covers the period since the previous one: normally [`INTERVAL_MS`], or longer if
+    /// the registry asks for that or refuses summaries. There are two exceptions:
+    ///
+    /// - When calls begin to fail, a period of the normal length ends early, so that other callers
+    ///   are warned. While they keep failing, the periods have their full length.
+    /// - After the last calls, one empty summary says that they have ended. Further empty ones are
+    ///   not sent.
     pub(super) async fn run(
         self: Arc<Self>,
         api: Arc<Api>,
@@ -100,18 +108,17 @@ impl Traffic {
         let mut baselines = HashMap::new();
         let mut period_start = Instant::now();
         let mut pause_ms = INTERVAL_MS;
-        let mut was_idle = true;
-        let mut reported_bad_calls = 0;
-        let mut had_bad_calls = false;
+        let mut last_period_was_idle = true;
+        let mut last_period_had_bad_calls = false;
+        let mut bad_calls_before = 0;
 
         loop {
-            // When calls begin to fail, report that before the interval is over, so that other
-            // callers are warned. Not if the last period had bad calls too, or if the registry has
-            // asked for a longer pause.
-            let may_send_early = !had_bad_calls && pause_ms == INTERVAL_MS;
-            let is_urgent = || may_send_early && bad_calls(&snapshots()) > reported_bad_calls;
+            let may_end_early = !last_period_had_bad_calls && pause_ms == INTERVAL_MS;
+            let is_urgent = || may_end_early && bad_calls(&snapshots()) > bad_calls_before;
             pause(pause_ms, is_urgent).await;
-            had_bad_calls = increase(&mut reported_bad_calls, bad_calls(&snapshots())) > 0;
+
+            let new_bad_calls = increase(&mut bad_calls_before, bad_calls(&snapshots()));
+            last_period_had_bad_calls = new_bad_calls > 0;
 
             let mut summary = self.summarize(&snapshots(), &mut baselines);
             summary.process.clone_from(&process_id);
@@ -120,10 +127,9 @@ impl Traffic {
                 .max(1);
             period_start = Instant::now();
 
-            // One empty summary says that the calls have ended. Further ones are not sent.
             let is_idle = summary.services.is_empty();
-            let is_still_idle = was_idle && is_idle;
-            was_idle = is_idle;
+            let is_still_idle = last_period_was_idle && is_idle;
+            last_period_was_idle = is_idle;
             if is_still_idle {
                 continue;
             }

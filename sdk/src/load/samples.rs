@@ -40,6 +40,37 @@ impl Default for Samples {
     }
 }
 
+/// One finished request, unpacked from its slot.
+struct Sample {
+    micros: u32,
+    /// The number of requests in flight when it arrived, including itself.
+    load: u32,
+}
+
+impl Sample {
+    /// Unpacks the bits that [`Samples::note`] has stored; `None` if the slot is empty or too old.
+    #[inline]
+    fn recent(bits: u64, now_ms: u64) -> Option<Self> {
+        // The mask removes the duration's bits, and keeps the age right when the time wraps around.
+        let age = (now_ms >> TIME_UNIT).wrapping_sub(bits >> LOAD_BITS) & TIME_MASK;
+        if bits == 0 || age > AGE_MAX {
+            return None;
+        }
+
+        Some(Self {
+            micros: (bits >> 32) as u32,
+            load: (bits as u32 & LOAD_MAX).max(1),
+        })
+    }
+
+    /// Returns how far the sample's load is from `load`, in 64ths of the higher one. So 1 is as far
+    /// from 2 as 50 is from 100.
+    #[inline]
+    fn distance_to(&self, load: u32) -> u64 {
+        u64::from(self.load.abs_diff(load)) * 64 / u64::from(self.load.max(load))
+    }
+}
+
 impl Samples {
     /// Records a request that arrived as the `load`-th in flight, took `micros` and ended at
     /// `now_ms`.
@@ -57,7 +88,8 @@ impl Samples {
     /// request takes if `load` requests are in flight, including itself. Returns 0 if there is no
     /// recent sample.
     ///
-    /// The estimate is a trimmed mean of the recent samples whose load is nearest to `load`.
+    /// Takes up to [`NEAREST`] recent samples whose load is nearest to `load`, converts their
+    /// durations to that load, and returns the mean without the slowest eighth.
     pub(crate) fn estimate(&self, load: u32, now_ms: u64) -> u32 {
         let load = load.clamp(1, LOAD_MAX);
 
@@ -65,20 +97,12 @@ impl Samples {
         // below, its duration. Sorting the candidates therefore puts the nearest first.
         let mut candidates = [u64::MAX; KEPT];
         let mut count = 0;
-        for sample in self.samples.iter().map(|sample| sample.load(Relaxed)) {
-            // From its highest bits down, a sample holds a duration (32 bits), a coarse time that
-            // wraps around, and a load. An empty slot is 0.
-            let age = (now_ms >> TIME_UNIT).wrapping_sub(sample >> LOAD_BITS) & TIME_MASK;
-            if sample == 0 || age > AGE_MAX {
+        for slot in &self.samples {
+            let Some(sample) = Sample::recent(slot.load(Relaxed), now_ms) else {
                 continue;
-            }
-
-            // The distance is relative, in 64ths of the higher load.
-            let sample_load = (sample as u32 & LOAD_MAX).max(1);
-            let distance =
-                u64::from(sample_load.abs_diff(load)) * 64 / u64::from(sample_load.max(load));
-            let micros = duration_at_load((sample >> 32) as u32, sample_load, load);
-            candidates[count] = (distance << 32) | u64::from(micros);
+            };
+            let micros = duration_at_load(sample.micros, sample.load, load);
+            candidates[count] = (sample.distance_to(load) << 32) | u64::from(micros);
             count += 1;
         }
         if count == 0 {

@@ -118,6 +118,10 @@ impl Semaphore {
     /// contender locks a key of its own to show that it is alive. It then adds itself to the list
     /// of holders, a shared JSON document, by compare-and-swap.
     ///
+    /// Each round of the loop reads the semaphore's keys, takes a slot if one is free, and then
+    /// confirms the slot with the leader. If all slots are taken, [`Mode::Wait`] blocks in the
+    /// next read until a key changes.
+    ///
     /// Returns `None` if the session has ended, or with [`Mode::TryOnce`] if all slots are taken.
     async fn contend(&self, session: Session, mode: Mode) -> Result<Option<Permit>, Error> {
         // Lock the own key first, because other clients remove a holder that has none.
@@ -135,8 +139,8 @@ impl Semaphore {
 
             match slot_state(&rows, &self.prefix, session.id(), self.limit) {
                 // An earlier write succeeded, but its response was lost.
-                SlotState::Inside => {}
-                SlotState::Enter { document, cas } => match self.swap(document, cas).await {
+                SlotState::Held => {}
+                SlotState::Free { document, cas } => match self.swap(document, cas).await {
                     Ok(true) => {}
                     // Another client changed the document first. The query returns the new one.
                     Ok(false) => continue,
@@ -154,14 +158,15 @@ impl Semaphore {
                     Err(error) => return Err(error),
                 },
                 SlotState::Full if mode == Mode::Wait => continue,
-                SlotState::Full | SlotState::Gone => return Ok(None),
+                SlotState::Full | SlotState::SessionEnded => return Ok(None),
                 SlotState::Conflict => {
                     let key = document_key(&self.prefix);
                     return Err(Error::LockConflict { key });
                 }
             }
 
-            // The fencing token is valid only if it is read while the session holds a slot.
+            // The session should hold a slot now. Read the document back for the fencing token,
+            // which is valid only if the session holds the slot at that read.
             if let Some(token) = self.read_token(&session).await? {
                 return Ok(Some(self.hold(session, token)));
             }
@@ -198,7 +203,7 @@ impl Semaphore {
     /// Reads the fencing token from a confirmed leader; none when the session holds no slot.
     async fn read_token(&self, session: &Session) -> Result<Option<FencingToken>, Error> {
         let rows = self.rows().await?;
-        if slot_state(&rows, &self.prefix, session.id(), self.limit) != SlotState::Inside {
+        if slot_state(&rows, &self.prefix, session.id(), self.limit) != SlotState::Held {
             return Ok(None);
         }
 
@@ -242,7 +247,7 @@ impl Semaphore {
         let id = session.id().to_owned();
         let limit = self.limit;
         let is_held = move |rows: Option<Vec<KvShown>>| {
-            slot_state(&rows.unwrap_or_default(), &prefix, &id, limit) == SlotState::Inside
+            slot_state(&rows.unwrap_or_default(), &prefix, &id, limit) == SlotState::Held
         };
         let monitor = session.monitor(self.prefix.clone(), query, self.read_failures, is_held);
 

@@ -32,10 +32,10 @@ struct Document {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SlotState {
     /// The session holds a slot.
-    Inside,
+    Held,
     /// A slot is free: write this document if the old one was last modified at this index (0: if
     /// there is none).
-    Enter {
+    Free {
         /// The document with the session added and dead sessions removed.
         document: Vec<u8>,
         /// The index of the old document.
@@ -44,7 +44,7 @@ pub(super) enum SlotState {
     /// All slots are taken.
     Full,
     /// The session does not hold its contender key, so it has ended.
-    Gone,
+    SessionEnded,
     /// The key is in use for another purpose, or with another limit.
     Conflict,
 }
@@ -74,10 +74,10 @@ pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u
         .map(|row| &*row.session)
         .collect();
     if !alive.contains(session) {
-        return SlotState::Gone;
+        return SlotState::SessionEnded;
     }
     if document.holders.contains_key(session) {
-        return SlotState::Inside;
+        return SlotState::Held;
     }
 
     // A holder that died could not leave, so the next contender frees its slot.
@@ -89,7 +89,7 @@ pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u
 
     holders.insert(session.to_owned(), true);
     match encoded(&document) {
-        Some(document) => SlotState::Enter { document, cas },
+        Some(document) => SlotState::Free { document, cas },
         None => SlotState::Conflict,
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     fn entered(place: SlotState) -> (String, u64) {
-        let SlotState::Enter { document, cas } = place else {
+        let SlotState::Free { document, cas } = place else {
             panic!("{place:?}")
         };
         (String::from_utf8(document).unwrap(), cas.0)
@@ -179,8 +179,8 @@ mod tests {
             SlotState::Conflict,
             "another limit"
         );
-        assert_eq!(slot_state(&rows, "s/", "b", 2), SlotState::Inside);
-        assert_eq!(slot_state(&rows, "s/", "dead", 2), SlotState::Gone);
+        assert_eq!(slot_state(&rows, "s/", "b", 2), SlotState::Held);
+        assert_eq!(slot_state(&rows, "s/", "dead", 2), SlotState::SessionEnded);
         let full = row("s/.lock", r#"{"Limit":1,"Holders":{"b":true}}"#, "", 9);
         assert_eq!(
             slot_state(&[full, row("s/b", "", "b", 3), mine], "s/", "me", 1),
@@ -220,7 +220,7 @@ mod tests {
                     rows.push(row("s/.lock", std::str::from_utf8(bytes).unwrap(), "", *at));
                 }
                 match act {
-                    0 => if let SlotState::Enter { document: new, .. } = slot_state(&rows, "s/", &name, limit) {
+                    0 => if let SlotState::Free { document: new, .. } = slot_state(&rows, "s/", &name, limit) {
                         document = Some((new, index));
                     },
                     1 => if let Some((new, _)) = without_session(&rows, "s/", &name) { document = Some((new, index)); },

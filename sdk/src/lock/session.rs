@@ -403,8 +403,14 @@ struct SessionTask {
 }
 
 impl SessionTask {
-    /// Runs the life of a session: renews it until it is lost or `end` is cancelled, tells its
-    /// holders why it ended, and destroys it in the registry.
+    /// Runs the life of a session. Its holders are the code in this process that relies on it, such
+    /// as the owner of a lock's guard.
+    ///
+    /// 1. Renews the session until it is lost or `end` is cancelled. Other tasks report a loss
+    ///    through `self.shared`, as when the key of a lock was taken or cannot be read.
+    /// 2. Tells the holders the reason.
+    /// 3. If the key merely cannot be read, keeps renewing until `end` or a real loss.
+    /// 4. Destroys the session, unless the registry has already ended it.
     async fn run(self, end: CancellationToken) {
         let mut lost = tokio::select! {
             biased;
@@ -434,13 +440,14 @@ impl SessionTask {
             };
         }
 
-        let held = self.shared.release_at_end.lock().take();
+        let key_to_release = self.shared.release_at_end.lock().take();
         match lost {
             // The registry has already ended the session.
             Lost::Ended => {}
-            Lost::Closed => self.destroy(held).await,
-            // The key is not released after a loss, so the lock delay applies. It gives the holder
-            // time to finish.
+            // This process ended it. A released key is free for other clients at once.
+            Lost::Closed => self.destroy(key_to_release).await,
+            // The holder may still be at work. A key that is still locked when its session ends
+            // stays unavailable for the lock delay, which gives the holder time to finish.
             Lost::Expired | Lost::Taken | Lost::Unwatched => self.destroy(None).await,
         }
     }

@@ -51,7 +51,7 @@ struct State<B> {
     kept: Vec<u8>,
     kept_trailers: Option<Box<HeaderMap>>,
     /// How many further bytes are kept; none when the body is too long to be repeated.
-    room: Option<usize>,
+    copy_bytes_left: Option<usize>,
     step: Step,
     moved_at: Option<Instant>,
     /// Whether the connection has dropped its handle.
@@ -85,7 +85,7 @@ impl<B> SendingBody<B> {
             body: Some(body),
             kept: Vec::new(),
             kept_trailers: None,
-            room: Some(keep_max).filter(|max| *max > 0),
+            copy_bytes_left: Some(keep_max).filter(|max| *max > 0),
             step: Step::Moving,
             moved_at: None,
             released: false,
@@ -104,9 +104,12 @@ impl<B> SendingBody<B> {
 impl<B: Body + Unpin> SendingBody<B> {
     /// Polls the next frame of a streamed request body, for the connection that sends it.
     ///
-    /// The call (the retry logic) shares this state. For it, this records the progress of the
-    /// upload, and copies the frames so that it can take the body back and resend a refused
-    /// request.
+    /// The retry logic shares this state through an [`Upload`], and needs two things from it:
+    ///
+    /// - The progress. If no response arrives, it shows whether the application or the server has
+    ///   stalled.
+    /// - A copy of the frames, up to a limit. If the server refuses the request, the retry logic
+    ///   reclaims the copy and the unread rest of the body, and sends them again.
     pub(super) fn poll(
         &self,
         cx: &mut Context<'_>,
@@ -114,42 +117,31 @@ impl<B: Body + Unpin> SendingBody<B> {
         let state = &mut *self.0.lock();
         // Frames that were read before sending began come first.
         if let Some(frame) = state.ahead.pop_front() {
-            state.keep(&frame);
+            state.keep_copy(&frame);
             return Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept))));
         }
 
         let polled = match &mut state.body {
             Some(body) => Pin::new(body).poll_frame(cx),
-            // The call has taken the body back for a retry. Stay pending, because ending the
-            // request body early would break the server's refusal, which may still be read.
+            // The body was reclaimed for a retry. Stay pending until the `Upload` is dropped:
+            // ending the request early would break the server's refusal, which may still be read.
             None if state.reclaimed => Poll::Pending,
             None => return Poll::Ready(None),
         };
 
-        // A body that is taken back cannot wake this connection, so save the waker for the call.
+        // A reclaimed body cannot wake this connection, so dropping the `Upload` does.
         if polled.is_pending() {
             state.remember_waker(cx.waker());
         }
-
-        // If no response arrives, `step` and `moved_at` tell the call whether the application or
-        // the server has stalled.
-        state.step = match &polled {
-            Poll::Pending => Step::Waiting,
-            Poll::Ready(None) => Step::Ended,
-            Poll::Ready(Some(Ok(_))) => Step::Moving,
-            Poll::Ready(Some(Err(_))) => Step::Failed,
-        };
-        if polled.is_ready() {
-            state.moved_at = Some(Instant::now());
-        }
+        state.record_progress(&polled);
 
         polled.map_ok(|frame| {
-            // `room` is how many more bytes may be copied. `None` means that no copy is kept.
-            if state.room.is_none() {
+            let keeps_copy = state.copy_bytes_left.is_some();
+            if !keeps_copy {
                 return frame.map_data(Chunk::Own);
             }
             let frame = into_bytes(frame);
-            state.keep(&frame);
+            state.keep_copy(&frame);
             frame.map_data(Chunk::Kept)
         })
     }
@@ -195,6 +187,20 @@ impl<B> State<B> {
         }
     }
 
+    /// Records the result of a read of the body, and its time unless the read is pending.
+    #[inline]
+    fn record_progress<T, E>(&mut self, polled: &Poll<Option<Result<T, E>>>) {
+        self.step = match polled {
+            Poll::Pending => Step::Waiting,
+            Poll::Ready(None) => Step::Ended,
+            Poll::Ready(Some(Ok(_))) => Step::Moving,
+            Poll::Ready(Some(Err(_))) => Step::Failed,
+        };
+        if polled.is_ready() {
+            self.moved_at = Some(Instant::now());
+        }
+    }
+
     /// Takes the body if neither the connection nor a repetition will read it.
     #[inline]
     fn take_unneeded_body(&mut self) -> Option<B> {
@@ -206,12 +212,14 @@ impl<B> State<B> {
     }
 
     /// Keeps a copy of a frame that is sent. Once the body is too long, frees the copied data.
-    fn keep(&mut self, frame: &Frame<Bytes>) {
-        let Some(room) = self.room else { return };
+    fn keep_copy(&mut self, frame: &Frame<Bytes>) {
+        let Some(room) = self.copy_bytes_left else {
+            return;
+        };
         let length = frame.data_ref().map_or(0, Bytes::len);
-        self.room = room.checked_sub(length);
+        self.copy_bytes_left = room.checked_sub(length);
 
-        if self.room.is_none() {
+        if self.copy_bytes_left.is_none() {
             self.kept = Vec::new();
         } else if let Some(data) = frame.data_ref() {
             self.kept.extend_from_slice(data);
@@ -242,7 +250,7 @@ impl<B> Upload<B> {
     pub(crate) fn settle(&self) {
         let mut state = self.0.lock();
         state.settled = true;
-        state.room = None;
+        state.copy_bytes_left = None;
         state.kept = Vec::new();
         state.kept_trailers = None;
         let unneeded = state.take_unneeded_body();
@@ -256,7 +264,7 @@ impl<B> Upload<B> {
     /// failed.
     pub(super) fn reclaim(&self) -> Option<Reclaimed<B>> {
         let mut state = self.0.lock();
-        if state.room.is_none() || state.step == Step::Failed {
+        if state.copy_bytes_left.is_none() || state.step == Step::Failed {
             return None;
         }
 

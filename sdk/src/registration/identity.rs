@@ -119,22 +119,28 @@ impl Identity {
         request: &mut ServiceRequest,
     ) -> Result<(), Error> {
         self.local = api.transport.local_address().await;
-        let external = self.local.filter(|local| !local.is_loopback());
+        let network_ip = self.local.filter(|local| !local.is_loopback());
         if self.address == AddressSource::Connection {
             // An empty address stands for that of the node.
-            request.address = external.map_or_else(String::new, |local| local.to_string());
+            request.address = network_ip.map_or_else(String::new, |ip| ip.to_string());
         }
         let was_checked = std::mem::replace(&mut self.is_address_checked, true);
 
-        // If the control node is on this host, all callers may be too, so accept any address.
-        if external.is_none() {
+        // Without a connection over the network, the control node may be on this host. All callers
+        // may be too, so accept any address.
+        if network_ip.is_none() {
             return Ok(());
         }
+        self.check_reachable(request, was_checked)
+    }
+
+    /// Rejects a loopback or link-local address that was taken from the listener or the connection.
+    /// One that the application chose is accepted, with a warning unless it `was_checked` before.
+    fn check_reachable(&self, request: &ServiceRequest, was_checked: bool) -> Result<(), Error> {
         let Some(kind) = unreachable(&request.address) else {
             return Ok(());
         };
 
-        // An address that the application chose is registered anyway, with one warning.
         if self.address == AddressSource::Configured {
             if !was_checked {
                 warn!(

@@ -58,7 +58,7 @@ pub(super) struct Reconciler {
     // Another process has the ID; the instance is registered again under a new one.
     renamed: bool,
     // When changed attributes are sent again after a failure.
-    update_at: Option<Instant>,
+    update_retry_at: Option<Instant>,
 }
 
 impl Reconciler {
@@ -85,7 +85,7 @@ impl Reconciler {
             timeout,
             audit_needs_server: false,
             renamed: false,
-            update_at: None,
+            update_retry_at: None,
         }
     }
 
@@ -120,7 +120,7 @@ impl Reconciler {
     async fn rest(&mut self, until: Instant, end: &CancellationToken) {
         let update_due = async {
             self.state.attributes.unconfirmed().await;
-            if let Some(at) = self.update_at {
+            if let Some(at) = self.update_retry_at {
                 tokio::time::sleep_until(at).await;
             }
         };
@@ -184,21 +184,9 @@ impl Reconciler {
         // Recording the result may have scheduled the next regular audit. A request for an early
         // audit must come after that, or it would be overwritten.
         match (act, outcome) {
-            (Act::Beat, ActResult::Done) => {
-                // After a reconnect, the server may have restarted with older data. The audit must
-                // then ask the server, because this client's watch may not show the loss yet.
-                let is_audit_requested = self.plan.audit_if_reconnected(used_new_connection, now);
-                self.audit_needs_server |= is_audit_requested;
-            }
+            (Act::Register, ActResult::Done) => self.after_registration(registers_again, now),
+            (Act::Beat, ActResult::Done) => self.after_heartbeat(used_new_connection, now),
             (Act::Audit, ActResult::Done) => self.audit_needs_server = false,
-            (Act::Register, ActResult::Done) => {
-                self.audit_needs_server = false;
-                // If other processes can derive the same instance ID, one of them may have started
-                // at the same time and overwritten this first registration.
-                if !registers_again && self.identity.shares_id() {
-                    self.plan.request_audit(now);
-                }
-            }
             _ => {}
         }
 
@@ -211,6 +199,26 @@ impl Reconciler {
         if act == Act::Register && outcome == ActResult::Done && self.needs_first_heartbeat() {
             self.plan.request_heartbeat();
         }
+    }
+
+    /// Adjusts the next audit after a successful registration. The server has the right data now,
+    /// so audits may rely on this client's watch of the service again.
+    ///
+    /// A first registration is audited early if other processes can derive the same instance ID:
+    /// one of them may have started at the same time and overwritten it.
+    fn after_registration(&mut self, registered_again: bool, now: Instant) {
+        self.audit_needs_server = false;
+        if !registered_again && self.identity.shares_id() {
+            self.plan.request_audit(now);
+        }
+    }
+
+    /// Requests an early audit if a successful heartbeat had to reconnect, because the server may
+    /// have restarted with older data. That audit must ask the server: this client's watch of the
+    /// service may not show the loss yet.
+    fn after_heartbeat(&mut self, used_new_connection: bool, now: Instant) {
+        let is_audit_requested = self.plan.audit_if_reconnected(used_new_connection, now);
+        self.audit_needs_server |= is_audit_requested;
     }
 
     /// Returns whether a heartbeat must follow a registration at once. A registration carries the
@@ -344,7 +352,7 @@ impl Reconciler {
     async fn update_attributes(&mut self) {
         // Schedule the retry in advance. `send_definition` cancels it on success.
         let retry_at = Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64());
-        let is_first_attempt = self.update_at.replace(retry_at).is_none();
+        let is_first_attempt = self.update_retry_at.replace(retry_at).is_none();
 
         let result = match self.read_row().await {
             // Another process has registered this ID, and the update would overwrite it. Request an
@@ -406,7 +414,7 @@ impl Reconciler {
         self.put(&self.api.agent_target(path), body).await?;
 
         self.service = *service;
-        self.update_at = None;
+        self.update_retry_at = None;
         self.state.attributes.confirm(version);
         Ok(())
     }

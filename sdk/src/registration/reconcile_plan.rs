@@ -162,6 +162,18 @@ impl ReconcilePlan {
 
     /// Records the result of a registration, a heartbeat or an audit (a comparison with the
     /// registry's copy), and schedules what is due next. `random` is any random number, for jitter.
+    ///
+    /// | Act | `Done` | `Missing` | `Failed` |
+    /// | --- | --- | --- | --- |
+    /// | `Register` | schedule heartbeat and audit | back off | back off |
+    /// | `Beat` | schedule heartbeat | register now (1) | back off |
+    /// | `Audit` | schedule audit | register now | schedule audit (2) |
+    ///
+    /// To back off is to register again after a pause that grows with each failure.
+    ///
+    /// 1. Back off if no heartbeat has succeeded since the registration. Otherwise registrations
+    ///    and heartbeats could alternate without a pause.
+    /// 2. Back off if the service sends no heartbeats. If it does, the next one detects a problem.
     pub fn record_result(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
         if matches!(act, Act::Register | Act::Audit) {
             self.audited = Some(now);
@@ -185,19 +197,16 @@ impl ReconcilePlan {
             }
             (Act::Audit, ActResult::Done) => self.audit_at = now + self.settings.audit_every,
 
-            // The registry has lost or changed the instance, so register again at once. If the
-            // first heartbeat after a registration finds it missing, that could loop, so the last
-            // arm backs off instead.
+            // The registry has lost or changed the instance.
             (Act::Beat, ActResult::Missing) if self.has_heartbeat => self.register_again_at(now),
             (Act::Audit, ActResult::Missing) => self.register_again_at(now),
 
-            // A failed audit needs no retry if there are heartbeats: the next one detects a
-            // problem.
             (Act::Audit, ActResult::Failed) if self.settings.ttl.is_some() => {
                 self.audit_at = now + self.settings.audit_every;
             }
-            // A server that fails may have lost the instance too, so register again after a
-            // backoff.
+
+            // A server that fails may have lost the instance too. So the whole registration is sent
+            // again, whichever act has failed.
             (Act::Register | Act::Beat | Act::Audit, ActResult::Failed | ActResult::Missing) => {
                 self.failures = self.failures.saturating_add(1);
                 self.register_again_at(now + self.backoff().delay(self.failures, random));

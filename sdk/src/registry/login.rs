@@ -22,7 +22,7 @@ use crate::net::TokenFile;
 /// The least time between two logins of a client without a token.
 const RETRY: Duration = Duration::from_secs(1);
 /// The same while the token still works.
-const RENEWAL_RETRY: Duration = Duration::from_secs(10);
+const RETRY_WITH_TOKEN: Duration = Duration::from_secs(10);
 
 /// The login of one client.
 pub(crate) struct Login {
@@ -125,8 +125,12 @@ impl Login {
     /// comes from a login with a bearer token, such as that of a Kubernetes pod. Logs in if there
     /// is no ACL token yet, or if the bearer token has changed.
     ///
-    /// Fails only if the client is left without a token. `post` sends a POST request, given its
-    /// path, its ACL token and its body.
+    /// Every request comes here, so a failed login is followed by a pause. If the client still has
+    /// an ACL token, requests keep using it, and the pause is [`RETRY_WITH_TOKEN`]. Without one,
+    /// the pause is [`RETRY`], and requests get the error of that login meanwhile.
+    ///
+    /// Fails if the client is left without a token, or has logged out. `post` sends a POST request,
+    /// given its path, its ACL token and its body.
     pub(super) async fn renew<F>(
         &self,
         post: impl Fn(&'static str, HeaderValue, Bytes) -> F,
@@ -142,13 +146,13 @@ impl Login {
             Err(_locked) => self.attempt.lock().await,
         };
 
+        // Return unless a login is due.
         let bearer = self.bearer.token();
         let previous = self.grant.lock().clone();
         match (&*attempt, &previous) {
             (Attempt::LoggedOut, _) => return Err(Error::Closed),
             (_, Some(grant)) if grant.bearer == bearer => return Ok(()),
-            // Every request comes here, so a failed login must not be repeated at once.
-            (Attempt::Failed(at, _), Some(_)) if at.elapsed() < RENEWAL_RETRY => return Ok(()),
+            (Attempt::Failed(at, _), Some(_)) if at.elapsed() < RETRY_WITH_TOKEN => return Ok(()),
             (Attempt::Failed(at, failure), None) if at.elapsed() < RETRY => {
                 return failure.repeat(self.doing());
             }
@@ -159,26 +163,13 @@ impl Login {
         // is cancelled during the request.
         *attempt = Attempt::Failed(Instant::now(), LoginFailure::Interrupted);
         let body = json!({"AuthMethod": self.auth_method, "BearerToken": bearer}).to_string();
-        let response = post("/v1/acl/login", HeaderValue::from_static(""), body.into()).await;
+        let no_acl_token = HeaderValue::from_static("");
+        let response = post("/v1/acl/login", no_acl_token, body.into()).await;
 
-        // Save a refusal, so that requests during the pause before the next login get the same
-        // error.
-        let refusal = match &response {
-            Ok(response) if !response.status.is_success() => Some(response.clone()),
-            _ => None,
-        };
-        let token = match response.and_then(|response| token_of(response, &self.doing())) {
+        let token = match self.token_or_record_failure(response, &mut attempt) {
             Ok(token) => token,
+            Err(error) if previous.is_none() => return Err(error),
             Err(error) => {
-                let failure = match refusal {
-                    Some(response) => LoginFailure::Refused(response),
-                    None => LoginFailure::Other(chain(&error)),
-                };
-                *attempt = Attempt::Failed(Instant::now(), failure);
-
-                if previous.is_none() {
-                    return Err(error);
-                }
                 warn!(
                     error = chain(&error),
                     "could not renew the login; keeping the previous token"
@@ -198,6 +189,29 @@ impl Login {
         // Log the replaced token out, because it would otherwise stay valid until it expires.
         log_out(previous, post).await;
         Ok(())
+    }
+
+    /// Returns the ACL token from the response to a login. Without one, stores the time and the
+    /// reason in `attempt`, so that requests before the next login can get the same error.
+    fn token_or_record_failure(
+        &self,
+        response: Result<ApiResponse, Error>,
+        attempt: &mut Attempt,
+    ) -> Result<HeaderValue, Error> {
+        let refusal = match &response {
+            Ok(response) if !response.status.is_success() => Some(response.clone()),
+            _ => None,
+        };
+        let token = response.and_then(|response| token_of(response, &self.doing()));
+
+        if let Err(error) = &token {
+            let failure = match refusal {
+                Some(response) => LoginFailure::Refused(response),
+                None => LoginFailure::Other(chain(error)),
+            };
+            *attempt = Attempt::Failed(Instant::now(), failure);
+        }
+        token
     }
 
     /// Describes the login for an error.

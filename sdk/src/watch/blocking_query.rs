@@ -177,11 +177,20 @@ impl BlockingQuery {
     /// should do with it: publish it, confirm it with the leader, or retry. This keeps a lagging
     /// server or a loss of data from replacing good results.
     ///
+    /// The first case that applies decides:
+    ///
+    /// 1. [`Step::Retry`]: the query failed, or the response has index 0. Also if a server without
+    ///    a leader sends a lower index, or an empty result in place of known rows.
+    /// 2. [`Step::Confirm`]: the index went backwards or unusually many endpoints are removed, and
+    ///    the request was not yet the one that asks the leader for confirmation.
+    /// 3. [`Step::Doubt`]: the leader's response removes unusually many endpoints too.
+    /// 4. [`Step::Unchanged`] for the same index, and [`Step::Publish`] for any other. So a lower
+    ///    index is accepted once the leader has confirmed it.
+    ///
     /// `has_published_rows` says whether the watch currently has a result that is not empty.
     /// `random` is any random number, for jitter.
     pub fn reply(&mut self, reply: Reply, has_published_rows: bool, random: u32) -> Step {
-        // `suspicious` means that the response removes unusually many endpoints.
-        let (meta, empty, suspicious) = match reply {
+        let (meta, empty, is_mass_removal) = match reply {
             Reply::Failed => return Step::Retry(self.backoff_after_failure(random)),
             Reply::Refused => return Step::Retry(self.pause_after_refusal(random)),
             Reply::Rows {
@@ -213,14 +222,14 @@ impl BlockingQuery {
         self.failures = 0;
 
         // Only the leader can tell a lagging server from a registry that lost data.
-        let is_from_leader = self.mode == Mode::Confirm;
-        if (went_backwards || suspicious) && !is_from_leader {
+        let is_confirmation = self.mode == Mode::Confirm;
+        if (went_backwards || is_mass_removal) && !is_confirmation {
             self.mode = Mode::Confirm;
             return Step::Confirm;
         }
-        // The leader confirms the mass removal, and the caller must decide about it. The state does
-        // not change, so the next query asks the leader again unless the caller calls `believe`.
-        if suspicious {
+        // The mode stays `Confirm`, so the next query asks the leader again, unless the caller
+        // accepts the removal with `believe`.
+        if is_mass_removal {
             return Step::Doubt;
         }
 

@@ -117,6 +117,10 @@ impl MassRemovalGuard {
     /// Returns the callable endpoints of `old` that `rows` omits or lists at another address, if
     /// they are too many; otherwise an empty list. New endpoints offset missing ones, because a
     /// fleet that was replaced is not lost.
+    ///
+    /// With the default settings and 10 callable endpoints, an update may lose 7. One that omits 8
+    /// returns those 8, but one that omits 8 and adds 1 returns none. While an update is withheld,
+    /// or if the index went backwards, a net loss of one endpoint is too many.
     #[must_use]
     pub fn missing(&self, old: &Snapshot, rows: &[Endpoint], index: u64) -> Vec<Arc<Member>> {
         let Some(allowed) = self.removals_allowed(old, index) else {
@@ -127,7 +131,7 @@ impl MassRemovalGuard {
             return Vec::new();
         }
 
-        let authorities: HashMap<(&str, &str), &str> = rows
+        let new_addresses: HashMap<(&str, &str), &str> = rows
             .iter()
             .map(|row| (row.identity(), row.authority()))
             .collect();
@@ -135,19 +139,20 @@ impl MassRemovalGuard {
         let mut missing = Vec::new();
         for member in old.members().iter() {
             let endpoint = member.endpoint();
-            let authority = authorities.get(&endpoint.identity());
-            still_listed += usize::from(authority.is_some());
+            let new_address = new_addresses.get(&endpoint.identity());
+            still_listed += usize::from(new_address.is_some());
             // A changed address counts as missing too: a registry that was restored from a backup
             // may list an outdated one.
-            if is_callable(member) && authority != Some(&endpoint.authority()) {
+            if is_callable(member) && new_address != Some(&endpoint.authority()) {
                 missing.push(Arc::clone(member));
             }
         }
 
-        let added = authorities.len() - still_listed;
-        let lost = missing.len().saturating_sub(added);
-        let loses_all = lost == old.eligible_len() as usize;
-        if loses_all || lost as f64 > allowed {
+        let added = new_addresses.len() - still_listed;
+        let net_loss = missing.len().saturating_sub(added);
+        // For a small service, `allowed` covers all its endpoints. Losing all is still suspicious.
+        let loses_all = net_loss == old.eligible_len() as usize;
+        if loses_all || net_loss as f64 > allowed {
             missing
         } else {
             Vec::new()

@@ -35,6 +35,9 @@ pub(crate) enum Listing {
 ///
 /// `connect` watches `/v1/health/connect`, which lists sidecar proxies and native instances.
 /// `plain` watches `/v1/health/service`, for instances that accept mutual TLS without declaring it.
+///
+/// Each round publishes the merged list if a watch has a new snapshot and [`can_merge`] allows it.
+/// It then copies the age and the errors of the watches, and waits for a change.
 pub(crate) async fn join(
     joined: Arc<ServiceState>,
     plain: Arc<WatchHandle>,
@@ -52,27 +55,18 @@ pub(crate) async fn join(
         let instances = plain.newest();
         let declared = connect.newest();
 
-        // A watch has generation 0 until its first snapshot. One watch alone counts only after the
-        // other has had time to respond.
         let generations = [instances.generation(), declared.generation()];
-        let is_usable = match generations {
-            [0, 0] => false,
-            [0, _] => has_waited && !declared.members().is_empty(),
-            // Without the `connect` list, trust only statically configured instances. Others may be
-            // behind a proxy, and must not be called directly.
-            [_, 0] => has_waited && plain.origin() == Origin::Static,
-            _ => true,
-        };
-
-        if is_usable && generations != published_generations {
+        if can_merge(plain, &instances, &declared, has_waited)
+            && generations != published_generations
+        {
             published_generations = generations;
             let old = joined.newest();
             let index = instances.index().max(declared.index());
             let new = old.next(endpoints(&instances, &declared), index);
-            let origin = if declared.generation() == 0 {
-                plain.origin()
-            } else {
+            let origin = if is_loaded(&declared) {
                 connect.origin()
+            } else {
+                plain.origin()
             };
             publish(&joined, &tasks, &old, new, origin).await;
         }
@@ -92,6 +86,33 @@ pub(crate) async fn join(
             () = tokio::time::sleep(pause) => has_waited = true,
         }
     }
+}
+
+/// Returns whether the two watches know enough for a merged list. `instances` is the snapshot of
+/// `plain`, and `declared` that of `/v1/health/connect`.
+///
+/// One list alone counts only once the other has had [`BOTH_WAIT`] to arrive (`has_waited`).
+fn can_merge(
+    plain: &ServiceState,
+    instances: &Snapshot,
+    declared: &Snapshot,
+    has_waited: bool,
+) -> bool {
+    match (is_loaded(instances), is_loaded(declared)) {
+        (true, true) => true,
+        (false, false) => false,
+        // An empty `declared` does not mean that there is no endpoint: all instances are tried
+        // then, and they are not known yet.
+        (false, true) => has_waited && !declared.members().is_empty(),
+        // Without `declared`, trust only statically configured instances. Others may be behind a
+        // proxy, and must not be called directly.
+        (true, false) => has_waited && plain.origin() == Origin::Static,
+    }
+}
+
+/// Returns false for the empty snapshot that a watch has until its first list arrives.
+fn is_loaded(snapshot: &Snapshot) -> bool {
+    snapshot.generation() > 0
 }
 
 /// Returns the proxies of a service, followed by its instances that are called directly.
