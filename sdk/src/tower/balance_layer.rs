@@ -384,8 +384,8 @@ where
             (request, next_pick) = match Deadline::within(deadline, calling).await {
                 Some(Ok(response)) => {
                     match accept_or_retry::<K, _, _>(plan, &mut attempts, attempt, response, copy) {
-                        Verdict::Accept(response) => return Ok(response),
-                        Verdict::Retry(copy, pick) => (copy, Some(pick)),
+                        AttemptOutcome::Accept(response) => return Ok(response),
+                        AttemptOutcome::Retry(copy, pick) => (copy, Some(pick)),
                     }
                 }
                 Some(Err(error)) => {
@@ -410,7 +410,7 @@ where
 }
 
 /// What follows an attempt that got a response.
-enum Verdict<T, R> {
+enum AttemptOutcome<T, R> {
     /// The caller gets this response, even if it has an error status.
     Accept(T),
     /// The response is discarded, and this copy of the request goes to the picked endpoint.
@@ -426,7 +426,7 @@ fn accept_or_retry<K: Keep<T>, T, R>(
     attempt: OpenAttempt,
     mut response: T,
     copy: Option<R>,
-) -> Verdict<K::Response, R> {
+) -> AttemptOutcome<K::Response, R> {
     let status = K::head(&mut response).map(|(status, _)| status);
     attempt.span.answered(status);
 
@@ -438,12 +438,12 @@ fn accept_or_retry<K: Keep<T>, T, R>(
             // `keep` is called here only to judge the response.
             None => drop(K::keep(response, attempt.picked)),
         }
-        return Verdict::Retry(copy, pick);
+        return AttemptOutcome::Retry(copy, pick);
     }
 
     // `keep` judges the response, and counts the call as in flight until it ends.
     plan.answered(K::head(&mut response));
-    Verdict::Accept(K::keep(response, attempt.picked))
+    AttemptOutcome::Accept(K::keep(response, attempt.picked))
 }
 
 /// Picks the endpoint for a retry, if the plan retries this response: one that the server has
