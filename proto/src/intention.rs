@@ -105,8 +105,8 @@ pub enum IntentionDecision<'a> {
     Default(Action),
 }
 
-// The former name. An alias could not be used to import the variants.
-#[doc(hidden)]
+// The former name. It is a re-export because variants cannot be imported through a type alias.
+#[doc(no_inline)]
 pub use IntentionDecision as Verdict;
 
 impl IntentionDecision<'_> {

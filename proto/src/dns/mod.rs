@@ -24,8 +24,8 @@ pub use message::{Record, RecordData, RecordType, Reply, ResponseCode, Transport
 pub use question::{Lookup, ParsedName, Zone};
 pub use settings::{ServiceTtl, Settings, Soa};
 
-// The former name. An alias could not be used to import the variants.
-#[doc(hidden)]
+// The former name. It is a re-export because variants cannot be imported through a type alias.
+#[doc(no_inline)]
 pub use LookupResult as Found;
 
 /// The former name of [`ParsedName`].
