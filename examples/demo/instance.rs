@@ -100,7 +100,7 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
     }
 
     // The demo stops its instances after its last call, so callers need no time (`settle`) to
-    // notice. The result is ignored, because the control node is stopped and deleted next.
+    // notice. The result is ignored, because the demo stops and deletes its registry next.
     let drain = Drain {
         settle: Duration::ZERO,
         grace: Duration::from_secs(1),

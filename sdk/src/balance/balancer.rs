@@ -102,8 +102,8 @@ impl Balancer {
         Self::with_seed(settings, snapshot, fastrand::u64(..))
     }
 
-    /// Builds a balancer with reproducible picks, for tests and simulations. The picks follow from
-    /// `seed`, the requests and the calling threads alone.
+    /// Builds a balancer with reproducible picks, for tests and simulations. The picks of a
+    /// single thread follow from `seed` and the requests alone.
     #[must_use]
     pub fn with_seed(
         settings: impl Into<BalancerSettings>,
@@ -111,6 +111,8 @@ impl Balancer {
         seed: u64,
     ) -> Self {
         let settings = settings.into();
+
+        // A bound is a limit on the requests in flight, above which a server may refuse a request.
         let mut zone_policies = settings.zone_policies.iter().map(|(_, policy)| policy);
         let has_bounds = settings.policy.may_bound() || zone_policies.any(Policy::may_bound);
 
@@ -128,6 +130,7 @@ impl Balancer {
         };
         let newest = Newest {
             snapshot,
+            // Decides which endpoints this client calls, if it calls only a subset of them.
             client: Ordinal::random(seed),
             is_built: false,
         };

@@ -72,8 +72,9 @@ impl Localities {
     /// call.
     ///
     /// A locality is the caller's own zone, a zone with its own policy, or all remaining zones
-    /// together. `previous` is the value that this one replaces. Its running slow starts and its
-    /// load factor are carried over, so that an update of the service does not reset them.
+    /// together. `previous` is the value that this one replaces. Two things are carried over from
+    /// it, so that an update of the service does not reset them: the running slow starts, and the
+    /// factor by which the share of the caller's zone is lowered while its servers are busier.
     pub(super) fn build(
         settings: &BalancerSettings,
         candidates: EndpointSet,
@@ -106,6 +107,7 @@ impl Localities {
         }
 
         // The caller's zone is the first locality, if that zone is known and has an endpoint.
+        // The shares identify that zone by the position of any of its endpoints in the snapshot.
         let localities = split_into_localities(settings, &candidates);
         let any_local_position = match localities.first() {
             Some(locality) if locality.is_local => Some(locality.set.at(0)),

@@ -264,7 +264,7 @@ impl<T> AttemptSettings<'_, T> {
         }
 
         let method = request.method().clone();
-        open.describe(&method, request.headers_mut(), self.plan.limits.deadline);
+        open.add_headers(&method, request.headers_mut(), self.plan.limits.deadline);
     }
 
     /// Keeps what is needed to send a request again, if that may become necessary.

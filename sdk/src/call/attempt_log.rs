@@ -61,7 +61,7 @@ pub(crate) struct OpenAttempt {
 
 impl OpenAttempt {
     /// Tells the server the number of the attempt, the remaining time and the trace.
-    pub(crate) fn describe(
+    pub(crate) fn add_headers(
         &self,
         method: &Method,
         headers: &mut HeaderMap,

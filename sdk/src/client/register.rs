@@ -18,8 +18,8 @@ use crate::watch::Listing;
 const HEARTBEAT_CONNECT_MAX: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Registers an instance and keeps the registration correct until the guard is drained or
-    /// dropped.
+    /// Registers an instance and keeps it registered until the guard is drained or dropped. If
+    /// the registry loses the registration or has wrong data, it is registered again.
     ///
     /// # Errors
     /// [`Error::Status`] when the registry refuses it (4xx), [`Error::NotRegistered`] when it was
@@ -35,7 +35,8 @@ impl Client {
         let caller = &self.base.traffic.caller;
         caller.get_or_init(|| service.name().to_owned());
 
-        // Heartbeats have a thread of their own, unless the settings turn that off.
+        // Heartbeats have their own thread and connections, so that a busy application does not
+        // delay them. The settings can turn that off.
         let heartbeats = self.heartbeat_thread();
 
         // A presence is a request that stays open, so that the registry notices at once when this

@@ -40,8 +40,8 @@ const LOADS_KEPT: usize = 64;
 const OVERLOAD_PERCENTILE: usize = 84;
 /// The number of failures in a row beyond which the latency penalty does not grow.
 const PENALTY_FAILURES_MAX: u32 = 8;
-/// The number of results between two updates of the reuse budget.
-const BUDGET_EVERY: u64 = 16;
+/// The number of results between two updates of how many picks may use a result.
+const USES_UPDATE_EVERY: u64 = 16;
 /// One in this many results of a failing endpoint is recorded without a penalty, so that its
 /// recovery is noticed.
 const PARDON_EVERY: u64 = 8;
@@ -69,7 +69,7 @@ pub struct ProbePool {
     /// The number of results so far.
     arrivals: AtomicU64,
     /// The number of picks when `uses` was last updated.
-    picks_at_budget: AtomicU64,
+    picks_at_uses_update: AtomicU64,
 }
 
 /// A usable result in its current state.
@@ -148,7 +148,7 @@ impl Default for ProbePool {
             demand: ProbeDemand::default(),
             recent_loads: [const { AtomicU32::new(0) }; LOADS_KEPT],
             arrivals: AtomicU64::new(0),
-            picks_at_budget: AtomicU64::new(0),
+            picks_at_uses_update: AtomicU64::new(0),
         }
     }
 }
@@ -344,15 +344,20 @@ impl ProbePool {
     /// than it reports, because failing is fast.
     pub fn note(&self, position: usize, stats: &EndpointStats, load: Load, now_ms: u64) {
         stats.note_report(load, now_ms);
-        self.stand_in(position, stats, load, now_ms);
+        self.insert(position, stats, load, now_ms);
     }
 
-    /// Adds a load to the pool as the probe result of the endpoint at `position`, and ranks all
-    /// results again.
-    ///
-    /// Unlike [`Self::note`], this does not store the load in `stats` as the endpoint's own report.
-    /// So the prober can call it with a local estimate for an endpoint that does not reply.
+    /// Records a local estimate of the load of an endpoint that does not reply to probes. Unlike
+    /// [`Self::note`], this does not store the load in `stats` as the endpoint's own report.
     pub fn stand_in(&self, position: usize, stats: &EndpointStats, load: Load, now_ms: u64) {
+        self.insert(position, stats, load, now_ms);
+    }
+
+    /// Adds a load to the pool as the probe result of the endpoint at `position`.
+    ///
+    /// Each place of the pool holds a result and its rank, a number by which a pick finds the best
+    /// result without a lock. Ranks depend on each other, so all are computed again.
+    fn insert(&self, position: usize, stats: &EndpointStats, load: Load, now_ms: u64) {
         // The coarse clock ticks only on demand. Keep it ticking until this result has expired.
         stats.clock().keep_until(now_ms + AGE_MAX_MS + 1);
         // A result is packed into one word, which has no room for a larger position.
@@ -363,20 +368,20 @@ impl ProbePool {
         // `arrival` is the sequence number of this result.
         let arrival = self.arrivals.fetch_add(1, Relaxed);
         self.update_threshold(arrival, load.in_flight);
-        if arrival.is_multiple_of(BUDGET_EVERY) {
+        if arrival.is_multiple_of(USES_UPDATE_EVERY) {
             self.update_uses();
         }
 
-        // Picks may outnumber probes, so a result serves several picks (`uses`) before it is
-        // removed. Failing is fast, so a failing endpoint is usually recorded as slower.
+        // An endpoint that fails at once reports a low latency, and would attract calls.
         let latency = self.penalized_latency_us(stats, load.latency, arrival, now_ms);
+        // Picks may outnumber probes, so a result serves several picks before it is removed.
         let uses = self.uses.load(Relaxed);
         let result = ProbeResult::new(position, Load { latency, ..load }, now_ms, uses);
 
-        self.advance_newest_and_clear_if_expired(now_ms);
+        self.clear_if_all_expired(now_ms);
 
-        // A place is in use while it has a rank, so the result needs one now. The real rank depends
-        // on the other results, and `update_ranks` below computes it.
+        // A place is in use while it has a rank, so the result needs one now. It is provisional:
+        // `update_ranks` below decides whether the result comes last, as slow or overloaded.
         let mut fresh = self.fresh(now_ms);
         let place = self.place_for(position, arrival, &fresh);
         let comes_last = false;
@@ -384,14 +389,15 @@ impl ProbePool {
         self.results[place].store(result.0, Relaxed);
         self.ranks[place].store(rank.0, Relaxed);
 
-        fresh[place] = Some(UsableResult::new(result, rank, 0));
+        let age_ms = 0;
+        fresh[place] = Some(UsableResult::new(result, rank, age_ms));
         self.update_ranks(&fresh, now_ms);
     }
 
     /// Records `now_ms` as the arrival of the newest result. If even the previous one has expired,
     /// empties the pool: the timestamps in results wrap around, and could look recent again.
     #[inline]
-    fn advance_newest_and_clear_if_expired(&self, now_ms: u64) {
+    fn clear_if_all_expired(&self, now_ms: u64) {
         let previous_arrival_ms = self.newest_ms.fetch_max(now_ms, Relaxed);
         if now_ms.saturating_sub(previous_arrival_ms) > AGE_MAX_MS {
             for rank in &self.ranks {
@@ -419,12 +425,14 @@ impl ProbePool {
     }
 
     /// Chooses the place (array slot) of the pool in which a new probe result of the endpoint at
-    /// `position` is stored: that of its earlier result, or else an empty one.
+    /// `position` is stored: that of its earlier result, or else an empty one. In `fresh`, a place
+    /// is `None` if it is empty, or if its result is used up or too old.
     ///
-    /// A full pool evicts its oldest and its worst result alternately, as in Prequal. `arrival`,
-    /// the sequence number of the new result, decides which.
+    /// A full pool evicts its oldest and its worst result alternately. Picks use up the best
+    /// results, so the bad ones would otherwise accumulate. `arrival`, the sequence number of the
+    /// new result, decides which.
     fn place_for(&self, position: usize, arrival: u64, fresh: &Fresh) -> usize {
-        let threshold = self.threshold.load(Relaxed);
+        let overload_threshold = self.threshold.load(Relaxed);
 
         let mut same_endpoint = None;
         let mut empty = None;
@@ -442,7 +450,7 @@ impl ProbePool {
             oldest = oldest.max((usable.age_ms, place));
 
             // The shift makes every overloaded server worse than any slow one.
-            let is_overloaded = usable.in_flight > threshold;
+            let is_overloaded = usable.in_flight > overload_threshold;
             let badness = if is_overloaded {
                 u64::from(usable.in_flight) << 32
             } else {
@@ -484,11 +492,11 @@ impl ProbePool {
     /// is the paper's budget, with removals only when a result arrives.
     fn update_uses(&self) {
         let picks = self.demand.picks();
-        let new_picks = picks.wrapping_sub(self.picks_at_budget.swap(picks, Relaxed));
+        let new_picks = picks.wrapping_sub(self.picks_at_uses_update.swap(picks, Relaxed));
 
         // The picks per result, and half as many again.
         let uses = (new_picks * 3)
-            .div_ceil(BUDGET_EVERY * 2)
+            .div_ceil(USES_UPDATE_EVERY * 2)
             .clamp(1, USES_MAX.into());
         self.uses.store(uses as u32, Relaxed);
     }

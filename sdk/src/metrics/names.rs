@@ -6,7 +6,7 @@ use crate::call::{CALL_DURATION, RETRIES, TRIES_FAILED};
 
 /// Counter by `service`: endpoints picked, one for each attempt.
 pub const PICKS: &str = "callboard_client_picks_total";
-/// Counter by `service`: calls that were cancelled or dropped without an outcome.
+/// Counter by `service`: attempts that were cancelled or dropped without an outcome.
 pub const ABANDONED: &str = "callboard_client_abandoned_total";
 /// Counter by `service`: failures recorded for endpoints, including failing statuses, broken bodies
 /// and timeouts.
@@ -41,13 +41,14 @@ pub const SNAPSHOT_AGE: &str = "callboard_client_snapshot_age_seconds";
 /// A call is one request of the application. It can have several attempts (the first, retries and
 /// hedges), and each attempt goes to one endpoint.
 pub fn describe() {
-    // These count attempts, also where a text says "calls". `PICKS` is the total. The other four
-    // overlap, so they must not be added up:
-    // - a timeout counts in both `OUTCOMES_FAILED` and `UNANSWERED`;
+    // These count attempts, and `PICKS` is the total. The other four overlap, so they must not be
+    // added up:
+    // - a timeout before the response counts in `OUTCOMES_FAILED`, `UNANSWERED` and `TRIES_FAILED`;
+    // - a refused connection counts in `OUTCOMES_FAILED` and `TRIES_FAILED`;
     // - a cancellation counts in `ABANDONED`, and usually in `UNANSWERED` if no response had begun;
     // - a response with status 500 counts in `OUTCOMES_FAILED`, but not in `TRIES_FAILED`.
     describe_counter!(PICKS, "endpoints picked, one per attempt");
-    describe_counter!(ABANDONED, "calls dropped without an outcome");
+    describe_counter!(ABANDONED, "attempts dropped without an outcome");
     describe_counter!(OUTCOMES_FAILED, "failures recorded for endpoints");
     describe_counter!(
         UNANSWERED,
@@ -65,7 +66,7 @@ pub fn describe() {
     );
     describe_counter!(HEDGES_WON, "hedges that responded first");
     describe_counter!(EJECTIONS, "ejections of endpoints");
-    describe_counter!(RETRIES, "retries requested from the retry budget");
+    describe_counter!(RETRIES, "retries that the retry budget granted or refused");
     describe_counter!(RESPONSES, "calls with an HTTP response, by status class");
     describe_histogram!(
         CALL_DURATION,

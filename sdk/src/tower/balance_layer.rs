@@ -351,7 +351,9 @@ where
     /// 1. Get a ready service for an endpoint. The request is not used yet, so any request can move
     ///    on to another endpoint if this fails.
     /// 2. Call that service, which consumes the request. From here on a retry needs a copy, and `C`
-    ///    makes one only after [`BalanceLayer::retry_undelivered`].
+    ///    makes one only if the layer was built with [`BalanceLayer::retry_undelivered`].
+    ///
+    /// `K` judges a response by its type, and decides when the call has ended.
     async fn send_with_retries<R>(
         self,
         plan: &CallPlan<'_>,
@@ -377,7 +379,7 @@ where
             // Copy first, so that a retry does not inherit the headers of this attempt.
             let copy = C::copy(&request);
             let (sent, _) = C::with_head(request, |head| {
-                head.map(|head| attempt.describe(&head.method, &mut head.headers, deadline))
+                head.map(|head| attempt.add_headers(&head.method, &mut head.headers, deadline))
             });
             let calling = service.call(sent).instrument(attempt.span.0.clone());
 

@@ -383,8 +383,8 @@ impl ServiceLoop {
         let was_withheld = self.removal_guard.since().is_some();
         let decision = self.removal_guard.weigh(dialed, Instant::now());
 
-        // `since` is set only while the guard withholds the update. Without it, `weigh` has decided
-        // to apply the update.
+        // The rest only reports the decision. The report of a withheld update needs the time since
+        // when it is withheld, which the guard has cleared if it decided to apply the update.
         let service = self.service.as_str();
         let listed = update.endpoints.len();
         let Some(since) = self.removal_guard.since() else {

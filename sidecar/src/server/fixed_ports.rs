@@ -25,7 +25,7 @@ pub(super) struct OpenInbound {
     port: u16,
     responder: Responder,
     /// Cancelling it closes the port.
-    pub(super) closed: CancellationToken,
+    pub(super) close_signal: CancellationToken,
 }
 
 impl OpenInbound {
@@ -78,8 +78,9 @@ pub(super) async fn open_inbound(
     // The sidecar may have its identity only for outgoing calls. Callers need a certificate only if
     // `inbound.mesh` is set.
     let mesh = mesh.filter(|_| inbound.mesh);
+    // The identity was obtained through this client, so there is a client whenever there is a mesh.
     let client = directory.local_client().map_err(Error::Client)?;
-    let mesh = if let (Some(mesh), Some(client)) = (mesh, client) {
+    let mutual_tls = if let (Some(mesh), Some(client)) = (mesh, client) {
         // Wait for the intentions, because mutual TLS callers are refused while they are unknown.
         mesh.intentions().await.map_err(Error::Mesh)?;
         // The exceptions for callers without a certificate: permissive mode and exposed paths.
@@ -101,11 +102,11 @@ pub(super) async fn open_inbound(
             application,
             reporter.clone(),
             inbound.requests_max,
-            mesh.clone(),
+            mutual_tls.clone(),
             limiter.clone(),
         ))
     });
-    let closed = distribute(bound, targets, inbound.accept_proxy_protocol, workers);
+    let close_signal = distribute(bound, targets, inbound.accept_proxy_protocol, workers);
 
     // Any port will do, because callers find it in the registration.
     let probe_address = SocketAddr::new(address.ip(), 0);
@@ -120,7 +121,7 @@ pub(super) async fn open_inbound(
     Ok(Some(OpenInbound {
         port: address.port(),
         responder,
-        closed,
+        close_signal,
     }))
 }
 

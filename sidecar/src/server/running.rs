@@ -41,8 +41,8 @@ pub(super) struct Running {
     /// The settings in effect, for the admin port.
     pub(super) settings_json: Arc<RwLock<Value>>,
     pub(super) registration: Registration,
-    /// Ends the streams of user events.
-    pub(super) end_events: CancellationToken,
+    /// Cancelling it ends the streams of user events.
+    pub(super) event_streams: CancellationToken,
     pub(super) upstream_ports: Ports,
     pub(super) inbound: Option<OpenInbound>,
     pub(super) threads: RunningWorkers,
@@ -176,6 +176,9 @@ impl Running {
     /// Stops the sidecar gracefully. In a hot restart, it leaves the ports and the registration to
     /// the new process, the successor. Otherwise it drains and deregisters the application. Then it
     /// ends the background tasks.
+    ///
+    /// `lifecycle` has two futures of the program that runs the sidecar: `shutdown` resolves when
+    /// it is told to stop, and `before_close` ends the application.
     pub(super) async fn stop(mut self, lifecycle: Lifecycle) {
         // From here on, HTTP/1 responses ask their clients to close the connection.
         for worker in &self.workers {
@@ -192,7 +195,10 @@ impl Running {
             workers: &self.workers,
             running: self.threads,
             directory: &self.directory,
-            inbound: self.inbound.as_ref().map(|inbound| inbound.closed.clone()),
+            inbound: self
+                .inbound
+                .as_ref()
+                .map(|inbound| inbound.close_signal.clone()),
             drain: timeouts.drain,
         };
         // A successor that is not ready yet is dropped here, which kills it.
@@ -217,7 +223,7 @@ impl Running {
         }
         self.close_unused_task.abort();
         self.ejection_log_task.abort();
-        self.end_events.cancel();
+        self.event_streams.cancel();
         self.directory.shutdown().await;
         self.admin_task.abort();
         tracing::info!("sidecar stopped");

@@ -258,8 +258,8 @@ impl Server {
         };
         let client = directory.local_client().map_err(Error::Client)?;
         // The admin port streams user events to the application, until this token is cancelled.
-        let end_events = CancellationToken::new();
-        let events = Events::new(client.clone(), end_events.clone());
+        let event_streams = CancellationToken::new();
+        let events = Events::new(client.clone(), event_streams.clone());
         let inbound_ports = inbound.as_ref().map(OpenInbound::ports);
         let registration =
             Registration::start(&config, addresses.admin, inbound_ports, client, inherited).await?;
@@ -294,7 +294,7 @@ impl Server {
             hooks,
             settings_json,
             registration,
-            end_events,
+            event_streams,
             upstream_ports,
             inbound,
             threads: pool.threads,

@@ -43,7 +43,7 @@ pub(crate) enum OpenError {
     #[error(
         "{max} services are open, the limit set by outbound_services_max; {service} was not opened"
     )]
-    Services {
+    TooManyServices {
         /// The limit.
         max: usize,
         /// The service.
@@ -75,7 +75,9 @@ pub(crate) struct Directory {
     mesh: OnceLock<Mesh>,
     /// The local application behind the inbound port.
     application: Mutex<Option<Arc<Upstream>>>,
-    on_demand: Settings,
+    /// The settings of upstreams that are opened because a request names them.
+    on_demand_settings: Settings,
+    /// How many of those may be open.
     on_demand_max: usize,
     /// How long the first calls wait for the registry.
     discover: Duration,
@@ -97,7 +99,7 @@ impl Directory {
     /// Creates an empty directory. Must be called on the runtime that will carry the watches.
     pub(crate) fn new(
         source: Source,
-        on_demand: Settings,
+        on_demand_settings: Settings,
         on_demand_max: usize,
         timeouts: Timeouts,
         workers: usize,
@@ -113,7 +115,7 @@ impl Directory {
             }),
             mesh: OnceLock::new(),
             application: Mutex::default(),
-            on_demand,
+            on_demand_settings,
             on_demand_max,
             discover: timeouts.discover,
             workers,
@@ -192,8 +194,8 @@ impl Directory {
 
         // A configured upstream takes the place of one that was opened under the same name.
         let timeouts_changed = timeouts != open.timeouts;
-        open.by_host.retain(|_, parts| {
-            let shared = &parts[0].shared;
+        open.by_host.retain(|_, per_worker| {
+            let shared = &per_worker[0].shared;
             let is_outdated = timeouts_changed || find(&configured, &shared.label).is_some();
             if is_outdated {
                 shared.retire();
@@ -265,7 +267,7 @@ impl Directory {
         let upstream = Arc::new(upstream.into_application());
         // Kept for the admin port, and for the drain, which waits for its requests.
         *self.application.lock() = Some(Arc::clone(&upstream));
-        Ok(upstream.parts())
+        Ok(upstream.per_worker())
     }
 
     /// Returns the number of requests and connections that the inbound port has open at the
@@ -292,12 +294,12 @@ impl Directory {
             .by_host
             .get(host)
             .or_else(|| find(&open.configured, &label));
-        if let Some(parts) = existing {
-            return Ok(Arc::clone(&parts[worker]));
+        if let Some(per_worker) = existing {
+            return Ok(Arc::clone(&per_worker[worker]));
         }
 
         if open.by_host.len() >= self.on_demand_max {
-            return Err(OpenError::Services {
+            return Err(OpenError::TooManyServices {
                 max: self.on_demand_max,
                 service: label,
             });
@@ -307,21 +309,21 @@ impl Directory {
             tag: host.tag.clone(),
             ..Selection::default()
         };
-        let parts = self
+        let per_worker = self
             .open_upstream(
                 host.service.as_str(),
                 &selection,
                 host.datacenter.as_deref(),
                 label.clone(),
-                self.on_demand.clone(),
+                self.on_demand_settings.clone(),
                 open.timeouts,
             )
             .map_err(|error| OpenError::Watch {
                 service: label,
                 error,
             })?;
-        let parts = open.by_host.entry(host.clone()).or_insert(parts);
-        Ok(Arc::clone(&parts[worker]))
+        let per_worker = open.by_host.entry(host.clone()).or_insert(per_worker);
+        Ok(Arc::clone(&per_worker[worker]))
     }
 
     /// Starts to watch a service, and builds the upstream that balances calls over its instances.
@@ -398,7 +400,7 @@ impl Directory {
             // that the watch ends when the upstream is dropped.
             client.forget(watched_name);
         }
-        Ok(upstream.parts())
+        Ok(upstream.per_worker())
     }
 
     /// Returns the TLS settings for calls to a service in the mesh.
@@ -442,8 +444,10 @@ impl Directory {
     /// All open upstreams, by name.
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
         let open = self.open.lock();
-        let parts = open.configured.iter().chain(open.by_host.values());
-        let mut all: Vec<_> = parts.map(|parts| Arc::clone(&parts[0].shared)).collect();
+        let upstreams = open.configured.iter().chain(open.by_host.values());
+        let mut all: Vec<_> = upstreams
+            .map(|per_worker| Arc::clone(&per_worker[0].shared))
+            .collect();
         all.extend(self.application.lock().clone());
         all.sort_by(|a, b| a.label.cmp(&b.label));
         all
@@ -452,8 +456,8 @@ impl Directory {
     /// Closes upstreams that were unused for `idle_ticks`. Those without instances close earlier,
     /// so that misspelt names do not fill the directory.
     pub(crate) fn close_unused(&self, now_ticks: u64, idle_ticks: u64) {
-        self.open.lock().by_host.retain(|_, parts| {
-            let upstream = &parts[0].shared;
+        self.open.lock().by_host.retain(|_, per_worker| {
+            let upstream = &per_worker[0].shared;
             let is_empty = upstream.targets().members().next().is_none();
             let idle_max = if is_empty {
                 idle_ticks.min(EMPTY_IDLE_TICKS)
@@ -506,7 +510,7 @@ fn application_endpoint(service: &ServiceConfig, inbound: &InboundConfig) -> End
 fn find<'a>(upstreams: &'a [PerWorker], label: &str) -> Option<&'a PerWorker> {
     upstreams
         .iter()
-        .find(|parts| parts[0].shared.label.eq_ignore_ascii_case(label))
+        .find(|per_worker| per_worker[0].shared.label.eq_ignore_ascii_case(label))
 }
 
 /// Returns the name of a host's upstream: `[TAG.]SERVICE[@DATACENTER]`.

@@ -191,8 +191,8 @@ impl Upstream {
     }
 
     /// Creates a part for each worker.
-    pub(crate) fn parts(self: &Arc<Upstream>) -> Vec<Arc<WorkerUpstream>> {
-        let parts = (0..self.services.len()).map(|worker| WorkerUpstream {
+    pub(crate) fn per_worker(self: &Arc<Upstream>) -> Vec<Arc<WorkerUpstream>> {
+        let handles = (0..self.services.len()).map(|worker| WorkerUpstream {
             shared: Arc::clone(self),
             worker,
             port: OnceLock::new(),
@@ -202,7 +202,7 @@ impl Upstream {
             }),
             knows_protocol: AtomicBool::new(!self.detects_tcp()),
         });
-        parts.map(Arc::new).collect()
+        handles.map(Arc::new).collect()
     }
 
     /// Declares that this is the local application behind the inbound port.
@@ -341,7 +341,7 @@ impl Upstream {
         self.last_used_tick.load(Relaxed)
     }
 
-    /// Closes the upstream. Workers drop their parts and ask the directory again.
+    /// Closes the upstream. Workers drop their handles and ask the directory again.
     pub(crate) fn retire(&self) {
         self.retired.store(true, Relaxed);
     }

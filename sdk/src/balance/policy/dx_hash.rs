@@ -101,6 +101,8 @@ pub(super) struct DxHash {
 impl DxHash {
     /// Builds the lookup table of this consistent hash: an array from slot to endpoint. A slot is a
     /// small number that the registry assigns to an instance, so all clients build the same array.
+    /// In a lookup, a key visits its own random sequence of slots until it finds an endpoint. An
+    /// endpoint accepts the key with a probability in proportion to its weight.
     ///
     /// Returns `None` if the set is empty, or if an endpoint has no slot, a slot that is too large,
     /// or the same slot as another one.
@@ -144,7 +146,8 @@ impl DxHash {
             weights: weights.into(),
             // One bit for each level in use.
             level_mask: (1 << (highest_level + 1)) - 1,
-            // Reduces a random `u64` to the bits needed to compare it with a weight.
+            // An endpoint accepts a key if a random `u64`, shifted by this, is below its weight.
+            // Without weights there is no such test, so a shift by 64 is never made.
             weight_shift: u64::BITS - weight_bits,
         })
     }
