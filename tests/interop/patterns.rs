@@ -145,13 +145,8 @@ fn a_template_is_rendered_once_per_change() {
     client.hold();
 }
 
-#[test]
-fn fabio_rebuilds_once_per_change() {
-    let node = Node::dev();
-    let http = node.http;
-    let myself = http.get("/v1/agent/self").ok().json();
-    assert!(myself["Config"]["Datacenter"].is_string() && myself["Config"]["NodeName"].is_string());
-    // Fabio registers itself with a TTL check and an HTTP check, and verifies its registration.
+/// Fabio registers itself with a TTL check and an HTTP check, and verifies its registration.
+fn register_fabio(http: Http) {
     let page = format!("http://{}/v1/status/leader", http.address);
     let own = json!({
         "ID": "fabio-1",
@@ -174,6 +169,7 @@ fn fabio_rebuilds_once_per_change() {
         "/v1/agent/check/update/fabio-1-ttl",
         &json!({"Status": "passing"}),
     );
+
     wait::until_true("the checks of Fabio to pass", STATE_MAX, || {
         let checks = http.get("/v1/health/checks/fabio").ok().json();
         checks.as_array().is_some_and(|checks| {
@@ -181,6 +177,15 @@ fn fabio_rebuilds_once_per_change() {
         })
     });
     assert!(http.get("/v1/agent/services").ok().json()["fabio-1"].is_object());
+}
+
+#[test]
+fn fabio_rebuilds_once_per_change() {
+    let node = Node::dev();
+    let http = node.http;
+    let myself = http.get("/v1/agent/self").ok().json();
+    assert!(myself["Config"]["Datacenter"].is_string() && myself["Config"]["NodeName"].is_string());
+    register_fabio(http);
 
     // Fabio sends no `wait` parameter, and every response rebuilds its whole table.
     let states = Watcher::start(http, "/v1/health/state/any", "");

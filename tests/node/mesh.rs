@@ -4,6 +4,7 @@
 use std::process::Command;
 use std::thread;
 
+use callboard_tests::http::Http;
 use callboard_tests::node::Node;
 use callboard_tests::wait;
 use serde_json::{Value, json};
@@ -146,10 +147,8 @@ fn a_blocking_query_returns_a_new_certificate_after_a_root_rotation() {
     assert!(shown.contains("384") && !shown.contains("BEGIN"), "{shown}");
 }
 
-#[test]
-fn concurrent_writes_to_the_intentions_of_a_service_are_all_kept() {
-    let node = Node::dev();
-    let http = node.http;
+/// Allows `s0` to `s7` to call `web`, each from a thread of its own.
+fn allow_eight_sources_concurrently(http: Http) {
     let writers: Vec<_> = (0..8)
         .map(|number| {
             thread::spawn(move || {
@@ -164,6 +163,14 @@ fn concurrent_writes_to_the_intentions_of_a_service_are_all_kept() {
             json!(true)
         );
     }
+}
+
+#[test]
+fn concurrent_writes_to_the_intentions_of_a_service_are_all_kept() {
+    let node = Node::dev();
+    let http = node.http;
+    allow_eight_sources_concurrently(http);
+
     let filtered = http
         .get("/v1/connect/intentions?filter=SourceName==s3%20and%20Action==allow")
         .ok()

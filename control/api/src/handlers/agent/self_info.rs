@@ -49,30 +49,7 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
         .iter()
         .map(|(key, value)| (key.to_string(), json!(value)))
         .collect();
-    let mut debug = json!({
-        "Datacenter": identity.datacenter,
-        "NodeName": identity.node_name,
-        "BindAddr": identity.bind.to_string(),
-        "AdvertiseAddrLAN": identity.advertise.to_string(),
-        "HTTPPort": identity.http_port,
-        "HTTPSPort": -1,
-        "DNSPort": identity.dns_port,
-        "ServerPort": identity.server_port,
-        "SerfPortLAN": identity.serf_port,
-        "SerfPortWAN": identity.serf_wan_port,
-        "ACLsEnabled": acl,
-        "ACLDefaultPolicy": api.acl.fallback().as_str(),
-        "DNSDomain": identity.domain,
-        "SerfAdvertiseAddrLAN": format!("tcp://{}", SocketAddr::new(identity.advertise, identity.serf_port)),
-    });
-    if let (Value::Object(debug), Value::Object(settings)) =
-        (&mut debug, &**identity.settings.load())
-    {
-        debug.extend(settings.clone());
-    }
-    // `consul debug` needs the key, and asks for profiles of the Go runtime if it is true.
-    debug["EnableDebug"] = json!(false);
-    debug["Bootstrap"] = json!(identity.bootstrap);
+
     let body = json!({
         "Config": {
             "Datacenter": identity.datacenter,
@@ -84,7 +61,7 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
             "Version": VERSION,
             "BuildDate": "",
         },
-        "DebugConfig": debug,
+        "DebugConfig": debug_config(call),
         "Coord": api.cluster.gossip().coordinate(),
         "Member": members::own(api),
         "Stats": {
@@ -133,4 +110,37 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
         },
     });
     Ok(reply::json(&body, call.pretty()))
+}
+
+/// Builds `DebugConfig`: the addresses and ports of this node, and the settings in effect.
+fn debug_config(call: &Call<'_>) -> Value {
+    let api = call.api;
+    let identity = &api.identity;
+    let mut debug = json!({
+        "Datacenter": identity.datacenter,
+        "NodeName": identity.node_name,
+        "BindAddr": identity.bind.to_string(),
+        "AdvertiseAddrLAN": identity.advertise.to_string(),
+        "HTTPPort": identity.http_port,
+        "HTTPSPort": -1,
+        "DNSPort": identity.dns_port,
+        "ServerPort": identity.server_port,
+        "SerfPortLAN": identity.serf_port,
+        "SerfPortWAN": identity.serf_wan_port,
+        "ACLsEnabled": api.acl.is_enabled(),
+        "ACLDefaultPolicy": api.acl.fallback().as_str(),
+        "DNSDomain": identity.domain,
+        "SerfAdvertiseAddrLAN": format!("tcp://{}", SocketAddr::new(identity.advertise, identity.serf_port)),
+    });
+
+    if let (Value::Object(debug), Value::Object(settings)) =
+        (&mut debug, &**identity.settings.load())
+    {
+        debug.extend(settings.clone());
+    }
+
+    // `consul debug` needs the key, and asks for profiles of the Go runtime if it is true.
+    debug["EnableDebug"] = json!(false);
+    debug["Bootstrap"] = json!(identity.bootstrap);
+    debug
 }
