@@ -34,7 +34,7 @@ pub fn example(name: &str) -> PathBuf {
 }
 
 /// The commits that count as released, oldest first.
-pub const RELEASES: [&str; 3] = ["6f27ba6", "5d1e73a", "ed799add"];
+pub const RELEASES: [&str; 4] = ["6f27ba6", "5d1e73a", "ed799add", "a75944dd"];
 
 /// The control node and the sidecar of a released commit, which `cargo verify long upgrade` builds.
 #[must_use]
