@@ -19,6 +19,9 @@ pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 /// How the output of a heartbeat check begins when no heartbeat arrived in time.
 pub const TTL_EXPIRED: &str = "TTL expired";
+/// How a sidecar begins the output of a check if its instance does not listen at the registered
+/// address.
+pub const LISTENS_ELSEWHERE: &str = "callers are refused";
 /// The prefix of the id of the passing check by which the leader says that several callers fail at
 /// an instance.
 pub const CALLERS_VERDICT: &str = "_callers_verdict:";

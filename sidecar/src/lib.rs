@@ -51,12 +51,13 @@ mod upstreams;
 mod worker;
 
 pub use config::{
-    CallConfig, Config, ControlConfig, EjectionConfig, Flags, Hash, HashBy, InboundConfig,
-    ListenAddress, LogConfig, LogFormat, LoggedRequests, OutboundConfig, Policy, Protocol,
-    ProxyProtocol, Selection, ServiceConfig, Timeouts, UpstreamConfig,
+    CallConfig, CallerConfig, Config, ControlConfig, EjectionConfig, Flags, Hash, HashBy,
+    InboundConfig, ListenAddress, LogConfig, LogFormat, LoggedRequests, OutboundConfig, Policy,
+    Protocol, ProxyProtocol, Selection, ServiceConfig, Timeouts, UpstreamConfig, UpstreamTls,
 };
 pub use error::Error;
 pub use ports::inherited::Inherited;
+pub use server::addresses::Addresses;
 pub use server::lifecycle::Lifecycle;
-pub use server::start::{Addresses, Server};
+pub use server::start::Server;
 pub use upstreams::directory::Source;

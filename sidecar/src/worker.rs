@@ -14,7 +14,7 @@ use crate::clients::connection::{ConnectionState, ConnectionTracker};
 use crate::config::Timeouts;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::metrics::WorkerCounters;
-use crate::upstreams::tunnels::Tunnels;
+use crate::upstreams::tunnels::{ClosedPorts, Tunnels};
 
 /// The steps of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +50,8 @@ pub(crate) struct Worker {
     /// Whether the inbound port delivers no further requests, because the application or its
     /// upstreams are about to end.
     pub(crate) application_ending: AtomicBool,
+    /// Which ports are closed, so that their idle connections and quiet streams are ended.
+    pub(crate) closed: ClosedPorts,
     /// Whether another process accepts the connections.
     pub(crate) replaced: AtomicBool,
     /// The access log, shared by all workers.
@@ -87,6 +89,7 @@ impl Worker {
             permits,
             draining: AtomicBool::new(false),
             application_ending: AtomicBool::new(false),
+            closed: ClosedPorts::default(),
             replaced: AtomicBool::new(false),
             log,
             trace_sample,

@@ -1,6 +1,7 @@
 //! Makes a new release from a plan, or refuses it where it cannot work.
 
 use callboard_node::catalog::chain_change::ChainChange;
+use callboard_node::catalog::declared_protocol::{self, Declared};
 use callboard_proto::ServiceName;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, chain};
 use callboard_registry::Registry;
@@ -108,35 +109,21 @@ fn missing_protocol(
         name: name.as_str(),
         entry: Some(&entry),
     };
-    let is_registered = |protocol: &&str| {
-        registry.service(name).any(|(_, instance)| {
-            instance
-                .meta
-                .get("protocol")
-                .is_some_and(|own| **own == **protocol)
-        })
-    };
-    if rules.defaults.protocol == "tcp" || is_registered(&"tcp") {
+    let declared = declared_protocol::by_instances(registry, name);
+    if rules.defaults.protocol == "tcp" || declared == Declared::Tcp {
         return Err("its protocol is tcp, and a split needs http, http2 or grpc");
     }
     if chain::protocol(&entries, name.as_str()) != "tcp" {
         return Ok(None);
     }
-    if registry
-        .mesh_service(name)
-        .any(|(_, instance)| &*instance.kind == "connect-proxy")
-    {
-        return Err(
+    match declared {
+        Declared::Proxied => Err(
             "its proxies treat it as tcp; set Protocol in its service-defaults to http, http2 or \
              grpc",
-        );
+        ),
+        Declared::Http(protocol) => Ok(Some(protocol)),
+        Declared::Tcp | Declared::Nothing => Ok(Some("http")),
     }
-    Ok(Some(
-        ["grpc", "http2"]
-            .into_iter()
-            .find(is_registered)
-            .unwrap_or("http"),
-    ))
 }
 
 /// The old instances are all but the new ones. Those that the last release has left without calls

@@ -20,6 +20,9 @@ use crate::text::{Map, Meta, Tags, Text, non_empty_or};
 pub const NODE_PARAM: &str = "node";
 /// The query parameter with that node's address.
 pub const NODE_ADDRESS_PARAM: &str = "node-address";
+/// The metadata key by which a process with the SDK or a sidecar recognizes its own registration:
+/// its time and a random number, in hexadecimal digits.
+pub const OWNER_META: &str = "callboard-owner";
 
 /// Body of `PUT /v1/agent/service/register`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ mod accept;
 pub(crate) mod mesh;
 mod probes;
 mod serve;
+mod subscriptions;
 mod unsent;
 
 #[cfg(feature = "tonic")]

@@ -14,6 +14,7 @@ use super::accept::{PlainListener, plain};
 #[cfg(feature = "tls")]
 use super::mesh::{MeshListener, Peer, enforce};
 use super::probes::Probes;
+use super::subscriptions::end_when_quiet;
 use super::unsent::Unsent;
 use crate::call::InboundLayer;
 use crate::client::Client;
@@ -305,8 +306,12 @@ impl Registering {
         let unsent = Unsent::default();
         let flight = FlightLayer::new(in_flight.clone());
         let count_unsent = axum::middleware::map_response_with_state(unsent.clone(), Unsent::count);
+        let stop = CancellationToken::new();
+        let end_subscriptions =
+            axum::middleware::map_response_with_state(stop.clone(), end_when_quiet);
         let mut router = serve
             .router
+            .layer(end_subscriptions)
             .layer(count_unsent)
             .layer(flight.clone())
             .layer(InboundLayer::new())
@@ -323,7 +328,6 @@ impl Registering {
             router = probes.clone().add(router, &live, &ready);
         }
 
-        let stop = CancellationToken::new();
         let task = (serve.spawn)(acceptor, router, stop.clone());
         let server = Server {
             address,
@@ -463,8 +467,9 @@ impl Serving {
     }
 
     /// Drains the server: makes the instance critical while it still serves, stops accepting,
-    /// finishes and deregisters. Connections that last longer than the grace time continue in
-    /// the background until the process ends.
+    /// finishes and deregisters. A gRPC stream that has sent nothing for 3 s ends with
+    /// `UNAVAILABLE`, and such a stream of server-sent events ends too. Connections that last longer
+    /// than the grace time continue in the background until the process ends.
     pub async fn drain(self) -> Drained {
         let Self { server, registered } = self;
         server.probes.flight.leave();

@@ -9,6 +9,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::uri::Scheme;
 use http::{Request, Response};
 use tokio::time::Instant;
 use tracing::Instrument as _;
@@ -260,7 +261,11 @@ impl<T> AttemptSettings<'_, T> {
     {
         if self.sets_host {
             let authority = open.picked.endpoint().authority();
-            set_host(request, authority, self.transport.protocol());
+            let protocol = self.transport.protocol();
+            match self.transport.https_host(authority) {
+                Some(host) => set_host(request, Scheme::HTTPS, &host, protocol),
+                None => set_host(request, Scheme::HTTP, authority, protocol),
+            }
         }
 
         let method = request.method().clone();

@@ -9,8 +9,8 @@ use std::fmt::Write as _;
 use std::future::Future;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::time::Instant;
 
 use crate::net::find_header;
@@ -18,7 +18,8 @@ use crate::retry::is_retry;
 
 /// The header with the remaining time in milliseconds, at least 1.
 pub static TIMEOUT: HeaderName = HeaderName::from_static("callboard-timeout-ms");
-/// Envoy's header with its timeout, which begins at the end of the request.
+/// Envoy's header. It is written for servers that know only this one, and is no deadline when read:
+/// see [`envoy_response_timeout`].
 static ENVOY: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeout-ms");
 /// gRPC's header: up to eight digits and a unit.
 static GRPC: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -67,15 +68,11 @@ impl Deadline {
         self.left().is_none()
     }
 
-    /// Reads the deadline from the headers of a request: gRPC's header, else Callboard's, else
-    /// Envoy's.
+    /// Reads the deadline from the headers of a request: gRPC's header, else Callboard's.
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Option<Self> {
         // Most requests have few headers and none of these, and each lookup would hash its name.
-        if !headers
-            .keys()
-            .any(|name| *name == GRPC || *name == TIMEOUT || *name == ENVOY)
-        {
+        if !headers.keys().any(|name| *name == GRPC || *name == TIMEOUT) {
             return None;
         }
 
@@ -84,7 +81,6 @@ impl Deadline {
             .get(&GRPC)
             .and_then(|value| parse_grpc(value.to_str().ok()?))
             .or_else(|| parse_millis(headers.get(&TIMEOUT)?))
-            .or_else(|| parse_millis(headers.get(&ENVOY)?))
             .map(Self::after)
     }
 
@@ -152,20 +148,13 @@ impl PropagatedContext {
     }
 }
 
-/// Returns Envoy's timeout if it is the only limit of a request that may have a body. It is not a
-/// deadline then, because the upload may take any time.
-pub(super) fn timeout_after_upload(method: &Method, headers: &HeaderMap) -> Option<Duration> {
+/// Returns how long an Envoy in front waits for the head of the response.
+///
+/// Its header may be the timeout of one try, which begins after the upload and ends at that head.
+/// So it limits neither an upload nor a download. Zero is no limit, as in Envoy's settings.
+pub(super) fn envoy_response_timeout(headers: &HeaderMap) -> Option<Duration> {
     let timeout = parse_millis(find_header(headers, &ENVOY)?)?;
-
-    let may_upload = match headers.get(CONTENT_LENGTH) {
-        Some(length) => length != "0",
-        None => !method.is_safe() || headers.contains_key(TRANSFER_ENCODING),
-    };
-    // Zero is read as a deadline that has passed.
-    let has_deadline =
-        timeout.is_zero() || headers.contains_key(&GRPC) || headers.contains_key(&TIMEOUT);
-
-    (may_upload && !has_deadline).then(|| timeout.min(LONGEST))
+    (!timeout.is_zero()).then(|| timeout.min(LONGEST))
 }
 
 fn parse_millis(value: &HeaderValue) -> Option<Duration> {
@@ -230,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn three_headers_carry_a_deadline() {
+    async fn two_headers_carry_a_deadline() {
         for (name, value, left) in [
             ("grpc-timeout", "2S", Some(Duration::from_secs(2))),
             ("grpc-timeout", "1500m", Some(Duration::from_millis(1500))),
@@ -244,8 +233,9 @@ mod tests {
                 "250",
                 Some(Duration::from_millis(250)),
             ),
-            ("x-envoy-expected-rq-timeout-ms", "0", Some(Duration::ZERO)),
-            ("x-envoy-expected-rq-timeout-ms", "soon", None),
+            ("callboard-timeout-ms", "0", Some(Duration::ZERO)),
+            ("callboard-timeout-ms", "soon", None),
+            ("x-envoy-expected-rq-timeout-ms", "250", None),
             (
                 "callboard-timeout-ms",
                 "18446744073709551615",

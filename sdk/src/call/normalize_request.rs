@@ -91,7 +91,12 @@ fn host_of(authority: &Authority) -> &str {
 }
 
 /// Sets the endpoint as the host of a request.
-pub(super) fn set_host<B>(request: &mut Request<B>, authority: &str, protocol: Protocol) {
+pub(super) fn set_host<B>(
+    request: &mut Request<B>,
+    scheme: Scheme,
+    authority: &str,
+    protocol: Protocol,
+) {
     match protocol {
         Protocol::Http1 => {
             if let Ok(value) = HeaderValue::from_str(authority) {
@@ -100,6 +105,7 @@ pub(super) fn set_host<B>(request: &mut Request<B>, authority: &str, protocol: P
         }
         Protocol::Http2 => {
             let mut parts = std::mem::take(request.uri_mut()).into_parts();
+            parts.scheme = Some(scheme);
             // An endpoint whose authority does not parse cannot have been dialed.
             parts.authority = authority.parse().ok().or(parts.authority);
             *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();

@@ -15,7 +15,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument as _;
 
-use super::deadline::{PropagatedContext, timeout_after_upload};
+use super::deadline::PropagatedContext;
 use super::span::CallSpan;
 use super::trace_context::TraceContext;
 
@@ -60,14 +60,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        let mut context = PropagatedContext::of(request.headers());
-        // Envoy's timeout begins only after an upload, so it is no deadline for one.
-        if context.deadline.is_some()
-            && timeout_after_upload(request.method(), request.headers()).is_some()
-        {
-            context.deadline = None;
-        }
-
+        let context = PropagatedContext::of(request.headers());
         if let Some(deadline) = context.deadline {
             // The caller has stopped waiting, so the handler's work would be wasted.
             if deadline.has_passed() {
@@ -157,10 +150,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_timeout_of_envoy_is_no_deadline_for_an_upload() {
+    async fn the_timeout_of_envoy_is_no_deadline() {
         let envoy = ("x-envoy-expected-rq-timeout-ms", "250");
         let body = ("content-length", "9");
-        assert_eq!(response(&[envoy]).await.1, "Some(250ms) false");
+        assert_eq!(response(&[envoy]).await.1, "None false");
         assert_eq!(response(&[envoy, body]).await.1, "None false");
         assert_eq!(
             response(&[envoy, body, ("callboard-timeout-ms", "250")])

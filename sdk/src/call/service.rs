@@ -97,7 +97,11 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Builds a client over a balancer, with settings and a retry budget that may be shared.
     #[must_use]
-    pub fn with(balancer: Balancer, settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
+    pub fn with(balancer: Balancer, mut settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
+        if settings.pool.protocol == Protocol::Http2 {
+            settings.pool.dialer.offer_http2();
+        }
+
         let destination = Destination::dialed_by(&settings.pool.dialer, balancer, budget);
         let upstream = Upstream::new(&settings, Pool::new(settings.pool.clone()));
         let shared = Shared {
@@ -401,6 +405,10 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
 
     fn protocol(&self) -> Protocol {
         self.settings.pool.protocol
+    }
+
+    fn https_host(&self, authority: &str) -> Option<String> {
+        self.settings.pool.dialer.https_host(authority)
     }
 
     async fn connect(

@@ -7,7 +7,7 @@ use http::request::Parts;
 use tokio::time::Instant;
 
 use super::classify::is_grpc;
-use super::deadline::{Deadline, timeout_after_upload};
+use super::deadline::{Deadline, envoy_response_timeout};
 use super::settings::{HttpSettings, RESPONSE_TIMEOUT};
 
 /// In the extensions of a request: the response timeout is a default of the program, which its user
@@ -27,12 +27,7 @@ impl TimeLimits {
     /// Returns the limits of a call before the rules are applied. Only a call over HTTP has a
     /// `head`.
     pub(crate) fn new(settings: &HttpSettings, head: Option<&Parts>) -> Self {
-        // For an upload, Envoy's header is a response timeout and not a deadline.
-        let envoy_timeout = head.and_then(|head| timeout_after_upload(&head.method, &head.headers));
-        let header_deadline = match head {
-            Some(head) if envoy_timeout.is_none() => Deadline::of(&head.headers),
-            _ => None,
-        };
+        let header_deadline = head.and_then(|head| Deadline::of(&head.headers));
         let extension_deadline = head.and_then(|head| head.extensions.get::<Deadline>().copied());
         let request_deadline = earlier(extension_deadline, header_deadline);
 
@@ -43,12 +38,11 @@ impl TimeLimits {
             earlier(inherited_deadline, settings_deadline),
         );
 
-        let response_timeout = if envoy_timeout.is_some() {
-            envoy_timeout
-        } else if request_deadline.is_some() {
+        let response_timeout = if request_deadline.is_some() {
             None
         } else {
-            general_response_timeout(settings, head, deadline)
+            head.and_then(|head| envoy_response_timeout(&head.headers))
+                .or_else(|| general_response_timeout(settings, head, deadline))
         };
 
         Self {

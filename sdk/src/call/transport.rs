@@ -25,6 +25,11 @@ pub(crate) trait Transport<B>: Sync {
     /// Returns the form that requests must have.
     fn protocol(&self) -> Protocol;
 
+    /// Returns the host of a request to `authority`, if the transport sends it by HTTPS.
+    fn https_host(&self, _authority: &str) -> Option<String> {
+        None
+    }
+
     /// Returns a connection for one request; a new one if `fresh`. `other_service` is that of the
     /// endpoint, if it is not the called one.
     fn connect(

@@ -74,6 +74,25 @@ impl Dialer {
         }
     }
 
+    /// Prepares the dialer for connections that speak HTTP/2.
+    pub(crate) fn offer_http2(&mut self) {
+        match self {
+            #[cfg(feature = "tls")]
+            Dialer::Tls(tls) => tls.offer_http2(),
+            Dialer::Tcp | Dialer::Memory(_) => {}
+        }
+    }
+
+    /// Returns the host of a request to `authority` if it is sent by HTTPS: with TLS, outside the
+    /// mesh.
+    pub(crate) fn https_host(&self, authority: &str) -> Option<String> {
+        match (self, authority) {
+            #[cfg(feature = "tls")]
+            (Dialer::Tls(tls), _) if !tls.is_mesh() => Some(tls.host_for(authority)),
+            _ => None,
+        }
+    }
+
     /// Returns whether a connection is accepted in time. The connection is closed immediately.
     pub(crate) async fn accepts(
         &self,

@@ -94,6 +94,7 @@ impl TlsOptions {
         Ok(Tls {
             source,
             server_name: server_name(self.server_name.as_deref())?,
+            offers_http2: false,
         })
     }
 
@@ -193,6 +194,7 @@ pub(crate) fn versions(
 pub struct Tls {
     source: Source,
     server_name: Option<ServerName<'static>>,
+    offers_http2: bool,
 }
 
 /// Where the certificates come from.
@@ -271,6 +273,7 @@ impl Tls {
         Ok(Self {
             source: Source::Fixed(Arc::new(config)),
             server_name: server_name(name)?,
+            offers_http2: false,
         })
     }
 
@@ -284,11 +287,32 @@ impl Tls {
         Self {
             source: Source::Mesh(service.into(), Arc::new(config)),
             server_name: None,
+            offers_http2: false,
         }
     }
 
     pub(super) fn is_mesh(&self) -> bool {
         matches!(self.source, Source::Mesh(..))
+    }
+
+    /// Announces HTTP/2 in the handshake, without which ordinary servers speak HTTP/1.1 (RFC 9113
+    /// section 3.2). Ports of the mesh detect it by themselves.
+    pub(super) fn offer_http2(&mut self) {
+        self.offers_http2 = !self.is_mesh();
+    }
+
+    /// Returns the host of an HTTPS request to `authority`: the name that is verified, and the port
+    /// unless it is the default.
+    pub(super) fn host_for(&self, authority: &str) -> String {
+        let (host, port) = authority.rsplit_once(':').unwrap_or((authority, "443"));
+        let host = match &self.server_name {
+            Some(ServerName::DnsName(name)) => name.as_ref(),
+            _ => host,
+        };
+        match port {
+            "443" => host.to_owned(),
+            _ => format!("{host}:{port}"),
+        }
     }
 
     /// Returns the TLS configuration for another service, to which rules lead calls.
@@ -300,6 +324,7 @@ impl Tls {
         Self {
             source: Source::Mesh(service.into(), Arc::clone(config)),
             server_name: None,
+            offers_http2: false,
         }
     }
 
@@ -341,7 +366,12 @@ impl Tls {
             Source::Mesh(service, config) => Arc::new(config(&service)?),
         };
 
-        TlsConnector::from(config).connect(name, stream).await
+        let connector = TlsConnector::from(config);
+        if self.offers_http2 {
+            let protocols = vec![b"h2".to_vec()];
+            return connector.with_alpn(protocols).connect(name, stream).await;
+        }
+        connector.connect(name, stream).await
     }
 }
 

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use callboard_proto::api::agent::OWNER_META;
 use callboard_proto::api::agent::{ServiceRequest, WeightsRequest};
 use callboard_proto::api::valid::InvalidRequest;
 use tokio::sync::watch;
 
-use super::identity::OWNER_META;
 use crate::error::Error;
 
 #[derive(Clone, PartialEq)]

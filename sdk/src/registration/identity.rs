@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use callboard_proto::CheckStatus;
-use callboard_proto::api::agent::{AgentService, ServiceRequest};
+use callboard_proto::api::agent::{AgentService, OWNER_META, ServiceRequest};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::query::{ReadOptions, escape};
 use callboard_proto::check::TTL_EXPIRED;
@@ -19,10 +19,6 @@ use tracing::warn;
 use super::service::{META_MAX, Service};
 use crate::error::Error;
 use crate::registry::Api;
-
-/// The metadata key with the owner of a registration: its time and a random number, in hexadecimal
-/// digits.
-pub(super) const OWNER_META: &str = "callboard-owner";
 
 /// The ID and the address of one registration.
 pub(super) struct Identity {

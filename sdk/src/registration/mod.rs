@@ -12,6 +12,7 @@ mod identity;
 mod in_flight;
 mod in_process_check;
 mod observed_state;
+mod quiet_stream;
 mod reconcile;
 mod reconcile_plan;
 mod register;
@@ -33,6 +34,7 @@ pub use state::{Phase, RegistrationState};
 // releases.
 #[doc(hidden)]
 pub use self::{
+    quiet_stream::{QUIET_AFTER, QuietStream},
     reconcile_plan::{Act, ActResult, PlanSettings, ReconcilePlan},
     runtime_watchdog::RuntimeWatchdog,
 };

@@ -477,7 +477,7 @@ async fn a_call_inherits_its_deadline_and_sends_nothing_after_it() {
     let mut proxied = get();
     proxied
         .headers_mut()
-        .insert("x-envoy-expected-rq-timeout-ms", "1500".parse().unwrap());
+        .insert("callboard-timeout-ms", "1500".parse().unwrap());
     calls.send(proxied).await.unwrap();
     let timeouts: Vec<_> = world
         .sent()

@@ -3,9 +3,12 @@
 
 pub(crate) mod drain;
 mod events;
+mod port;
 mod response;
 mod server;
 mod state;
+mod waiting;
 
 pub(crate) use events::Events;
 pub(crate) use server::Admin;
+pub(crate) use waiting::serve_while_waiting;

@@ -4,36 +4,24 @@
 //! Ready means: the application is registered, if configured, and every upstream has an instance to
 //! call, unless it may start empty. Run by `server`.
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use callboard::mesh::Mesh;
 use http::{Method, Request, Response, StatusCode};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::RwLock;
 use serde_json::Value;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text, with_type};
-use super::state;
+use super::{port, state};
 use crate::clients::request_body::RequestBody;
-use crate::ports::socket::{Listener, Socket};
+use crate::ports::socket::Listener;
 use crate::registration::ApplicationReadiness;
 use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
 use crate::worker::{ShutdownPhase, Worker};
-
-/// Connections served at once; further ones wait.
-const CONNECTIONS_MAX: usize = 64;
-/// The time limit for a request head, and for an idle connection.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause after a failed accept, so that the loop does not spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The data behind the admin port.
 pub(crate) struct Admin {
@@ -58,49 +46,11 @@ pub(crate) struct Admin {
 impl Admin {
     /// Serves until it is dropped.
     pub(crate) async fn serve(self: Arc<Admin>, listener: Listener) {
-        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        loop {
-            // The semaphore is never closed.
-            let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
-                return;
-            };
-            let (socket, is_local) = match listener.accept().await {
-                Ok((socket, peer)) => (socket, peer.to_canonical().is_loopback()),
-                Err(error) => {
-                    tracing::warn!(
-                        error = &error as &dyn std::error::Error,
-                        "could not accept a connection on the admin port; retrying"
-                    );
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-
+        let respond = move |request: Request<RequestBody>, is_local| {
             let admin = Arc::clone(&self);
-            tokio::spawn(async move {
-                admin.serve_connection(socket, is_local).await;
-                drop(permit);
-            });
-        }
-    }
-
-    /// Serves one client. `is_local` says whether it has a loopback address.
-    async fn serve_connection(self: Arc<Admin>, socket: Socket, is_local: bool) {
-        let service = service_fn(move |request| {
-            let admin = Arc::clone(&self);
-            // No path reads a body. This wrapper discards it, so that the response is not lost.
-            let request = RequestBody::of(request, None);
-            async move { Ok::<_, Infallible>(admin.respond(&request, is_local).await) }
-        });
-
-        let mut builder = http1::Builder::new();
-        builder
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT);
-        // A client that disconnects is not an error.
-        let _ = builder
-            .serve_connection(TokioIo::new(socket), service)
-            .await;
+            async move { admin.respond(&request, is_local).await }
+        };
+        match port::serve(&listener, respond).await {}
     }
 
     /// Serves one request to the admin port. `is_local` says whether the client has a loopback

@@ -13,6 +13,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use super::interim::Interim;
+use super::tunnel_state::TunnelState;
 
 /// Tells a connection whether to close.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +49,8 @@ pub(crate) struct ConnectionState {
     registered: AtomicBool,
     /// The 1xx responses for the client.
     pub(crate) interim: Interim,
+    /// What is in flight, if the connection is a tunnel.
+    pub(crate) tunnel: TunnelState,
 }
 
 impl ConnectionState {

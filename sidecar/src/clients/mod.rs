@@ -11,3 +11,4 @@ mod half_close;
 pub(crate) mod interim;
 pub(crate) mod proxy_protocol;
 pub(crate) mod request_body;
+mod tunnel_state;

@@ -17,6 +17,10 @@ pub enum ListenAddress {
 }
 
 impl ListenAddress {
+    /// A free port on loopback, which the kernel chooses.
+    pub(crate) const AUTO: ListenAddress =
+        ListenAddress::Tcp(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0));
+
     /// Returns whether the kernel chooses the port.
     pub(crate) fn is_any_port(&self) -> bool {
         self.tcp().is_some_and(|address| address.port() == 0)
@@ -50,8 +54,11 @@ impl From<SocketAddr> for ListenAddress {
 impl FromStr for ListenAddress {
     type Err = String;
 
-    /// Parses `ADDRESS:PORT`, a port alone on the loopback address, or `unix:/PATH`.
+    /// Parses `ADDRESS:PORT`, a port alone or `auto` on the loopback address, or `unix:/PATH`.
     fn from_str(text: &str) -> Result<ListenAddress, String> {
+        if text == "auto" {
+            return Ok(ListenAddress::AUTO);
+        }
         if let Some(path) = text.strip_prefix("unix:") {
             // Both `unix:/run/x` and `unix:///run/x` are in use.
             let path = path.strip_prefix("//").unwrap_or(path);

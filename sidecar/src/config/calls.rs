@@ -105,7 +105,7 @@ pub(crate) struct CallsLayer {
     /// those behind an `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh.
     /// Needs `service.name`, the identity of the caller. Default: only the instances that are
     /// registered as `Connect.Native`.
-    mesh: Option<bool>,
+    pub(super) mesh: Option<bool>,
     /// Time to establish a connection to an instance. Default: `timeouts.connect`.
     #[schemars(with = "Option<String>")]
     connect_timeout: Option<Time>,

@@ -1,12 +1,14 @@
 //! The checks across settings, made at the start and before a reload.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use callboard_proto::name::{NameError, ServiceName};
 
 use super::address::ListenAddress;
 use super::selection::InvalidFilter;
-use super::settings::{Config, Timeouts};
+use super::service::missing_port;
+use super::settings::{Config, OutboundConfig, Timeouts};
 use super::upstream::{Protocol, UpstreamConfig};
 use crate::error::Error;
 
@@ -19,6 +21,10 @@ enum InvalidUpstream {
     PortName(String),
     #[error("port cannot be combined with mesh, because a proxy leads to one port")]
     PortInMesh,
+    #[error("tls cannot be combined with mesh, which has certificates of its own")]
+    TlsInMesh,
+    #[error(transparent)]
+    Tls(#[from] callboard::Error),
     #[error(transparent)]
     ServiceName(#[from] NameError),
     #[error("filter: {0}")]
@@ -42,6 +48,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
             .map_err(|error| Error::usage(format!("calls.{error}")))?;
     }
     check_upstreams(&config.upstreams)?;
+    check_variables(config)?;
     check_addresses(config)
 }
 
@@ -66,6 +73,10 @@ fn check_ranges(config: &Config) -> Result<(), Error> {
 /// Checks that the sidecar has something to do, and an identity if it needs one.
 fn check_roles(config: &Config) -> Result<(), Error> {
     if config.service.is_none() && config.upstreams.is_empty() && config.outbound.is_none() {
+        // A caller without anything to call is more likely an instance whose port was forgotten.
+        if let Some(caller) = &config.caller {
+            return Err(missing_port(&caller.name));
+        }
         return Err(Error::Usage {
             message: "nothing to do: set a service, an upstream or an outbound port".to_owned(),
             hint: Some(
@@ -76,10 +87,8 @@ fn check_roles(config: &Config) -> Result<(), Error> {
         });
     }
 
-    if config.uses_mesh() && config.service.is_none() {
-        return Err(Error::usage(
-            "mesh needs an identity: set service.name and service.port",
-        ));
+    if config.uses_mesh() && config.name().is_none() {
+        return Err(Error::usage("mesh needs an identity: set service.name"));
     }
     Ok(())
 }
@@ -151,7 +160,34 @@ fn check_upstreams(upstreams: &[UpstreamConfig]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks the names and the selection of one upstream.
+/// Refuses two ports that `run` would pass to the application in the same variables.
+fn check_variables(config: &Config) -> Result<(), Error> {
+    let mut owners = HashMap::new();
+    if let Some(outbound) = &config.outbound
+        && outbound.listen.is_any_port()
+    {
+        owners.insert(
+            OutboundConfig::VARIABLE_PREFIX.to_owned(),
+            "the shared port".to_owned(),
+        );
+    }
+
+    for upstream in &config.upstreams {
+        let Some(prefix) = upstream.variable_prefix() else {
+            continue;
+        };
+        let owner = format!("upstream {:?}", upstream.label());
+        if let Some(other) = owners.insert(prefix.clone(), owner.clone()) {
+            return Err(Error::Usage {
+                message: format!("{other} and {owner} both have the variable {prefix}_PORT"),
+                hint: Some("give the upstream another `name`".to_owned()),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Checks the names, the selection and the TLS files of one upstream.
 fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
     let selection = &upstream.selection;
     for (key, value) in [
@@ -173,6 +209,12 @@ fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
     }
 
     // The results are not kept: opening the upstream computes them again.
+    if let Some(tls) = &upstream.tls {
+        if upstream.calls.mesh == Some(true) {
+            return Err(InvalidUpstream::TlsInMesh);
+        }
+        tls.load()?;
+    }
     ServiceName::parse(&selection.source(&upstream.service))?;
     selection.condition(&upstream.service)?;
     check_keepalive(upstream.calls.keepalive)?;

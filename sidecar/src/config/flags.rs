@@ -8,10 +8,11 @@ use std::path::PathBuf;
 use clap::Parser;
 
 use super::calls::{CallsLayer, EjectionLayer};
-use super::inbound::InboundLayer;
-use super::layer::{Layer, ServiceLayer, TimeoutsLayer, UpstreamLayer};
-use super::log::LogLayer;
-use super::upstream::{Policy, UpstreamConfig};
+use super::inbound::{InboundAddress, InboundLayer};
+use super::layer::{Layer, TimeoutsLayer, UpstreamLayer};
+use super::log::{LogFormat, LogLayer, LoggedRequests};
+use super::service::{InvalidPort, Port, ServiceLayer};
+use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::{Listen, Parsed, Time};
 use crate::error::Error;
 
@@ -54,7 +55,7 @@ pub struct Flags {
     #[arg(long, value_name = "DIR", env = "CALLBOARD_SIDECAR_CACHE_DIR")]
     cache_dir: Option<PathBuf>,
 
-    /// Register the local application under this service name
+    /// Name of the local application; with a port it is registered, without one it only calls
     #[arg(
         long,
         value_name = "NAME",
@@ -63,7 +64,7 @@ pub struct Flags {
     )]
     service: Option<String>,
 
-    /// Port the local application listens on
+    /// Port the application listens on; with `run`, auto passes it a free one in PORT and {port}
     #[arg(
         long,
         value_name = "PORT",
@@ -110,6 +111,15 @@ pub struct Flags {
     )]
     meta: Vec<String>,
 
+    /// Share of the calls in relation to the other instances [default: 1]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        env = "CALLBOARD_SIDECAR_WEIGHT",
+        help_heading = "Local application"
+    )]
+    weight: Option<u16>,
+
     /// Path of the application that must respond with a 2xx status, such as /health
     #[arg(
         long,
@@ -131,6 +141,15 @@ pub struct Flags {
         help_heading = "Local application"
     )]
     check_interval: Option<Time>,
+
+    /// Time limit of one run of a check [default: 1s]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_CHECK_TIMEOUT",
+        help_heading = "Local application"
+    )]
+    check_timeout: Option<Time>,
 
     /// Time after which the registration is critical without a heartbeat [default: 10s]
     #[arg(
@@ -168,48 +187,151 @@ pub struct Flags {
     )]
     zone: Option<String>,
 
-    /// Accept the application's callers at this address, which is registered instead of its port
+    /// Accept the application's callers at this address, which is registered instead of its port;
+    /// auto is a free port on all addresses [default: auto with --port auto or a flag below]
     #[arg(
         long,
         value_name = "ADDRESS:PORT",
         env = "CALLBOARD_SIDECAR_INBOUND",
-        help_heading = "Local application"
+        help_heading = "Inbound port"
     )]
-    inbound: Option<Listen>,
+    inbound: Option<InboundAddress>,
 
-    /// Require mutual TLS and an intention from those callers
-    #[arg(long, requires = "inbound", help_heading = "Local application")]
+    /// Protocol of the application, which callers follow: http, http1, http2, grpc or tcp [default:
+    /// what service-defaults say, else HTTP]
+    #[arg(
+        long,
+        value_name = "PROTOCOL",
+        env = "CALLBOARD_SIDECAR_PROTOCOL",
+        help_heading = "Inbound port"
+    )]
+    protocol: Option<Protocol>,
+
+    /// Require mutual TLS and an intention from callers; without a port, wait for the certificate
+    /// for calls
+    #[arg(long, help_heading = "Inbound port")]
     mesh: bool,
+
+    /// With --mesh: path whose GET needs no certificate, such as /metrics; repeatable
+    #[arg(
+        long,
+        value_name = "PATH",
+        env = "CALLBOARD_SIDECAR_EXPOSE",
+        value_delimiter = ',',
+        help_heading = "Inbound port"
+    )]
+    expose: Vec<String>,
+
+    /// Concurrent requests; callers send further ones to another instance [default: no limit]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        env = "CALLBOARD_SIDECAR_REQUESTS_MAX",
+        help_heading = "Inbound port"
+    )]
+    requests_max: Option<u32>,
 
     /// Serve /drain and /drained at the admin port, for the preStop hooks of a pod
     #[arg(long, help_heading = "Local application")]
     drain_hooks: bool,
 
-    /// Local port for a service, repeatable:
-    /// NAME=ADDRESS:PORT[,protocol=http|http1|http2|grpc|tcp][,policy=POLICY][,start-empty] where
+    /// Local port for a service, repeatable: NAME[=ADDRESS:PORT][,SETTING]...
+    ///
+    /// Without an address the port is a free one, which `run` passes to the application in
+    /// NAME_URL, NAME_ADDR, NAME_HOST and NAME_PORT.
+    ///
+    /// Settings: protocol=http|http1|http2|grpc|tcp, policy=POLICY, tag=TAG, filter=EXPRESSION,
+    /// query=PREPARED_QUERY, port=NAMED_PORT, name=NAME, tls, tls-ca=FILE, tls-name=HOST,
+    /// idle-timeout=TIME, keepalive=TIME, removed-grace=TIME, start-empty
+    ///
     /// POLICY is round-robin, weighted, random, least-request, peak-ewma, prequal, or hash,
-    /// ring-hash or maglev with :header=NAME|:path|:source. Further settings: tag=TAG,
-    /// filter=EXPRESSION, query=PREPARED_QUERY, name=NAME, idle-timeout=TIME, keepalive=TIME,
-    /// removed-grace=TIME
+    /// ring-hash or maglev with :header=NAME, :path or :source
     #[arg(
         long = "upstream",
         value_name = "UPSTREAM",
         env = "CALLBOARD_SIDECAR_UPSTREAMS",
-        value_delimiter = ';'
+        value_delimiter = ';',
+        help_heading = "Calls"
     )]
     upstreams: Vec<UpstreamConfig>,
 
-    /// Shared port that routes by Host header; use it as http_proxy
-    #[arg(long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_OUTBOUND")]
+    /// Shared port for all services, called as /NAME/PATH, as NAME.localhost or as http_proxy; with
+    /// auto, `run` passes a free one in SERVICES_URL
+    #[arg(
+        long,
+        value_name = "ADDRESS:PORT",
+        env = "CALLBOARD_SIDECAR_OUTBOUND",
+        help_heading = "Calls"
+    )]
     outbound: Option<Listen>,
 
+    /// As http_proxy or https_proxy, pass on requests for hosts outside the catalog, from loopback
+    /// only
+    #[arg(long, help_heading = "Calls")]
+    outbound_pass_outside: bool,
+
     /// Balancing policy for services called through the shared port [default: prequal]
-    #[arg(long, value_name = "POLICY", env = "CALLBOARD_SIDECAR_OUTBOUND_POLICY")]
+    #[arg(
+        long,
+        value_name = "POLICY",
+        env = "CALLBOARD_SIDECAR_OUTBOUND_POLICY",
+        help_heading = "Calls"
+    )]
     outbound_policy: Option<Policy>,
 
     /// Domain of the service names on the shared port [default: consul]
-    #[arg(long, value_name = "DOMAIN", env = "CALLBOARD_SIDECAR_DOMAIN")]
+    #[arg(
+        long,
+        value_name = "DOMAIN",
+        env = "CALLBOARD_SIDECAR_DOMAIN",
+        help_heading = "Calls"
+    )]
     domain: Option<String>,
+
+    /// Requests and connections to log [default: errors]
+    #[arg(
+        long,
+        value_name = "WHICH",
+        env = "CALLBOARD_SIDECAR_ACCESS_LOG",
+        help_heading = "Logs and traces"
+    )]
+    access_log: Option<LoggedRequests>,
+
+    /// Format of the access log [default: text]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "CALLBOARD_SIDECAR_ACCESS_LOG_FORMAT",
+        help_heading = "Logs and traces"
+    )]
+    access_log_format: Option<LogFormat>,
+
+    /// File of the access log [default: standard error]
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "CALLBOARD_SIDECAR_ACCESS_LOG_FILE",
+        help_heading = "Logs and traces"
+    )]
+    access_log_file: Option<PathBuf>,
+
+    /// OpenTelemetry collector for spans, such as http://127.0.0.1:4318
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "CALLBOARD_SIDECAR_OTLP",
+        help_heading = "Logs and traces"
+    )]
+    otlp: Option<String>,
+
+    /// Start a trace for each request without one, and sample this percentage of them
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        env = "CALLBOARD_SIDECAR_TRACE_SAMPLE",
+        help_heading = "Logs and traces"
+    )]
+    trace_sample: Option<u8>,
 
     /// Address of /ready, /live, /metrics and /events [default: 127.0.0.1:0]
     #[arg(long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_ADMIN")]
@@ -289,11 +411,7 @@ pub struct Flags {
 /// The value of `--port`. Kubernetes sets its variable to `tcp://ADDRESS:PORT` in every pod beside
 /// a Service named `callboard-sidecar`. That is not the application's port, and counts as not set.
 #[derive(Debug, Clone, Copy)]
-struct ApplicationPort(Option<u16>);
-
-#[derive(Debug, thiserror::Error)]
-#[error("expected a number up to 65535")]
-struct InvalidPort(#[from] std::num::ParseIntError);
+struct ApplicationPort(Option<Port>);
 
 impl std::str::FromStr for ApplicationPort {
     type Err = InvalidPort;
@@ -321,12 +439,13 @@ impl Flags {
             address: self.address,
             tags: self.tags,
             meta: parse_meta(&self.meta)?,
+            weight: self.weight,
             zone: zone.clone(),
             check_http: self.check_http,
             // An absent flag must not override `true` in the file.
             check_tcp: self.check_tcp.then_some(true),
             check_interval: self.check_interval,
-            check_timeout: None,
+            check_timeout: self.check_timeout,
             ttl: self.ttl,
             node: self.node,
             node_address: self.node_address,
@@ -343,6 +462,23 @@ impl Flags {
             ..TimeoutsLayer::default()
         };
 
+        let inbound = InboundLayer {
+            listen: self.inbound,
+            protocol: self.protocol.map(Parsed),
+            requests_max: self.requests_max,
+            mesh: self.mesh,
+            expose: self.expose,
+            ..InboundLayer::default()
+        };
+
+        let access_log = LogLayer {
+            requests: self.access_log,
+            format: self.access_log_format,
+            file: self.access_log_file,
+            otlp: self.otlp,
+            ..LogLayer::default()
+        };
+
         Ok(Layer {
             control: self.control,
             token: None,
@@ -353,7 +489,7 @@ impl Flags {
             datacenter: self.datacenter,
             cache_dir: self.cache_dir,
             service,
-            inbound: InboundLayer::at(self.inbound, self.mesh),
+            inbound,
             upstreams: self
                 .upstreams
                 .into_iter()
@@ -361,10 +497,11 @@ impl Flags {
                 .collect(),
             calls: CallsLayer::in_zone(zone),
             ejection: EjectionLayer::default(),
-            access_log: LogLayer::default(),
-            trace_sample: None,
+            access_log,
+            trace_sample: self.trace_sample,
             outbound: self.outbound,
             outbound_policy: self.outbound_policy.map(Parsed),
+            outbound_pass_outside: self.outbound_pass_outside,
             outbound_services_max: None,
             domain: self.domain,
             admin: self.admin,
@@ -426,10 +563,63 @@ mod tests {
     }
 
     #[test]
+    fn a_chosen_port_brings_an_inbound_port_and_a_check() {
+        let config = load(&["--service", "web", "--port", "auto"]).unwrap();
+        assert!(config.chooses_port() && config.service.unwrap().check_tcp);
+        assert_eq!(config.inbound.unwrap().listen.to_string(), "0.0.0.0:0");
+
+        let arguments = "--service web --port auto --check-http /up --address 2001:db8::1";
+        let config = load(&arguments.split(' ').collect::<Vec<_>>()).unwrap();
+        assert!(!config.service.unwrap().check_tcp);
+        assert_eq!(config.inbound.unwrap().listen.to_string(), "[::]:0");
+    }
+
+    #[test]
+    fn a_fixed_port_has_an_inbound_port_only_for_a_setting_that_needs_one() {
+        let fixed = ["--service", "web", "--port", "80"];
+        assert_eq!(load(&fixed).unwrap().inbound, None);
+
+        for setting in ["--mesh", "--protocol=tcp", "--expose=/m", "--inbound=auto"] {
+            let config = load(&[&fixed[..], &[setting]].concat()).unwrap();
+            assert_eq!(config.inbound.unwrap().listen.to_string(), "0.0.0.0:0");
+        }
+    }
+
+    #[test]
+    fn a_name_without_a_port_is_a_caller_unless_the_port_was_forgotten() {
+        let worker = ["--service", "worker", "--upstream", "redis", "--mesh"];
+        let config = load(&worker).unwrap();
+        assert!(config.uses_mesh() && config.service.is_none() && config.inbound.is_none());
+        assert_eq!(config.name(), Some("worker"));
+
+        for setting in ["--check-tcp", "--tag=a", "--id=a", "--protocol=tcp"] {
+            let error = load(&[&worker[..], &[setting]].concat()).unwrap_err();
+            assert!(error.to_string().contains("needs the port"), "{error}");
+        }
+        let error = load(&worker[..2]).unwrap_err();
+        assert!(error.to_string().contains("needs the port"), "{error}");
+    }
+
+    #[test]
+    fn contradicting_flags_are_refused_by_name() {
+        for (arguments, named) in [
+            ("--upstream a-b --upstream a_b", "A_B_PORT"),
+            ("--upstream services --outbound auto", "SERVICES_PORT"),
+            ("--upstream a --mesh", "service.name"),
+            ("--upstream a --outbound-pass-outside", "shared port"),
+            ("--upstream a,tls-ca=/nonexistent.pem", "/nonexistent.pem"),
+            ("--service a --port 1 --weight 0", "weight"),
+        ] {
+            let error = load(&arguments.split(' ').collect::<Vec<_>>()).unwrap_err();
+            assert!(error.to_string().contains(named), "{arguments}: {error}");
+        }
+    }
+
+    #[test]
     fn a_bad_value_is_a_usage_error() {
         let error = load(&["--service", "web", "--port", "80", "--meta", "novalue"]).unwrap_err();
         assert_eq!(error.exit_code(), 2);
-        assert!(Flags::try_parse_from(["callboard-sidecar", "--upstream", "nothing"]).is_err());
+        assert!(Flags::try_parse_from(["callboard-sidecar", "--upstream", "a=nowhere"]).is_err());
         let error = load(&["--config", "/nonexistent/sidecar.toml"]).unwrap_err();
         assert_eq!(error.exit_code(), 1);
     }

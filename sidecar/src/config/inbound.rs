@@ -1,12 +1,16 @@
 //! The settings of the inbound port, as a file or the flags give them.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
+
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use super::address::ListenAddress;
-use super::settings::InboundConfig;
+use super::service::{Role, missing_port};
+use super::settings::{InboundConfig, ServiceConfig};
 use super::upstream::Protocol;
-use super::value::{Listen, Parsed, ProxyProtocol};
+use super::value::{Listen, Parsed, ProxyProtocol, address_text};
 use crate::error::Error;
 
 /// A port in front of the local application: it limits requests, tells callers the load, and lets
@@ -14,82 +18,114 @@ use crate::error::Error;
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct InboundLayer {
-    /// Address for callers, such as `0.0.0.0:21000`. Default: no such port.
+    /// Address for callers, such as `0.0.0.0:21000`, or `auto` for a free port on all addresses.
+    /// Default: `auto` with `service.port = "auto"`, `protocol`, `requests_max`, `mesh` or `expose`;
+    /// otherwise no such port.
     #[schemars(with = "Option<String>")]
-    listen: Option<Listen>,
+    pub(super) listen: Option<InboundAddress>,
     /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. It is registered,
-    /// so that callers follow it. Default: `http`, which is HTTP/2 for gRPC and where
-    /// `service-defaults` say so.
+    /// so that callers follow it. Default: what `service-defaults` say, else HTTP.
     #[schemars(with = "Option<String>")]
-    protocol: Option<Parsed<Protocol>>,
+    pub(super) protocol: Option<Parsed<Protocol>>,
     /// Concurrent requests; further ones are refused with 503, and their callers try another
     /// instance. Default: no limit.
-    requests_max: Option<u32>,
+    pub(super) requests_max: Option<u32>,
     /// Whether callers need a certificate of the registry's CA, and the permission of its
     /// intentions. Default: false.
     #[serde(default)]
-    mesh: bool,
+    pub(super) mesh: bool,
     /// With `mesh`: exact paths whose GET and HEAD need no certificate, such as `/metrics`.
     /// Default: none.
     #[serde(default)]
-    expose: Vec<String>,
+    pub(super) expose: Vec<String>,
     /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on
     /// 127.0.0.1.
     #[schemars(with = "Option<String>")]
-    application: Option<Listen>,
+    pub(super) application: Option<Listen>,
     /// Whether connections begin with a header of the PROXY protocol, as load balancers send it:
     /// the log then has the address of the client. Default: false.
     #[serde(default)]
-    accept_proxy_protocol: bool,
+    pub(super) accept_proxy_protocol: bool,
     /// With `protocol = "tcp"`: begins each connection to the application with the client's
     /// address, as a header of the PROXY protocol, `v1` or `v2`. Default: no header.
-    send_proxy_protocol: Option<ProxyProtocol>,
+    pub(super) send_proxy_protocol: Option<ProxyProtocol>,
+}
+
+/// Where the inbound port listens. Unlike the other ports, a free one is not on loopback.
+#[derive(Debug, Clone)]
+pub(crate) enum InboundAddress {
+    Auto,
+    Given(ListenAddress),
+}
+
+impl FromStr for InboundAddress {
+    type Err = <ListenAddress as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<InboundAddress, Self::Err> {
+        match text {
+            "auto" => Ok(InboundAddress::Auto),
+            _ => text.parse().map(InboundAddress::Given),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for InboundAddress {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        address_text(deserializer)?
+            .parse()
+            .map_err(serde::de::Error::custom)
+    }
 }
 
 impl InboundLayer {
-    /// The settings that flags can give.
-    pub(super) fn at(listen: Option<Listen>, mesh: bool) -> Self {
-        Self {
-            listen,
-            mesh,
-            ..Self::default()
-        }
-    }
-
-    /// Merges two layers. This one can only have what [`InboundLayer::at`] sets.
+    /// Merges the flags with a lower layer, which alone can have the settings without a flag.
     pub(super) fn or(self, lower: Self) -> Self {
         Self {
             listen: self.listen.or(lower.listen),
+            protocol: self.protocol.or(lower.protocol),
+            requests_max: self.requests_max.or(lower.requests_max),
             mesh: self.mesh || lower.mesh,
+            expose: if self.expose.is_empty() {
+                lower.expose
+            } else {
+                self.expose
+            },
             ..lower
         }
     }
 
     /// Validates the `inbound` table, which configures the port in front of the local application,
-    /// and fills in its defaults. Returns `None` if no such port is configured. `has_service` says
-    /// whether the settings name that application, in `service.name`.
-    pub(super) fn finish(self, has_service: bool) -> Result<Option<InboundConfig>, Error> {
-        // Without `listen` these settings would silently have no effect, so that is an error.
-        let has_port_settings =
-            self.protocol.is_some() || self.requests_max.is_some() || !self.expose.is_empty();
-        let listen = match self.listen {
-            None if has_port_settings => {
-                return Err(Error::usage(
-                    "inbound needs the address for callers: inbound.listen",
-                ));
+    /// and fills in its defaults. Returns `None` if the application has no such port.
+    pub(super) fn finish(self, role: &Role) -> Result<Option<InboundConfig>, Error> {
+        // `mesh` is not among these, because it also gives a certificate to a mere caller.
+        let needs_port = self.listen.is_some()
+            || self.protocol.is_some()
+            || self.requests_max.is_some()
+            || !self.expose.is_empty();
+        let service = match role {
+            Role::Instance(service) if needs_port || self.mesh || service.port == 0 => service,
+            Role::Caller(name) if needs_port => return Err(missing_port(name)),
+            Role::Unnamed if needs_port || self.mesh => {
+                return Err(Error::Usage {
+                    message: "inbound settings are given, but no service: service.name".to_owned(),
+                    hint: Some("name the application, such as --service web".to_owned()),
+                });
             }
-            None => return Ok(None),
-            Some(Listen(ListenAddress::Tcp(address))) => address,
-            Some(Listen(other)) => {
+            Role::Instance(_) | Role::Caller(_) | Role::Unnamed => return Ok(None),
+        };
+
+        let listen = match self.listen {
+            None | Some(InboundAddress::Auto) => any_port(service),
+            Some(InboundAddress::Given(ListenAddress::Tcp(address))) => address,
+            Some(InboundAddress::Given(other)) => {
                 return Err(Error::usage(format!(
                     "inbound.listen must be an address with a port, not {other}"
                 )));
             }
         };
-
-        if !has_service {
+        if service.port == 0 && self.application.is_some() {
             return Err(Error::usage(
-                "inbound.listen is given, but no service: service.name",
+                "inbound.application contradicts service.port = \"auto\"",
             ));
         }
         if self.requests_max == Some(0) {
@@ -112,6 +148,16 @@ impl InboundLayer {
             send_proxy_protocol: self.send_proxy_protocol,
         }))
     }
+}
+
+/// A free port on all addresses, of the IP version that the service is registered with.
+fn any_port(service: &ServiceConfig) -> SocketAddr {
+    let address = service.address.as_ref().or(service.node_address.as_ref());
+    let all = match address.and_then(|address| address.parse().ok()) {
+        Some(IpAddr::V6(_)) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        Some(IpAddr::V4(_)) | None => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    };
+    SocketAddr::new(all, 0)
 }
 
 fn check_exposed_paths(paths: &[String], protocol: Protocol) -> Result<(), Error> {

@@ -3,7 +3,6 @@
 //! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only
 //! place for defaults.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,16 +19,14 @@ use super::check::check;
 use super::inbound::InboundLayer;
 use super::log::LogLayer;
 use super::selection::Selection;
-use super::settings::{Config, ControlConfig, OutboundConfig, ServiceConfig, Timeouts};
-use super::upstream::{Policy, Protocol, UpstreamConfig};
+use super::service::{Role, ServiceLayer};
+use super::settings::{CallerConfig, Config, ControlConfig, OutboundConfig, Timeouts};
+use super::upstream::{Policy, Protocol, UpstreamConfig, UpstreamTls};
 use super::value::{Listen, Parsed, Time};
 use crate::error::Error;
 
 const DEFAULT_DOMAIN: &str = "consul";
 const DEFAULT_OUTBOUND_SERVICES: usize = 1_024;
-const DEFAULT_TTL: Duration = Duration::from_secs(10);
-const DEFAULT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of a sidecar. Flags and environment variables take precedence.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -55,7 +52,7 @@ pub(crate) struct Layer {
     /// Directory for the last known catalog and the mesh identity with its key, for a start
     /// without a control node.
     pub(crate) cache_dir: Option<PathBuf>,
-    /// The local application to register.
+    /// The local application.
     #[serde(default)]
     pub(crate) service: ServiceLayer,
     /// A port in front of that application, which is registered instead of the application's own.
@@ -70,12 +67,17 @@ pub(crate) struct Layer {
     /// When an instance is ejected.
     #[serde(default)]
     pub(crate) ejection: EjectionLayer,
-    /// Shared port that selects the service by the Host header; use it as `http_proxy`.
+    /// Shared port for all services, which a request names by its host or by the first segment of
+    /// its path. With `auto`, `run` passes a free one to the application. Default: no such port.
     #[schemars(with = "Option<String>")]
     pub(crate) outbound: Option<Listen>,
     /// Balancing policy for services called through the shared port. Default: `prequal`.
     #[schemars(with = "Option<String>")]
     pub(crate) outbound_policy: Option<Parsed<Policy>>,
+    /// Whether the shared port, as `http_proxy` or `https_proxy`, passes on requests for hosts
+    /// outside the catalog, for clients on loopback. Default: false.
+    #[serde(default)]
+    pub(crate) outbound_pass_outside: bool,
     /// Services open at once for the shared port. Default: 1024.
     pub(crate) outbound_services_max: Option<usize>,
     /// Domain of the service names on the shared port. Default: `consul`.
@@ -98,47 +100,8 @@ pub(crate) struct Layer {
     pub(crate) timeouts: TimeoutsLayer,
 }
 
-/// The local application to register.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ServiceLayer {
-    /// Name of the service.
-    pub(crate) name: Option<String>,
-    /// Port that the application listens on.
-    pub(crate) port: Option<u16>,
-    /// Id of the instance. Default: generated.
-    pub(crate) id: Option<String>,
-    /// Address for callers. Default: the node's address.
-    pub(crate) address: Option<String>,
-    /// Tags.
-    #[serde(default)]
-    pub(crate) tags: Vec<String>,
-    /// Free key-value pairs.
-    #[serde(default)]
-    pub(crate) meta: BTreeMap<String, String>,
-    #[serde(skip)]
-    pub(crate) zone: Option<String>,
-    /// Path of the application that must respond with a 2xx status, such as `/health`.
-    pub(crate) check_http: Option<String>,
-    /// Whether the port must accept connections. Default: false.
-    pub(crate) check_tcp: Option<bool>,
-    /// Time between two runs of a check. Default: `2s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) check_interval: Option<Time>,
-    /// Time limit of one run. Default: `1s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) check_timeout: Option<Time>,
-    /// Time after which the registration is critical without a heartbeat. Default: `10s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) ttl: Option<Time>,
-    /// Node that the application runs on.
-    pub(crate) node: Option<String>,
-    /// Address of that node.
-    pub(crate) node_address: Option<String>,
-}
-
-/// A service with a local port: the text `NAME=ADDRESS:PORT[,protocol=…][,policy=…][,start-empty]`,
-/// or a table.
+/// A service with a local port: the text `NAME[=ADDRESS:PORT][,protocol=…][,policy=…][,tls]`, or a
+/// table.
 #[derive(Debug, JsonSchema)]
 #[schemars(untagged)]
 pub(crate) enum UpstreamLayer {
@@ -168,8 +131,9 @@ pub(crate) struct UpstreamLong {
     /// Named port of the instances to call. Default: their default port.
     port: Option<String>,
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
-    #[schemars(with = "String")]
-    listen: Listen,
+    /// Default: a free port on loopback, which `run` passes to the application.
+    #[schemars(with = "Option<String>")]
+    listen: Option<Listen>,
     /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what
     /// the service declares.
     #[schemars(with = "Option<String>")]
@@ -182,6 +146,14 @@ pub(crate) struct UpstreamLong {
     /// Whether the sidecar may be ready before the service has an instance. Default: false.
     #[serde(default)]
     start_empty: bool,
+    /// Whether the instances are called over TLS, with certificates of their own that are verified
+    /// by their addresses. Default: only with `tls_ca` or `tls_name`.
+    tls: Option<bool>,
+    /// File with the CAs of those certificates. Default: the CAs of the system.
+    tls_ca: Option<PathBuf>,
+    /// Name that those certificates must have, and the `Host` of requests. Default: the address of
+    /// each instance.
+    tls_name: Option<String>,
     /// How calls to this service are balanced, repeated and limited.
     #[serde(default)]
     calls: CallsLayer,
@@ -197,9 +169,7 @@ impl<'de> Deserialize<'de> for UpstreamLayer {
             type Value = UpstreamLayer;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(
-                    "a text such as \"payments=127.0.0.1:9101\" or a table with service and listen",
-                )
+                f.write_str("a text such as \"payments=127.0.0.1:9101\" or a table with a service")
             }
 
             fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<UpstreamLayer, E> {
@@ -335,11 +305,12 @@ impl Layer {
             inbound: self.inbound.or(lower.inbound),
             upstreams: non_empty_or(self.upstreams, lower.upstreams),
             calls: self.calls.or(lower.calls),
-            // These three can be set only in the file, which is the lowest layer.
+            // This can be set only in the file, which is the lowest layer.
             ejection: lower.ejection,
-            access_log: lower.access_log,
-            trace_sample: lower.trace_sample,
+            access_log: self.access_log.or(lower.access_log),
+            trace_sample: self.trace_sample.or(lower.trace_sample),
             outbound: self.outbound.or(lower.outbound),
+            outbound_pass_outside: self.outbound_pass_outside || lower.outbound_pass_outside,
             outbound_policy: self.outbound_policy.or(lower.outbound_policy),
             outbound_services_max: self.outbound_services_max.or(lower.outbound_services_max),
             domain: self.domain.or(lower.domain),
@@ -379,9 +350,15 @@ impl Layer {
         // defaults for each upstream. The upstreams need it both as written and with its defaults
         // filled in.
         let calls = self.calls.clone().finish("calls")?;
+        if self.outbound_pass_outside && self.outbound.is_none() {
+            return Err(Error::usage(
+                "outbound_pass_outside needs the shared port: outbound",
+            ));
+        }
         let outbound = self.outbound.map(|Listen(listen)| OutboundConfig {
             listen,
             domain,
+            pass_outside: self.outbound_pass_outside,
             calls: calls.clone(),
             policy: self
                 .outbound_policy
@@ -392,10 +369,20 @@ impl Layer {
                 .unwrap_or(DEFAULT_OUTBOUND_SERVICES),
         });
 
+        let role = self.service.finish()?;
+        let mesh = self.inbound.mesh;
+        let inbound = self.inbound.finish(&role)?;
+        let (service, caller) = match role {
+            Role::Unnamed => (None, None),
+            Role::Caller(name) => (None, Some(CallerConfig { name, mesh })),
+            Role::Instance(service) => (Some(*service), None),
+        };
+
         let config = Config {
             control,
-            inbound: self.inbound.finish(self.service.name.is_some())?,
-            service: self.service.finish()?,
+            service,
+            caller,
+            inbound,
             upstreams: self
                 .upstreams
                 .into_iter()
@@ -450,96 +437,16 @@ fn login(
     }
 }
 
-impl ServiceLayer {
-    fn or(self, lower: ServiceLayer) -> ServiceLayer {
-        ServiceLayer {
-            name: self.name.or(lower.name),
-            port: self.port.or(lower.port),
-            id: self.id.or(lower.id),
-            address: self.address.or(lower.address),
-            tags: non_empty_or(self.tags, lower.tags),
-            meta: if self.meta.is_empty() {
-                lower.meta
-            } else {
-                self.meta
-            },
-            zone: self.zone,
-            check_http: self.check_http.or(lower.check_http),
-            check_tcp: self.check_tcp.or(lower.check_tcp),
-            check_interval: self.check_interval.or(lower.check_interval),
-            check_timeout: self.check_timeout.or(lower.check_timeout),
-            ttl: self.ttl.or(lower.ttl),
-            node: self.node.or(lower.node),
-            node_address: self.node_address.or(lower.node_address),
-        }
-    }
-
-    /// Validates the `service` table, which describes the local application to register, and fills
-    /// in its defaults. Returns `None` if it names no service; the sidecar then registers nothing.
-    fn finish(self) -> Result<Option<ServiceConfig>, Error> {
-        let Some(name) = self.name else {
-            if self.port.is_some() || self.check_http.is_some() || self.check_tcp.is_some() {
-                return Err(Error::usage(
-                    "a port or a check is given, but no service name",
-                ));
-            }
-            return Ok(None);
-        };
-        let Some(port) = self.port.filter(|port| *port != 0) else {
-            return Err(Error::Usage {
-                message: format!("service {name:?} needs the port the application listens on"),
-                hint: Some("add --port 8080".to_owned()),
-            });
-        };
-
-        if let Some(path) = &self.check_http
-            && !path.starts_with('/')
-        {
-            return Err(Error::usage(format!(
-                "check_http must be a path such as /health, not {path:?}"
-            )));
-        }
-        let ttl = duration_or(self.ttl, DEFAULT_TTL);
-        if ttl < Duration::from_secs(1) {
-            return Err(Error::usage("ttl must be at least 1s"));
-        }
-        let check_interval = duration_or(self.check_interval, DEFAULT_CHECK_INTERVAL);
-        if check_interval.is_zero() {
-            return Err(Error::usage("check_interval must be greater than zero"));
-        }
-
-        // Callers read the zone of an instance from its metadata.
-        let mut meta = self.meta;
-        if let Some(zone) = self.zone {
-            meta.insert("zone".to_owned(), zone);
-        }
-
-        Ok(Some(ServiceConfig {
-            name,
-            port,
-            id: self.id,
-            address: self.address,
-            tags: self.tags,
-            meta,
-            check_http: self.check_http,
-            check_tcp: self.check_tcp.unwrap_or(false),
-            check_interval,
-            check_timeout: duration_or(self.check_timeout, DEFAULT_CHECK_TIMEOUT),
-            ttl,
-            node: self.node,
-            node_address: self.node_address,
-        }))
-    }
-}
-
 impl UpstreamLayer {
     /// Completes an upstream with the settings for all calls. `general` has them as they were
     /// written, and `calls` has them with defaults.
     fn finish(self, general: &CallsLayer, calls: &CallConfig) -> Result<UpstreamConfig, Error> {
         match self {
             UpstreamLayer::Short(Parsed(upstream)) => {
-                // The short form can set only these three.
+                // The short form can set only the three times.
                 let calls = CallConfig {
+                    // An upstream with TLS of its own is outside the mesh.
+                    mesh: calls.mesh.filter(|_| upstream.tls.is_none()),
                     idle_timeout: upstream.calls.idle_timeout.or(calls.idle_timeout),
                     keepalive: upstream.calls.keepalive.or(calls.keepalive),
                     removed_grace: upstream.calls.removed_grace.or(calls.removed_grace),
@@ -557,7 +464,7 @@ impl UpstreamLong {
     /// the top-level `calls` table, which supplies what the upstream's own `calls` table leaves
     /// unset.
     fn finish(self, general: &CallsLayer) -> Result<UpstreamConfig, Error> {
-        let Listen(listen) = self.listen;
+        let listen = self.listen.map_or(ListenAddress::AUTO, |listen| listen.0);
         // An upstream with only a prepared query is named after that query.
         let Some(service) = self.service.clone().or_else(|| self.query.clone()) else {
             return Err(Error::usage(format!(
@@ -565,9 +472,24 @@ impl UpstreamLong {
             )));
         };
 
-        // The name of the table in error messages.
+        let has_tls_settings = self.tls_ca.is_some() || self.tls_name.is_some();
+        if has_tls_settings && self.tls == Some(false) {
+            return Err(Error::usage(format!(
+                "upstream {service}: tls_ca and tls_name contradict tls = false"
+            )));
+        }
+        let tls = self.tls.unwrap_or(has_tls_settings).then_some(UpstreamTls {
+            ca_file: self.tls_ca,
+            server_name: self.tls_name,
+        });
+
+        // An upstream with TLS of its own is outside the mesh, whatever applies to the others.
+        let mut general = general.clone();
+        if tls.is_some() {
+            general.mesh = None;
+        }
         let table = format!("upstreams ({service}): calls");
-        let calls = self.calls.or(general.clone()).finish(&table)?;
+        let calls = self.calls.or(general).finish(&table)?;
         // Mutual TLS verifies the service name in an instance's certificate. The name of a prepared
         // query is no service name, so `service` must be set as well.
         if calls.mesh == Some(true) && self.service.is_none() {
@@ -593,6 +515,7 @@ impl UpstreamLong {
                 .unwrap_or_default(),
             policy: self.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
             start_empty: self.start_empty,
+            tls,
         })
     }
 }

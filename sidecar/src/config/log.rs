@@ -24,7 +24,7 @@ pub struct LogConfig {
 }
 
 /// Which requests are logged.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum LoggedRequests {
     /// No requests.
@@ -37,7 +37,7 @@ pub enum LoggedRequests {
 }
 
 /// The format of a line.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// Human-readable text.
@@ -53,19 +53,30 @@ pub enum LogFormat {
 pub(crate) struct LogLayer {
     /// Which requests and raw connections are logged: `none`; `errors`, those that fail, stay
     /// unanswered, or are cut off; or `all`. Default: `errors`.
-    requests: Option<LoggedRequests>,
+    pub(super) requests: Option<LoggedRequests>,
     /// `text`, or `json` for an object on each line. Default: `text`.
-    format: Option<LogFormat>,
+    pub(super) format: Option<LogFormat>,
     /// File to append to; opened again when the settings are read again. Default: standard error.
-    file: Option<PathBuf>,
+    pub(super) file: Option<PathBuf>,
     /// With `all`: the percentage of successful requests that are logged. Default: 100.
-    sample: Option<u8>,
+    pub(super) sample: Option<u8>,
     /// OpenTelemetry collector that gets a span for each request of a sampled trace, by OTLP over
     /// HTTP or HTTPS, such as `http://127.0.0.1:4318`. Default: no spans are sent.
-    otlp: Option<String>,
+    pub(super) otlp: Option<String>,
 }
 
 impl LogLayer {
+    /// Merges two layers; values of this one take precedence.
+    pub(super) fn or(self, lower: LogLayer) -> LogLayer {
+        LogLayer {
+            requests: self.requests.or(lower.requests),
+            format: self.format.or(lower.format),
+            file: self.file.or(lower.file),
+            sample: self.sample.or(lower.sample),
+            otlp: self.otlp.or(lower.otlp),
+        }
+    }
+
     pub(super) fn finish(self) -> Result<LogConfig, Error> {
         Ok(LogConfig {
             otlp: self.otlp.as_deref().map(collector_uri).transpose()?,

@@ -14,6 +14,7 @@ mod layer;
 mod load;
 mod log;
 mod selection;
+mod service;
 mod settings;
 mod to_json;
 mod upstream;
@@ -25,6 +26,8 @@ pub(crate) use check::check;
 pub use flags::Flags;
 pub use log::{LogConfig, LogFormat, LoggedRequests};
 pub use selection::Selection;
-pub use settings::{Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts};
-pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
+pub use settings::{
+    CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts,
+};
+pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig, UpstreamTls};
 pub use value::ProxyProtocol;

@@ -29,6 +29,15 @@ impl Config {
         let outbound_services_max = outbound.map(|outbound| outbound.services_max);
         let domain = outbound.map(|outbound| outbound.domain.as_str());
         let outbound_calls = outbound.map(|outbound| calls(&outbound.calls));
+        let pass_outside = outbound.map(|outbound| outbound.pass_outside);
+
+        // A mere caller has only its name and `mesh` in these tables.
+        let mut service_table = self.service.as_ref().map(service);
+        let mut inbound_table = self.inbound.as_ref().map(inbound);
+        if let Some(caller) = &self.caller {
+            service_table = Some(json!({"name": caller.name}));
+            inbound_table = Some(json!({"mesh": caller.mesh}));
+        }
 
         // The token is left out, because the admin port has no authentication.
         object([
@@ -38,11 +47,12 @@ impl Config {
             ("drain_hooks", json!(self.drain_hooks)),
             ("datacenter", json!(self.control.datacenter)),
             ("cache_dir", json!(self.control.cache_dir)),
-            ("service", self.service.as_ref().map(service).into()),
-            ("inbound", self.inbound.as_ref().map(inbound).into()),
+            ("service", service_table.into()),
+            ("inbound", inbound_table.into()),
             ("upstreams", upstreams),
             ("outbound", json!(outbound.map(|outbound| &outbound.listen))),
             ("outbound_policy", outbound_policy.into()),
+            ("outbound_pass_outside", pass_outside.into()),
             ("outbound_services_max", outbound_services_max.into()),
             ("domain", domain.into()),
             ("calls", outbound_calls.into()),
@@ -75,13 +85,18 @@ fn limit(limit: u32) -> Value {
 }
 
 fn service(service: &ServiceConfig) -> Value {
+    let port = match service.port {
+        0 => "auto".into(),
+        port => port.into(),
+    };
     object([
         ("name", service.name.as_str().into()),
-        ("port", service.port.into()),
+        ("port", port),
         ("id", service.id.as_deref().into()),
         ("address", service.address.as_deref().into()),
         ("tags", json!(service.tags)),
         ("meta", json!(service.meta)),
+        ("weight", service.weight.into()),
         ("check_http", service.check_http.as_deref().into()),
         ("check_tcp", service.check_tcp.into()),
         ("check_interval", time(service.check_interval)),
@@ -109,6 +124,7 @@ fn inbound(inbound: &InboundConfig) -> Value {
 }
 
 fn upstream(upstream: &UpstreamConfig) -> Value {
+    let tls = upstream.tls.as_ref();
     object([
         ("service", upstream.service.as_str().into()),
         ("name", upstream.name.as_deref().into()),
@@ -120,6 +136,9 @@ fn upstream(upstream: &UpstreamConfig) -> Value {
         ("protocol", protocol(upstream.protocol)),
         ("policy", policy(&upstream.policy)),
         ("start_empty", upstream.start_empty.into()),
+        ("tls", tls.map(|_| true).into()),
+        ("tls_ca", json!(tls.map(|tls| &tls.ca_file))),
+        ("tls_name", json!(tls.map(|tls| &tls.server_name))),
         ("calls", calls(&upstream.calls)),
     ])
 }
@@ -261,7 +280,17 @@ mod tests {
         "#;
         let tcp = "upstreams = [{ service = \"a\", listen = 1, protocol = \"tcp\", calls = { \
                    send_proxy_protocol = \"v2\" } }]";
-        for text in [all, tcp, "outbound = 9100", "upstreams = [\"a=1\"]"] {
+        let auto = "service = { name = 'web', port = 'auto', weight = 3 }";
+        let caller = "service = { name = 'worker' }\ninbound = { mesh = true }\nupstreams = \
+                      ['a,tls-name=a.test']\noutbound = 'auto'\noutbound_pass_outside = true";
+        for text in [
+            all,
+            tcp,
+            auto,
+            caller,
+            "outbound = 9100",
+            "upstreams = [\"a=1\"]",
+        ] {
             let config = Config::from_toml(text).unwrap();
             let shown = config.to_json().to_string();
             let again = parse(&shown, Format::Json)

@@ -3,9 +3,11 @@
 //!
 //! A [`Policy`] here only names one of the SDK's policies.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use callboard::http::{Tls, TlsOptions};
 use http::HeaderName;
 
 use super::address::ListenAddress;
@@ -30,6 +32,8 @@ pub struct UpstreamConfig {
     pub policy: Policy,
     /// Whether the sidecar may be ready before the service has an instance.
     pub start_empty: bool,
+    /// TLS to instances that have certificates of their own.
+    pub tls: Option<UpstreamTls>,
     /// How calls are balanced, repeated and limited.
     pub calls: CallConfig,
 }
@@ -46,6 +50,7 @@ impl UpstreamConfig {
             protocol: Protocol::Auto,
             policy: Policy::default(),
             start_empty: false,
+            tls: None,
             calls: CallConfig::default(),
         }
     }
@@ -64,6 +69,34 @@ impl UpstreamConfig {
             (None, Some(tag)) => format!("{tag}.{}{port}", self.service),
             (None, None) => format!("{}{port}", self.service),
         }
+    }
+
+    /// Returns how the names of this upstream's environment variables begin: `USER_DB` for
+    /// `user-db`. None if it has a fixed address, which the application knows already.
+    pub(crate) fn variable_prefix(&self) -> Option<String> {
+        let label = self.label().to_ascii_uppercase();
+        let prefix = label.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        self.listen.is_any_port().then_some(prefix)
+    }
+}
+
+/// How the certificates of an upstream's instances are verified.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UpstreamTls {
+    /// The trusted CAs; by default those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// The name in the certificates; by default the address of each instance.
+    pub server_name: Option<String>,
+}
+
+impl UpstreamTls {
+    /// Reads the CAs. New connections follow changes of their file.
+    pub(crate) fn load(&self) -> Result<Tls, callboard::Error> {
+        Tls::new(&TlsOptions {
+            ca_file: self.ca_file.clone(),
+            server_name: self.server_name.clone(),
+            ..TlsOptions::default()
+        })
     }
 }
 
@@ -211,20 +244,23 @@ impl HashBy {
 impl FromStr for UpstreamConfig {
     type Err = String;
 
-    /// Parses the short form of an upstream, as `--upstream` takes it: the service, its local
-    /// address, and optional settings. For example: `db=127.0.0.1:5432,protocol=tcp,start-empty`.
+    /// Parses the short form of an upstream, as `--upstream` takes it: the service, and optionally
+    /// its local address and settings. For example: `db=127.0.0.1:5432,protocol=tcp,start-empty`.
     fn from_str(text: &str) -> Result<UpstreamConfig, String> {
-        let (service, rest) = match text.split_once('=') {
-            Some((service, rest)) if !service.is_empty() => (service, rest),
-            _ => {
-                return Err(format!(
-                    "{text:?}: expected NAME=ADDRESS:PORT[,protocol=..][,policy=..][,start-empty]"
-                ));
-            }
-        };
+        let malformed =
+            || format!("{text:?}: expected NAME[=ADDRESS:PORT][,protocol=..][,policy=..][,tls]");
 
-        let mut parts = split_settings(rest);
-        let listen = parts.next().unwrap_or_default().parse()?;
+        let mut parts = split_settings(text);
+        let first = parts.next().unwrap_or_default();
+        let (service, listen) = match first.split_once('=') {
+            Some((service, address)) => (service, address.parse()?),
+            // An address or a URL would pass for the name of a service that never has an instance.
+            None if first.contains([':', '/']) => return Err(malformed()),
+            None => (first, ListenAddress::AUTO),
+        };
+        if service.is_empty() {
+            return Err(malformed());
+        }
         let mut upstream = UpstreamConfig::new(service, listen);
 
         // Only the first `=` of a part ends its key: a policy or a filter may contain more.
@@ -240,12 +276,21 @@ impl FromStr for UpstreamConfig {
                 Some(("idle-timeout", value)) => upstream.calls.idle_timeout = Some(time(value)?),
                 Some(("keepalive", value)) => upstream.calls.keepalive = Some(time(value)?),
                 Some(("removed-grace", value)) => upstream.calls.removed_grace = Some(time(value)?),
+                Some(("tls-ca", value)) => {
+                    upstream.tls.get_or_insert_default().ca_file = Some(value.into());
+                }
+                Some(("tls-name", value)) => {
+                    upstream.tls.get_or_insert_default().server_name = Some(value.to_owned());
+                }
+                None if part == "tls" => {
+                    upstream.tls = upstream.tls.or(Some(UpstreamTls::default()))
+                }
                 None if part == "start-empty" => upstream.start_empty = true,
                 _ => {
                     return Err(format!(
                         "unknown upstream setting {part:?}; expected protocol, policy, name, tag, \
-                         filter, query, port, idle-timeout, keepalive, removed-grace or \
-                         start-empty"
+                         filter, query, port, tls, tls-ca, tls-name, idle-timeout, keepalive, \
+                         removed-grace or start-empty"
                     ));
                 }
             }
@@ -327,10 +372,25 @@ mod tests {
     }
 
     #[test]
+    fn an_upstream_without_an_address_gets_a_free_port_and_variables() {
+        let read: UpstreamConfig = "user-db,tag=primary,policy=hash:header=x,tls-name=db.test"
+            .parse()
+            .unwrap();
+        assert_eq!(read.listen, ListenAddress::AUTO);
+        assert_eq!(read.variable_prefix().unwrap(), "PRIMARY_USER_DB");
+        assert_eq!(read.tls.unwrap().server_name.unwrap(), "db.test");
+
+        let fixed: UpstreamConfig = "db=5432".parse().unwrap();
+        assert_eq!(fixed.variable_prefix(), None);
+    }
+
+    #[test]
     fn an_error_names_the_invalid_part() {
         for (text, named) in [
-            ("payments", "NAME=ADDRESS:PORT"),
-            ("=127.0.0.1:1", "NAME=ADDRESS:PORT"),
+            ("", "NAME[=ADDRESS:PORT]"),
+            ("=127.0.0.1:1", "NAME[=ADDRESS:PORT]"),
+            ("payments:9101", "NAME[=ADDRESS:PORT]"),
+            ("https://example.com", "NAME[=ADDRESS:PORT]"),
             ("payments=here", "\"here\""),
             ("payments=unix:run.sock", "absolute path"),
             ("payments=1,protocol=smtp", "\"smtp\""),

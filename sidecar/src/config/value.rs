@@ -46,25 +46,28 @@ impl std::str::FromStr for Listen {
 
 impl<'de> Deserialize<'de> for Listen {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // A port may be written as a number.
-        #[derive(Deserialize)]
-        #[serde(untagged)]
-        enum Text {
-            Port(u16),
-            Address(String),
-        }
+        address_text(deserializer)?
+            .parse()
+            .map_err(serde::de::Error::custom)
+    }
+}
 
-        let text = match Text::deserialize(deserializer) {
-            Ok(Text::Port(port)) => port.to_string(),
-            Ok(Text::Address(text)) => text,
-            // serde's error would only name the private enum.
-            Err(_) => {
-                return Err(serde::de::Error::custom(
-                    "expected an address to listen on, such as \"127.0.0.1:9101\", or a port",
-                ));
-            }
-        };
-        text.parse().map_err(serde::de::Error::custom)
+/// Reads the text of an address to listen on. A port may be written as a number.
+pub(super) fn address_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Text {
+        Port(u16),
+        Address(String),
+    }
+
+    match Text::deserialize(deserializer) {
+        Ok(Text::Port(port)) => Ok(port.to_string()),
+        Ok(Text::Address(text)) => Ok(text),
+        // serde's error would only name the private enum.
+        Err(_) => Err(serde::de::Error::custom(
+            "expected an address to listen on, such as \"127.0.0.1:9101\", or a port",
+        )),
     }
 }
 

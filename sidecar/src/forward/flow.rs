@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use callboard::balance::PickGuard;
 use callboard::endpoint::Outcome;
+use parking_lot::Mutex;
 
+use super::websocket::Frames;
 use crate::clients::connection::{ConnectionState, ShutdownSignal};
 use crate::outcome::Failure;
 use crate::telemetry::metrics::Counters;
@@ -46,6 +48,8 @@ pub(crate) struct Flow<'a> {
     bytes: [AtomicU64; 2],
     first_to_end: OnceLock<Side>,
     broken: OnceLock<(Side, String)>,
+    /// For a WebSocket, the frames of each side.
+    frames: Option<Box<Mutex<[Frames; 2]>>>,
 }
 
 impl<'a> Flow<'a> {
@@ -57,14 +61,40 @@ impl<'a> Flow<'a> {
             bytes: Default::default(),
             first_to_end: OnceLock::new(),
             broken: OnceLock::new(),
+            frames: None,
         }
+    }
+
+    /// Declares that the connection is a WebSocket.
+    pub(super) fn follow_frames(&mut self) {
+        self.frames = Some(Box::default());
+    }
+
+    /// Returns whether the connection is a WebSocket.
+    pub(super) fn is_websocket(&self) -> bool {
+        self.frames.is_some()
     }
 
     pub(super) fn state(&self) -> &Arc<ConnectionState> {
         self.state
     }
 
-    /// Counts bytes that a side has sent.
+    /// Records bytes that a side has sent, before they are passed on.
+    #[inline]
+    pub(super) fn read(&self, from: Side, bytes: &[u8]) {
+        // A message of a WebSocket needs no response, so only an incomplete one is in flight.
+        let is_incomplete = match &self.frames {
+            None => from == Side::Client,
+            Some(frames) => {
+                let mut frames = frames.lock();
+                frames[from as usize].advance(bytes);
+                !frames.iter().all(Frames::is_between_frames)
+            }
+        };
+        self.state.tunnel.set_awaits_more(is_incomplete);
+    }
+
+    /// Counts bytes of a side that the other has taken.
     #[inline]
     pub(super) fn moved(&self, from: Side, length: usize) {
         let total = match from {

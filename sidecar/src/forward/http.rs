@@ -13,7 +13,8 @@ use callboard::call::{CallError, DefaultResponseTimeout, Reason, Undelivered, is
 use callboard::catalog::Member;
 use callboard::http::{UploadStalled, has_header};
 use callboard::load;
-use http::header::{CONNECTION, EXPECT, HeaderValue, TE, UPGRADE};
+use callboard::registration::QuietStream;
+use http::header::{CONNECTION, EXPECT, HOST, HeaderValue, TE, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use hyper::upgrade::OnUpgrade;
@@ -37,6 +38,7 @@ use crate::worker::Client;
 struct Exchange<'a> {
     upstream: &'a Arc<WorkerUpstream>,
     client: &'a Client,
+    method: Method,
     format: ReplyFormat,
     /// The client's connection, if it offers to switch protocols.
     upgrade: Option<OnUpgrade>,
@@ -58,6 +60,7 @@ pub(crate) async fn forward(
     let mut exchange = Exchange {
         upstream,
         client,
+        method: request.method().clone(),
         format,
         upgrade: None,
         continue_signal: None,
@@ -99,6 +102,11 @@ pub(crate) async fn forward(
     let (service, to_http2) = upstream.http_service(wants_upgrade, needs_http2);
     if let Err(error) = target::normalize(&mut request, to_http2) {
         return exchange.refuse(Failure::BadRequest, error);
+    }
+    // An instance with a certificate of its own expects its own name, which the SDK sets for each
+    // attempt of a request without one.
+    if upstream.shared.has_own_tls() {
+        request.headers_mut().remove(HOST);
     }
     // For TRACE or OPTIONS with `Max-Forwards: 0`, the proxy itself must respond.
     if target::count_down_max_forwards(&mut request).is_break() {
@@ -318,7 +326,10 @@ impl Exchange<'_> {
         }
 
         let idle_max = self.idle_limit(&response);
-        response.map(|body| ResponseBody::stream(body, idle_max, self.continue_signal.take()))
+        let port_closed = self.client.worker.closed.of(&self.upstream.shared);
+        let quiet = QuietStream::of(&self.method, response.headers(), port_closed);
+        let continue_signal = self.continue_signal.take();
+        response.map(|body| ResponseBody::stream(body, idle_max, quiet, continue_signal))
     }
 
     /// Returns how long the body of a response may stand still; none for no limit.
@@ -357,6 +368,7 @@ impl Exchange<'_> {
         // `Connection` and `Upgrade` were removed as hop-by-hop headers. Put them back, because the
         // client needs them to switch protocols.
         let server_upgrade = hyper::upgrade::on(&mut response);
+        let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");
         set_upgrade(response.headers_mut(), protocol);
         let (head, body) = response.into_parts();
 
@@ -370,7 +382,10 @@ impl Exchange<'_> {
             match tokio::try_join!(client_upgrade, server_upgrade) {
                 Ok((client, server)) => {
                     let links = [&mut Link::upgraded(client), &mut Link::upgraded(server)];
-                    let flow = Flow::new(&state, upstream.counters());
+                    let mut flow = Flow::new(&state, upstream.counters());
+                    if is_websocket {
+                        flow.follow_frames();
+                    }
                     tunnel::relay(links, &worker, &upstream, body.endpoint(), &flow).await;
                 }
                 Err(error) => {

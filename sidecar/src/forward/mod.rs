@@ -3,7 +3,7 @@
 //! `http` forwards a request: `target` and `headers` prepare it, `response_body` streams the
 //! response within the limit of `idle_timeout`, and `report` records how it ends. `local_reply`
 //! builds the sidecar's own error responses. `tcp` connects other clients: `tunnel` copies between
-//! two `link`s, and `flow` observes them. Selection, pooling and retries are the SDK's.
+//! two `link`s, and `flow` observes them, also the frames of a `websocket`. Selection, pooling and retries are the SDK's.
 
 pub(crate) mod flow;
 pub(crate) mod headers;
@@ -16,3 +16,4 @@ pub(crate) mod response_body;
 pub(crate) mod target;
 pub(crate) mod tcp;
 pub(crate) mod tunnel;
+mod websocket;

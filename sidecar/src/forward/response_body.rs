@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::mesh::Admission;
+use callboard::registration::QuietStream;
 use futures_util::FutureExt as _;
 use http::Response;
 use http_body::{Body as _, Frame, SizeHint};
@@ -46,6 +47,8 @@ enum Kind {
     Stream {
         body: UpstreamBody,
         idle_timeout: Option<IdleTimeout>,
+        /// Present for a subscription, which a stop ends when it is quiet.
+        quiet: Option<Box<QuietStream>>,
         /// The request body may still wait to be asked for; it is not needed after the response.
         _continue_signal: Option<ContinueSignal>,
     },
@@ -56,14 +59,22 @@ impl Kind {
     /// `Timeout` after the call's deadline or the idle timeout, and otherwise `Reset`.
     #[inline]
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<FrameOrFailure>> {
-        let (body, idle_timeout) = match self {
+        let (body, idle_timeout, quiet) = match self {
             Kind::Text(text) => return Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Kind::Stream {
-                body, idle_timeout, ..
-            } => (body, idle_timeout),
+                body,
+                idle_timeout,
+                quiet,
+                ..
+            } => (body, idle_timeout, quiet),
         };
 
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+            if let Some(quiet) = quiet
+                && let Poll::Ready(end) = quiet.poll_end(cx)
+            {
+                return Poll::Ready(end.map(Ok));
+            }
             let Some(idle_timeout) = idle_timeout else {
                 return Poll::Pending;
             };
@@ -72,6 +83,9 @@ impl Kind {
         };
         if let Some(idle_timeout) = idle_timeout {
             idle_timeout.restart();
+        }
+        if let Some(quiet) = quiet {
+            quiet.moved();
         }
 
         Poll::Ready(frame).map_err(|error| {
@@ -114,11 +128,13 @@ impl ResponseBody {
     pub(super) fn stream(
         body: UpstreamBody,
         idle_max: Option<Duration>,
+        quiet: Option<QuietStream>,
         continue_signal: Option<ContinueSignal>,
     ) -> ResponseBody {
         ResponseBody::new(Kind::Stream {
             body,
             idle_timeout: idle_max.map(IdleTimeout::new),
+            quiet: quiet.map(Box::new),
             _continue_signal: continue_signal,
         })
     }

@@ -12,6 +12,7 @@ use std::mem::take;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::endpoint::Endpoint;
@@ -20,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::flow::{Flow, Side};
 use super::link::{Link, Transport};
+use super::websocket::{CLOSE_TO_CLIENT, CLOSE_TO_SERVER};
 use crate::ports::socket::Socket;
 use crate::upstreams::tunnels::{CloseReason, Tunnel};
 use crate::upstreams::upstream::WorkerUpstream;
@@ -29,6 +31,8 @@ use crate::worker::Worker;
 const BUFFER: usize = 64 * 1024;
 /// The size of each buffer of other streams.
 const STREAM_BUFFER: usize = 16 * 1024;
+/// How long the peers of an idle tunnel get to close their sides too.
+const CLOSE_WAIT: Duration = Duration::from_millis(500);
 
 thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].into_boxed_slice()));
 
@@ -69,8 +73,12 @@ pub(crate) async fn relay(
         None => {
             tunnel.log(tunnel.close_reason());
             // The end of an idle connection is no error, so its peers get an orderly close.
-            if matches!(tunnel.close_reason(), CloseReason::Idle(_)) {
-                return;
+            let is_idle = matches!(
+                tunnel.close_reason(),
+                CloseReason::Idle(_) | CloseReason::IdleAtStop
+            );
+            if is_idle && !flow.state().tunnel.has_unwritten() {
+                return Box::pin(close_idle(client, server, flow)).await;
             }
         }
     }
@@ -78,6 +86,29 @@ pub(crate) async fn relay(
     // Reset both connections, because a normal close would look like the complete end of the data.
     client.reset_on_close();
     server.reset_on_close();
+}
+
+/// Closes both sides of an idle tunnel as their own peer would.
+async fn close_idle(client: &mut Link, server: &mut Link, flow: &Flow<'_>) {
+    let [to_client, to_server] = if flow.is_websocket() && flow.state().tunnel.is_at_rest() {
+        [CLOSE_TO_CLIENT, CLOSE_TO_SERVER]
+    } else {
+        [&[][..]; 2]
+    };
+
+    // A peer that has gone already, or that does not close its side, needs nothing more.
+    let both = async { tokio::join!(close(client, to_client), close(server, to_server)) };
+    let _ = tokio::time::timeout(CLOSE_WAIT, both).await;
+}
+
+/// Sends the last bytes, and waits for the peer's end. Bytes that were left unread would turn the
+/// close into a reset.
+async fn close(link: &mut Link, last: &[u8]) -> io::Result<()> {
+    let stream = link.stream();
+    stream.write_all(last).await?;
+    stream.shutdown().await?;
+    while stream.read(&mut [0; 64]).await? > 0 {}
+    Ok(())
 }
 
 /// Copies the bytes of a tunnel until both directions have ended. The end of one direction is
@@ -154,7 +185,9 @@ async fn copy_one_way(
     let write_failed = |error| flow.record_error(side.other(), error);
 
     if !buffered.is_empty() {
-        to.write_all(&buffered).await.map_err(write_failed)?;
+        flow.read(side, &buffered);
+        let writing = flow.state().tunnel.writing(to.write_all(&buffered));
+        writing.await.map_err(write_failed)?;
         flow.moved(side, buffered.len());
         drop(buffered);
     }
@@ -170,7 +203,8 @@ async fn copy_one_way(
             Step::NothingToRead => continue,
             Step::Copied(length) => flow.moved(side, length),
             Step::Partial { length, unwritten } => {
-                to.write_all(&unwritten).await.map_err(write_failed)?;
+                let writing = flow.state().tunnel.writing(to.write_all(&unwritten));
+                writing.await.map_err(write_failed)?;
                 flow.moved(side, length);
             }
         }
@@ -208,6 +242,7 @@ fn try_copy(
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::NothingToRead),
         Err(error) => return Err(flow.record_error(side, error)),
     };
+    flow.read(side, &buffer[..length]);
 
     let written = match to.try_write(&buffer[..length]) {
         Ok(written) => written,
@@ -243,8 +278,12 @@ async fn copy_one_way_layered(
             Err(error) => return Err(flow.record_error(side, error)),
         }
 
-        to.write_all(&buffer).await.map_err(write_failed)?;
-        to.flush().await.map_err(write_failed)?;
+        flow.read(side, &buffer);
+        let writing = flow.state().tunnel.writing(async {
+            to.write_all(&buffer).await?;
+            to.flush().await
+        });
+        writing.await.map_err(write_failed)?;
         flow.moved(side, buffer.len());
         buffer.clear();
     }

@@ -140,7 +140,7 @@ async fn sweep(worker: Arc<Worker>, targets: SharedTargets) {
         interval.tick().await;
         let tick = worker.ticks.fetch_add(1, Relaxed) + 1;
         worker.connections.sweep();
-        worker.tunnels.sweep();
+        worker.tunnels.sweep(&worker.closed);
         if tick.is_multiple_of(STALE_SWEEPS) {
             close_stale_connections(&targets);
         }

@@ -106,6 +106,16 @@ pub(super) async fn serve(
         return Ok(());
     }
 
+    if protocol == ClientProtocol::Other
+        && let Some(caller) = &caller
+    {
+        tracing::warn!(
+            caller = caller.service(),
+            hint = "for another protocol, set --protocol tcp, or Protocol in service-defaults",
+            "a caller in the mesh does not speak HTTP"
+        );
+    }
+
     // Track an HTTP/2 connection anew, without the timeout for request heads: it also exchanges
     // frames that begin no request.
     let state = match protocol {

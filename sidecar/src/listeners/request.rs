@@ -36,11 +36,11 @@ pub(super) fn start(
     let busy = RequestGuard::new(&client.state);
     let client = Arc::clone(client);
     let target = Arc::clone(target);
-    let request = Box::new(request);
+    let mut request = Box::new(request);
 
     // The report begins outside of the future, which is never polled if the client has closed
     // already.
-    let routed = target.find(&request);
+    let routed = target.find(&mut request, client.address);
     let report = Report::begin(&client, routed.as_ref().ok().cloned(), || {
         Subject::Request {
             method: request.method().clone(),

@@ -1,6 +1,7 @@
 //! Binds the addresses of the ports, once for each worker.
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
@@ -35,6 +36,20 @@ pub(crate) fn bind(
     })
 }
 
+/// Returns a port for the application that is free on all addresses now. It is not held, because
+/// an application without `SO_REUSEADDR` could not bind it then.
+pub(crate) fn free_port() -> Result<u16, Error> {
+    let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+    let bound = std::net::TcpListener::bind(any).and_then(|listener| listener.local_addr());
+    bound
+        .map(|address| address.port())
+        .map_err(|source| Error::Listen {
+            what: "the application".to_owned(),
+            address: any.to_string(),
+            source,
+        })
+}
+
 /// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so
 /// none may be left out: there may be more of them than workers.
 fn share(
@@ -53,7 +68,7 @@ fn share(
 
 /// Binds `count` sockets to one address. The kernel divides the connections among them.
 fn bind_tcp(
-    mut address: std::net::SocketAddr,
+    mut address: SocketAddr,
     count: usize,
 ) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
     let mut listeners = Vec::with_capacity(count);

@@ -96,7 +96,12 @@ impl Inbound {
     ///
     /// Raw TCP has no requests, so the connection is authorized and counted here. HTTP is
     /// authorized and counted for each request: by `call` in plaintext, and else by `call_from`.
-    pub(crate) async fn admit(&self, socket: Socket, worker: &Worker) -> io::Result<ClientStream> {
+    pub(crate) async fn admit(
+        &self,
+        socket: Socket,
+        is_http: bool,
+        worker: &Worker,
+    ) -> io::Result<ClientStream> {
         let Some((mesh, plaintext)) = &self.mesh else {
             return Ok(ClientStream::Plain(socket));
         };
@@ -105,7 +110,6 @@ impl Inbound {
             return Err(io::ErrorKind::Unsupported.into());
         };
 
-        let is_http = !self.application.shared.is_tcp();
         if plaintext.accepts(&socket, is_http).await? {
             // The counter shows what strict mode would refuse.
             if !is_http {

@@ -3,6 +3,7 @@
 //! `listeners` asks the target for the upstream of each connection and each request.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::Request;
@@ -45,8 +46,13 @@ impl ListenerTarget {
         let upstream = self.only_upstream();
 
         if let ListenerTarget::Inbound(inbound) = self {
-            let stream = inbound.admit(socket, worker).await?;
-            return Ok((stream, upstream.filter(|upstream| upstream.shared.is_tcp())));
+            // Decided once, because a changed declaration must not let a connection that was
+            // admitted as HTTP bypass the intentions.
+            let tcp_upstream = upstream.filter(|upstream| upstream.is_tcp());
+            let stream = inbound
+                .admit(socket, tcp_upstream.is_none(), worker)
+                .await?;
+            return Ok((stream, tcp_upstream));
         }
 
         // The registry may declare the service as TCP. A client that speaks first need not wait for
@@ -63,16 +69,17 @@ impl ListenerTarget {
         Ok((ClientStream::Plain(socket), tcp_upstream))
     }
 
-    /// Returns the upstream of a request.
+    /// Returns the upstream of a request of `client`.
     #[inline]
     pub(crate) fn find(
         &self,
-        request: &Request<RequestBody>,
+        request: &mut Request<RequestBody>,
+        client: IpAddr,
     ) -> Result<Arc<WorkerUpstream>, Box<FindError>> {
         match self {
             ListenerTarget::Upstream(upstream) => Ok(Arc::clone(&upstream.read())),
             ListenerTarget::Inbound(inbound) => Ok(Arc::clone(inbound.application())),
-            ListenerTarget::Outbound(outbound) => outbound.find(request).map_err(Box::new),
+            ListenerTarget::Outbound(outbound) => outbound.find(request, client).map_err(Box::new),
         }
     }
 

@@ -2,4 +2,5 @@
 
 pub(crate) mod inbound;
 pub(crate) mod listener_target;
+mod naming;
 pub(crate) mod outbound;

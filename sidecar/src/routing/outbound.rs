@@ -1,21 +1,23 @@
-//! The shared outbound port: selects the service by Host header, absolute URI or `CONNECT` target.
+//! The shared outbound port: finds the upstream that a request names, in one of the forms of
+//! `naming`.
 //!
-//! An application uses it with `http_proxy=http://127.0.0.1:9100`. Each worker parses a name once
-//! and caches the result. Called by `listeners`.
+//! Each worker parses a name once and caches the result. Called by `listeners`.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use callboard::name::{HostError, parse_host};
-use http::header::HOST;
+use callboard::name::{Host, HostError};
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 
+use super::naming;
 use crate::clients::connection::ConnectionKind;
 use crate::clients::request_body::RequestBody;
+use crate::config::OutboundConfig;
 use crate::forward::flow::Flow;
 use crate::forward::link::Link;
 use crate::forward::local_reply::ReplyFormat;
@@ -25,6 +27,7 @@ use crate::forward::target::InvalidTarget;
 use crate::forward::{http as forward_http, target, tcp, tunnel};
 use crate::outcome::Failure;
 use crate::upstreams::directory::{Directory, OpenError};
+use crate::upstreams::named::Named;
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::worker::Client;
 
@@ -35,6 +38,8 @@ const NAMES_MAX: usize = 4_096;
 pub(crate) struct Outbound {
     directory: Arc<Directory>,
     domain: String,
+    pass_outside: bool,
+    port: Option<u16>,
     worker: usize,
     names: Mutex<HashMap<Box<[u8]>, Arc<WorkerUpstream>>>,
 }
@@ -48,6 +53,12 @@ pub(crate) enum FindError {
     Open(#[from] OpenError),
     #[error("{0}")]
     Malformed(InvalidTarget),
+    #[error("the request names no service; begin its path with one, as in /users/7")]
+    NoName,
+    #[error("{0}; --outbound-pass-outside passes such requests on")]
+    NotPassed(HostError),
+    #[error("hosts outside the catalog are passed on only for clients on loopback")]
+    RemoteClient,
 }
 
 impl FindError {
@@ -67,55 +78,107 @@ impl FindError {
             FindError::Route(HostError::Missing { .. }) | FindError::Malformed(_) => {
                 Failure::BadRequest
             }
-            FindError::Route(_) => Failure::NoRoute,
+            FindError::Route(_) | FindError::NoName | FindError::NotPassed(_) => Failure::NoRoute,
+            FindError::RemoteClient => Failure::Denied,
             FindError::Open(_) => Failure::TooManyServices,
         }
     }
 }
 
 impl Outbound {
-    /// Creates the part of worker number `worker`.
-    pub(crate) fn new(directory: Arc<Directory>, domain: String, worker: usize) -> Outbound {
+    /// Creates the part of worker number `worker`. `port` is the number that was bound.
+    pub(crate) fn new(
+        directory: Arc<Directory>,
+        config: &OutboundConfig,
+        port: Option<u16>,
+        worker: usize,
+    ) -> Outbound {
         Outbound {
             directory,
-            domain,
+            domain: config.domain.clone(),
+            pass_outside: config.pass_outside,
+            port,
             worker,
             names: Mutex::new(HashMap::new()),
         }
     }
 
-    /// Finds the upstream that a request names.
+    /// Finds the upstream that a request of `client` names. A name in its path is removed.
     pub(crate) fn find(
         &self,
-        request: &Request<RequestBody>,
+        request: &mut Request<RequestBody>,
+        client: IpAddr,
     ) -> Result<Arc<WorkerUpstream>, FindError> {
-        let authority = match request.uri().authority() {
-            Some(authority) => authority.as_str().as_bytes(),
-            None => request
-                .headers()
-                .get(HOST)
-                .map_or(&b""[..], |host| host.as_bytes()),
-        };
-
-        if let Some(upstream) = self.names.lock().get(authority)
-            && !upstream.shared.is_retired()
+        let authority = naming::authority(request);
+        // A malformed host with a slash must not find the name of a path.
+        if !authority.starts_with(b"/")
+            && let Some(upstream) = self.cached(authority)
         {
-            return Ok(Arc::clone(upstream));
+            return Ok(upstream);
         }
-
         // A missing host is left to `parse_host`, which has an error for it.
         if !authority.is_empty() {
             target::check(request).map_err(FindError::Malformed)?;
         }
-        let host = parse_host(&String::from_utf8_lossy(authority), &self.domain)?;
-        let upstream = self.directory.get_or_open(&host, self.worker)?;
+
+        if naming::names_by_path(request, self.port) {
+            let name = naming::take_first_segment(request).ok_or(FindError::NoName)?;
+            // The slash keeps these keys apart from hosts, for which other rules apply.
+            let key = format!("/{name}");
+            return match self.cached(key.as_bytes()) {
+                Some(upstream) => Ok(upstream),
+                None => self.open(key.as_bytes(), naming::local_name(&name, &self.domain)?),
+            };
+        }
+
+        match naming::service(&String::from_utf8_lossy(authority), &self.domain) {
+            Ok(host) => self.open(authority, host),
+            Err(foreign @ HostError::Foreign { .. }) => self.outside(request, client, foreign),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn cached(&self, name: &[u8]) -> Option<Arc<WorkerUpstream>> {
+        let names = self.names.lock();
+        let upstream = names.get(name)?;
+        (!upstream.shared.is_retired()).then(|| Arc::clone(upstream))
+    }
+
+    /// Opens a service, and caches it under `name`.
+    fn open(&self, name: &[u8], host: Host) -> Result<Arc<WorkerUpstream>, FindError> {
+        let upstream = self
+            .directory
+            .get_or_open(&Named::Service(host), self.worker)?;
 
         let mut names = self.names.lock();
         if names.len() >= NAMES_MAX {
             names.clear();
         }
-        names.insert(authority.into(), Arc::clone(&upstream));
+        names.insert(name.into(), Arc::clone(&upstream));
         Ok(upstream)
+    }
+
+    /// Finds the upstream for a host outside the catalog. It is not cached by name, because the
+    /// client and the form of each request decide whether it may be used.
+    fn outside(
+        &self,
+        request: &Request<RequestBody>,
+        client: IpAddr,
+        foreign: HostError,
+    ) -> Result<Arc<WorkerUpstream>, FindError> {
+        let Some(host) = naming::outside_host(request) else {
+            return Err(foreign.into());
+        };
+        if !self.pass_outside {
+            return Err(FindError::NotPassed(foreign));
+        }
+        // Otherwise every host of the network could use this one as an open proxy.
+        if !client.to_canonical().is_loopback() {
+            return Err(FindError::RemoteClient);
+        }
+        Ok(self
+            .directory
+            .get_or_open(&Named::Outside(host), self.worker)?)
     }
 
     /// Removes closed upstreams from the cache, and closes connections to removed instances.

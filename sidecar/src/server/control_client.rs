@@ -24,9 +24,9 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(path) = &control.token_file {
         builder = builder.token_file(path);
     }
-    if let Some(service) = &config.service {
-        // The name of this caller in the traffic summaries that are sent to the control nodes.
-        builder = builder.caller(&service.name);
+    if let Some(name) = config.name() {
+        // The name in the caller's certificate, and in its summaries for the control nodes.
+        builder = builder.caller(name);
     }
 
     // Consul's environment variables supply the TLS options, and the token if the sidecar's

@@ -2,7 +2,7 @@
 //!
 //! Each gets a target for every worker. Called by `start`.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use callboard::load::{LoadReporter, Responder};
@@ -10,7 +10,8 @@ use callboard::mesh::{Mesh, Plaintext};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Config, InboundConfig};
+use super::addresses::Addresses;
+use crate::config::{Config, InboundConfig, ListenAddress};
 use crate::error::Error;
 use crate::listeners::accept::OpenListener;
 use crate::ports::socket::BoundSocket;
@@ -22,7 +23,9 @@ use crate::upstreams::directory::Directory;
 
 /// The inbound port while it is served.
 pub(super) struct OpenInbound {
-    port: u16,
+    address: SocketAddr,
+    /// Where the application listens.
+    application: ListenAddress,
     responder: Responder,
     /// Cancelling it closes the port.
     pub(super) close_signal: CancellationToken,
@@ -32,7 +35,8 @@ impl OpenInbound {
     /// Returns the ports to register.
     pub(super) fn ports(&self) -> InboundPorts {
         InboundPorts {
-            requests: self.port,
+            requests: self.address,
+            application: self.application.clone(),
             probes: self.responder.port(),
         }
     }
@@ -41,6 +45,7 @@ impl OpenInbound {
 /// Serves the shared outbound port, if the settings have one.
 pub(super) fn open_outbound(
     config: &Config,
+    addresses: &Addresses,
     directory: &Arc<Directory>,
     bound: Vec<BoundSocket>,
     workers: &[UnboundedSender<OpenListener>],
@@ -49,8 +54,10 @@ pub(super) fn open_outbound(
         return;
     };
 
+    let address = addresses.outbound.as_ref().and_then(ListenAddress::tcp);
+    let port = address.map(|address| address.port());
     let targets = (0..config.threads).map(|worker| {
-        let part = Outbound::new(Arc::clone(directory), outbound.domain.clone(), worker);
+        let part = Outbound::new(Arc::clone(directory), outbound, port, worker);
         ListenerTarget::Outbound(Arc::new(part))
     });
     let expects_proxy_header = false;
@@ -60,16 +67,16 @@ pub(super) fn open_outbound(
 /// Starts to serve the inbound port, through which callers reach the local application, and a UDP
 /// port on which they can probe its load. Returns `None` if no inbound port is configured.
 ///
-/// `bound` has the port's listening sockets, which are bound to `address`; they are sent to the
-/// `workers`. `mesh` is the sidecar's identity for mutual TLS, if it has one.
+/// `bound` has the port's listening sockets, which are sent to the `workers`. `mesh` is the sidecar's identity for mutual TLS, if it has one.
 pub(super) async fn open_inbound(
     config: &Config,
-    address: Option<SocketAddr>,
+    addresses: &Addresses,
     directory: &Directory,
     mesh: Option<Mesh>,
     bound: Vec<BoundSocket>,
     workers: &[UnboundedSender<OpenListener>],
 ) -> Result<Option<OpenInbound>, Error> {
+    let address = addresses.inbound.as_ref().and_then(ListenAddress::tcp);
     let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address)
     else {
         return Ok(None);
@@ -81,8 +88,6 @@ pub(super) async fn open_inbound(
     // The identity was obtained through this client, so there is a client whenever there is a mesh.
     let client = directory.local_client().map_err(Error::Client)?;
     let mutual_tls = if let (Some(mesh), Some(client)) = (mesh, client) {
-        // Wait for the intentions, because mutual TLS callers are refused while they are unknown.
-        mesh.intentions().await.map_err(Error::Mesh)?;
         // The exceptions for callers without a certificate: permissive mode and exposed paths.
         let plaintext = Plaintext::new(client.declarations(), &service.name, &inbound.expose).await;
         Some((mesh, plaintext))
@@ -94,8 +99,11 @@ pub(super) async fn open_inbound(
     // The load and the rate limits are those of the application, so all workers share them.
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
+    let port = addresses.application_port.unwrap_or(service.port);
+    let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let application = inbound.application.clone().unwrap_or(on_loopback.into());
     let per_worker = directory
-        .open_application(service, inbound)
+        .open_application(service, inbound, &application)
         .map_err(Error::Client)?;
     let targets = per_worker.into_iter().map(|application| {
         ListenerTarget::Inbound(Inbound::new(
@@ -119,7 +127,8 @@ pub(super) async fn open_inbound(
         })?;
 
     Ok(Some(OpenInbound {
-        port: address.port(),
+        address,
+        application,
         responder,
         close_signal,
     }))

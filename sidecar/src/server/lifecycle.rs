@@ -4,6 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 
@@ -19,6 +20,8 @@ pub struct Lifecycle {
     /// Ends the application. Awaited in a shutdown after the inbound requests, while the upstreams
     /// can still be called.
     pub before_close: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// The sidecar cancels it when the registry first lists the application as fit for calls.
+    pub in_service: CancellationToken,
 }
 
 impl Lifecycle {
@@ -31,6 +34,7 @@ impl Lifecycle {
             reloads,
             replacements,
             before_close: None,
+            in_service: CancellationToken::new(),
         }
     }
 }

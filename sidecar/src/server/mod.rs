@@ -2,10 +2,13 @@
 //!
 //! `start` builds the parts, `running` follows the events of the `lifecycle`, and `stop` ends the
 //! workers. `fixed_ports` and `upstream_ports` connect the bound sockets with their targets.
+//! `mesh_identity` holds up the start until there is a certificate.
 
+pub(crate) mod addresses;
 mod control_client;
 mod fixed_ports;
 pub(crate) mod lifecycle;
+mod mesh_identity;
 mod running;
 pub(crate) mod start;
 mod stop;

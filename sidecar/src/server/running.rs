@@ -76,7 +76,9 @@ impl Running {
                     Some(Err(error)) => Err(error),
                     Some(Ok(())) | None => Err(Error::WorkerLost),
                 },
-                error = self.registration.monitor_until_refused() => return Err(error),
+                error = self.registration.monitor_until_refused(&lifecycle.in_service) => {
+                    return Err(error);
+                }
 
                 Some(new) = lifecycle.reloads.recv() => {
                     // A reload also reopens the access log, for log rotation.

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,21 +12,22 @@ use std::time::Duration;
 
 use callboard::mesh::Mesh;
 use parking_lot::RwLock;
-use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::addresses::Addresses;
 use super::control_client::client_builder;
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
 use super::lifecycle::Lifecycle;
+use super::mesh_identity;
 use super::running::Running;
 use super::upstream_ports::Ports;
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
-use crate::config::{CallConfig, Config, ListenAddress, Policy, Protocol};
+use crate::config::{CallConfig, Config, Policy, Protocol};
 use crate::error::Error;
 use crate::listeners::threads::WorkerPool;
-use crate::ports::bind::bind;
+use crate::ports::bind::{bind, free_port};
 use crate::ports::handover::Predecessor;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
@@ -40,21 +40,6 @@ use crate::worker::{ShutdownPhase, Worker};
 
 /// Time between two searches for unused services of the shared port.
 const CLOSE_UNUSED_INTERVAL: Duration = Duration::from_secs(15);
-
-/// The addresses of a sidecar, with every port filled in.
-#[derive(Debug, Clone, Serialize)]
-pub struct Addresses {
-    /// The admin port.
-    pub admin: SocketAddr,
-    /// The shared outbound port.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub outbound: Option<ListenAddress>,
-    /// The port in front of the local application.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub inbound: Option<ListenAddress>,
-    /// The addresses of the upstreams, by name.
-    pub upstreams: BTreeMap<String, ListenAddress>,
-}
 
 /// A sidecar that has bound its ports. It starts with [`Server::run`].
 pub struct Server {
@@ -141,10 +126,14 @@ impl Server {
         let predecessor = inherited.predecessor.take();
         inherited.close_rest();
 
+        // This comes last, so that none of the sidecar's own ports gets the same number.
+        let application_port = config.chooses_port().then(free_port).transpose()?;
+
         let addresses = Addresses {
             admin: admin_address.tcp().unwrap_or(config.admin),
             outbound: outbound_address,
             inbound: inbound_address,
+            application_port,
             upstreams: upstream_addresses,
         };
         Ok(Server {
@@ -163,6 +152,13 @@ impl Server {
     #[must_use]
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
+    }
+
+    /// The environment variables that tell the application the ports that were chosen: `PORT`, and
+    /// those of each upstream without an address.
+    #[must_use]
+    pub fn environment(&self) -> BTreeMap<String, String> {
+        self.addresses.environment(&self.config)
     }
 
     /// Serves until `shutdown` resolves, then drains. The calling runtime carries watches,
@@ -197,7 +193,9 @@ impl Server {
     }
 
     async fn serve(self, mut lifecycle: Lifecycle) -> Result<(), Error> {
+        let drain = self.config.timeouts.drain;
         let Some(mut running) = self.start(&mut lifecycle).await? else {
+            end_application(&mut lifecycle, drain).await;
             return Ok(());
         };
 
@@ -210,14 +208,27 @@ impl Server {
     /// Starts the workers, the ports, the registration and the admin port, in this order.
     ///
     /// In a hot restart, `self.predecessor` is the old process, which this one takes over from.
-    /// Returns `None` if the shutdown signal arrives during that takeover.
+    /// Returns `None` if the shutdown signal arrives during that takeover, or while the sidecar waits
+    /// for its certificate.
     async fn start(self, lifecycle: &mut Lifecycle) -> Result<Option<Running>, Error> {
         let config = self.config;
         let addresses = self.addresses;
         // The directory holds the upstreams, and the clients of the control nodes.
         let directory = Arc::new(new_directory(&config, self.source));
-        let mesh = join_mesh(&config, &directory).await?;
-        let log = Arc::new(AccessLog::start(&config.access_log, service_name(&config))?);
+        let span_source = config.name().unwrap_or("callboard-sidecar");
+        let log = Arc::new(AccessLog::start(&config.access_log, span_source)?);
+        // Keep duplicates of these sockets, to pass them on in a later hot restart.
+        let fixed_sockets = clone_sockets(&[
+            (ADMIN, &self.admin),
+            (OUTBOUND, &self.outbound),
+            (INBOUND, &self.inbound),
+        ])?;
+
+        let admin_port = admin_listener(self.admin)?;
+        let mesh = tokio::select! {
+            mesh = join_mesh(&config, &directory, &admin_port, self.predecessor.is_some()) => mesh?,
+            () = &mut lifecycle.shutdown => return Ok(None),
+        };
 
         // In a hot restart, the workers accept nothing until `take_over` has discovered the
         // upstreams and sets `Serving`. The old process serves meanwhile.
@@ -225,18 +236,18 @@ impl Server {
             Some(_) => ShutdownPhase::Starting,
             None => ShutdownPhase::Serving,
         });
-        // Keep duplicates of these sockets, to pass them on in a later hot restart.
-        let fixed_sockets = clone_sockets(&[
-            (ADMIN, &self.admin),
-            (OUTBOUND, &self.outbound),
-            (INBOUND, &self.inbound),
-        ])?;
         let pool = WorkerPool::start(&config, &log, &phase)?;
 
-        open_outbound(&config, &directory, self.outbound, &pool.listeners);
+        open_outbound(
+            &config,
+            &addresses,
+            &directory,
+            self.outbound,
+            &pool.listeners,
+        );
         let inbound = open_inbound(
             &config,
-            addresses.inbound.as_ref().and_then(ListenAddress::tcp),
+            &addresses,
             &directory,
             mesh.clone(),
             self.inbound,
@@ -276,7 +287,7 @@ impl Server {
             settings: Arc::clone(&settings_json),
             mesh,
         });
-        let admin_task = tokio::spawn(admin.serve(admin_listener(self.admin)?));
+        let admin_task = tokio::spawn(admin.serve(admin_port));
 
         let ejection_log_task = tokio::spawn(ejection_log::run(Arc::clone(&directory)));
         let close_unused_task = tokio::spawn(close_unused(
@@ -284,7 +295,7 @@ impl Server {
             pool.workers.first().cloned(),
             config.timeouts.idle,
         ));
-        log_started(&addresses, config.threads);
+        log_started(&addresses, &config);
 
         Ok(Some(Running {
             successor: None,
@@ -315,6 +326,7 @@ fn new_directory(config: &Config, source: Source) -> Directory {
         policy: Policy::default(),
         // Services opened on demand do not affect readiness.
         start_empty: true,
+        tls: None,
         calls: CallConfig::default(),
     };
     let mut on_demand_max = 0;
@@ -334,22 +346,35 @@ fn new_directory(config: &Config, source: Source) -> Directory {
 }
 
 /// Obtains the identity for mutual TLS; none if no port needs one.
-async fn join_mesh(config: &Config, directory: &Directory) -> Result<Option<Mesh>, Error> {
-    match &config.service {
-        Some(service) if config.uses_mesh() => {
-            let mesh = directory.join_mesh(&service.name).await;
-            mesh.map(Some).map_err(Error::Mesh)
-        }
-        _ => Ok(None),
-    }
+async fn join_mesh(
+    config: &Config,
+    directory: &Directory,
+    admin: &Listener,
+    is_hot_restart: bool,
+) -> Result<Option<Mesh>, Error> {
+    let Some(service) = config.name().filter(|_| config.uses_mesh()) else {
+        return Ok(None);
+    };
+
+    // In a hot restart the old process still serves, also at the admin port. It continues if this
+    // one gives up.
+    let mesh = if is_hot_restart {
+        let obtained = mesh_identity::obtain(config, service, directory).await;
+        obtained.map_err(Error::Mesh)?
+    } else {
+        mesh_identity::wait_for(config, service, directory, admin).await?
+    };
+    directory.use_mesh(mesh.clone());
+    Ok(Some(mesh))
 }
 
-/// The name under which spans are sent.
-fn service_name(config: &Config) -> &str {
-    config
-        .service
-        .as_ref()
-        .map_or("callboard-sidecar", |service| &service.name)
+/// Ends the application of a sidecar that is stopped before it has served.
+async fn end_application(lifecycle: &mut Lifecycle, limit: Duration) {
+    if let Some(ending) = lifecycle.before_close.take()
+        && tokio::time::timeout(limit, ending).await.is_err()
+    {
+        tracing::warn!(after = ?limit, "drain time exceeded by the application; killing it");
+    }
 }
 
 /// Returns further handles to the sockets of named ports, for a process that replaces this one.
@@ -408,7 +433,7 @@ async fn close_unused(directory: Arc<Directory>, worker: Option<Arc<Worker>>, id
     }
 }
 
-fn log_started(addresses: &Addresses, threads: usize) {
+fn log_started(addresses: &Addresses, config: &Config) {
     let upstreams: Vec<_> = addresses
         .upstreams
         .iter()
@@ -417,8 +442,16 @@ fn log_started(addresses: &Addresses, threads: usize) {
     tracing::info!(
         admin = %addresses.admin,
         outbound = addresses.outbound.as_ref().map(tracing::field::display),
+        inbound = addresses.inbound.as_ref().map(tracing::field::display),
+        application_port = addresses.application_port,
         upstreams = upstreams.join(" "),
-        threads,
+        threads = config.threads,
         "sidecar started"
     );
+    if let Some(caller) = &config.caller {
+        tracing::info!(
+            service = caller.name,
+            "the application has no port, so it only calls and is not registered"
+        );
+    }
 }

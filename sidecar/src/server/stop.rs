@@ -4,8 +4,8 @@
 //! The order of a shutdown: `/ready` reports it, the local application becomes critical in the
 //! registry, and responses ask their clients to close the connection; after the settle time the
 //! inbound port closes and its requests finish; the application ends, if the sidecar has started
-//! it; the other ports close and their requests finish; the application is deregistered. Used by
-//! `running`.
+//! it; the other ports close and their requests finish; the application is deregistered. At a
+//! closed port, idle tunnels and quiet streams are ended instead of waited for. Used by `running`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -110,6 +110,7 @@ impl Stop<'_> {
         port.cancel();
         for worker in self.workers {
             worker.connections.finish_http2();
+            worker.closed.inbound.cancel();
         }
 
         self.inbound_idle().await;
@@ -185,6 +186,11 @@ impl Stop<'_> {
 
     /// Waits for the requests in flight, and aborts those that take too long.
     async fn wait_for_workers(&mut self, deadline: Instant) {
+        for worker in self.workers {
+            worker.closed.inbound.cancel();
+            worker.closed.outbound.cancel();
+        }
+
         let drained = timeout_at(deadline, all_workers_ended(&mut self.running)).await;
         if drained.is_ok() {
             return;

@@ -8,22 +8,23 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard::balance::Balancer;
-use callboard::call::{HttpService, HttpSettings};
+use callboard::call::{Declarations, HttpService, HttpSettings};
 use callboard::catalog::{Catalog, Snapshot};
 use callboard::config::ClientBuilder;
 use callboard::endpoint::{Clock, Ejection, Endpoint};
 use callboard::http::Tls;
 use callboard::mesh::Mesh;
-use callboard::name::{Host, Selector};
+use callboard::name::Selector;
 use callboard::watch::Watch;
 use callboard::{Client, Error as SdkError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+use super::named::{Named, OutsideHost};
 use super::upstream::{Settings, Upstream, WorkerUpstream};
 use crate::config::{
-    CallConfig, InboundConfig, ListenAddress, Policy, Selection, ServiceConfig, Timeouts,
-    UpstreamConfig,
+    CallConfig, InboundConfig, ListenAddress, Policy, Protocol, Selection, ServiceConfig, Timeouts,
+    UpstreamConfig, UpstreamTls,
 };
 use crate::telemetry::record::INBOUND_PREFIX;
 
@@ -91,7 +92,7 @@ struct Open {
     /// The upstreams of the settings.
     configured: Vec<PerWorker>,
     /// The upstreams that were opened because a request on the shared port named them.
-    by_host: HashMap<Host, PerWorker>,
+    on_demand: HashMap<Named, PerWorker>,
     timeouts: Timeouts,
 }
 
@@ -110,7 +111,7 @@ impl Directory {
             clients: Mutex::default(),
             open: Mutex::new(Open {
                 configured: Vec::new(),
-                by_host: HashMap::new(),
+                on_demand: HashMap::new(),
                 timeouts,
             }),
             mesh: OnceLock::new(),
@@ -122,11 +123,9 @@ impl Directory {
         }
     }
 
-    /// Obtains the identity of a service, for mutual TLS.
-    pub(crate) async fn join_mesh(&self, service: &str) -> Result<Mesh, SdkError> {
-        let client = self.local_client()?.ok_or(SdkError::Closed)?;
-        let mesh = client.mesh(service).await?;
-        Ok(self.mesh.get_or_init(|| mesh).clone())
+    /// Gives the upstreams that are opened from now on an identity for mutual TLS.
+    pub(crate) fn use_mesh(&self, mesh: Mesh) {
+        self.mesh.get_or_init(|| mesh);
     }
 
     /// Returns the client of the default datacenter: the one in the settings, or else the control
@@ -175,6 +174,7 @@ impl Directory {
             protocol: config.protocol,
             policy: config.policy.clone(),
             start_empty: config.start_empty,
+            tls: config.tls.as_ref().map(UpstreamTls::load).transpose()?,
             calls: config.calls.clone(),
         };
         self.open_upstream(
@@ -194,7 +194,7 @@ impl Directory {
 
         // A configured upstream takes the place of one that was opened under the same name.
         let timeouts_changed = timeouts != open.timeouts;
-        open.by_host.retain(|_, per_worker| {
+        open.on_demand.retain(|_, per_worker| {
             let shared = &per_worker[0].shared;
             let is_outdated = timeouts_changed || find(&configured, &shared.label).is_some();
             if is_outdated {
@@ -220,6 +220,7 @@ impl Directory {
         &self,
         service: &ServiceConfig,
         inbound: &InboundConfig,
+        application: &ListenAddress,
     ) -> Result<PerWorker, SdkError> {
         let calls = CallConfig {
             // Do not retry here. The remote caller does, and retries on both sides would multiply.
@@ -227,14 +228,42 @@ impl Directory {
             send_proxy_protocol: inbound.send_proxy_protocol,
             ..CallConfig::default()
         };
+        // Only HTTP has paths to expose, whatever `service-defaults` say.
+        let protocol = match inbound.protocol {
+            Protocol::Auto if !inbound.expose.is_empty() => Protocol::Http,
+            protocol => protocol,
+        };
         let settings = Settings {
-            protocol: inbound.protocol,
+            protocol,
             policy: Policy::RoundRobin,
             start_empty: true,
+            tls: None,
             calls,
         };
 
-        // There is no other instance to call, so an ejection of the application must end at once.
+        // The registry may still declare the protocol, in `service-defaults`.
+        let declarations = self.local_client()?.as_ref().map(Client::declarations);
+        let label = format!("{INBOUND_PREFIX}{}", service.name);
+        let endpoint = application_endpoint(service, application);
+        let timeouts = self.open.lock().timeouts;
+        let upstream = self.single(label, endpoint, declarations, settings, timeouts)?;
+
+        let upstream = Arc::new(upstream.into_application());
+        // Kept for the admin port, and for the drain, which waits for its requests.
+        *self.application.lock() = Some(Arc::clone(&upstream));
+        Ok(upstream.per_worker())
+    }
+
+    /// Builds an upstream with one endpoint that does not come from the registry.
+    fn single(
+        &self,
+        label: String,
+        endpoint: Endpoint,
+        declarations: Option<Declarations>,
+        settings: Settings,
+        timeouts: Timeouts,
+    ) -> Result<Upstream, SdkError> {
+        // There is no other instance to call, so an ejection must end at once.
         let pause = Duration::from_millis(1);
         let ejection = Ejection {
             pause_base: pause,
@@ -243,19 +272,13 @@ impl Directory {
             ..Ejection::default()
         };
 
-        // The only endpoint comes from the settings, not from the registry. The balancer gets its
-        // own snapshot of it, to which the ejection settings above apply.
-        let label = format!("{INBOUND_PREFIX}{}", service.name);
-        let endpoint = application_endpoint(service, inbound);
+        // The balancer gets its own snapshot, to which those ejection settings apply.
         let _runtime_guard = self.runtime.enter();
-        let watch = Catalog::fixed([(&*service.name, [endpoint.clone()])]).watch(&service.name);
+        let watch = Catalog::fixed([(&*label, [endpoint.clone()])]).watch(&label);
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
 
-        // The registry may still declare the protocol, in `service-defaults`.
-        let declarations = self.local_client()?.as_ref().map(Client::declarations);
-        let timeouts = self.open.lock().timeouts;
-        let upstream = Upstream::new(
+        Upstream::new(
             label,
             watch,
             declarations,
@@ -263,11 +286,7 @@ impl Directory {
             timeouts,
             self.workers,
             &|settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget)),
-        )?;
-        let upstream = Arc::new(upstream.into_application());
-        // Kept for the admin port, and for the drain, which waits for its requests.
-        *self.application.lock() = Some(Arc::clone(&upstream));
-        Ok(upstream.per_worker())
+        )
     }
 
     /// Returns the number of requests and connections that the inbound port has open at the
@@ -279,51 +298,79 @@ impl Directory {
             .map_or(0, |application| application.in_flight())
     }
 
-    /// Finds the upstream for a host that a request on the shared outbound port names. If no
-    /// configured or earlier opened upstream matches, this starts to watch the service. Returns the
-    /// handle for the worker with the index `worker`.
+    /// Finds the upstream for what a request on the shared outbound port names. If no configured or
+    /// earlier opened upstream matches, this opens one. Returns the handle for the worker with the
+    /// index `worker`.
     pub(crate) fn get_or_open(
         &self,
-        host: &Host,
+        named: &Named,
         worker: usize,
     ) -> Result<Arc<WorkerUpstream>, OpenError> {
         // The lock is held to the end, so that two workers cannot both open the upstream.
         let mut open = self.open.lock();
-        let label = label(host);
+        let label = named.label();
         let existing = open
-            .by_host
-            .get(host)
+            .on_demand
+            .get(named)
             .or_else(|| find(&open.configured, &label));
         if let Some(per_worker) = existing {
             return Ok(Arc::clone(&per_worker[worker]));
         }
 
-        if open.by_host.len() >= self.on_demand_max {
+        if open.on_demand.len() >= self.on_demand_max {
             return Err(OpenError::TooManyServices {
                 max: self.on_demand_max,
                 service: label,
             });
         }
 
-        let selection = Selection {
-            tag: host.tag.clone(),
-            ..Selection::default()
-        };
-        let per_worker = self
-            .open_upstream(
+        let opened = match named {
+            Named::Service(host) => self.open_upstream(
                 host.service.as_str(),
-                &selection,
+                &Selection {
+                    tag: host.tag.clone(),
+                    ..Selection::default()
+                },
                 host.datacenter.as_deref(),
                 label.clone(),
                 self.on_demand_settings.clone(),
                 open.timeouts,
-            )
-            .map_err(|error| OpenError::Watch {
-                service: label,
-                error,
-            })?;
-        let per_worker = open.by_host.entry(host.clone()).or_insert(per_worker);
+            ),
+            Named::Outside(host) => self.open_outside(host, label.clone(), open.timeouts),
+        };
+        let per_worker = opened.map_err(|error| OpenError::Watch {
+            service: label,
+            error,
+        })?;
+        let per_worker = open.on_demand.entry(named.clone()).or_insert(per_worker);
         Ok(Arc::clone(&per_worker[worker]))
+    }
+
+    /// Builds the upstream for a host outside the catalog.
+    fn open_outside(
+        &self,
+        host: &OutsideHost,
+        label: String,
+        timeouts: Timeouts,
+    ) -> Result<PerWorker, SdkError> {
+        let settings = Settings {
+            protocol: Protocol::Http1,
+            policy: Policy::RoundRobin,
+            start_empty: true,
+            tls: host
+                .is_https
+                .then(|| UpstreamTls::default().load())
+                .transpose()?,
+            // The client has chosen this one host, and repeats its requests as it sees fit.
+            calls: CallConfig {
+                attempts: 1,
+                ..CallConfig::default()
+            },
+        };
+
+        let endpoint = Endpoint::new(&host.name, &host.name, host.port);
+        let upstream = self.single(label, endpoint, None, settings, timeouts)?;
+        Ok(Arc::new(upstream).per_worker())
     }
 
     /// Starts to watch a service, and builds the upstream that balances calls over its instances.
@@ -356,7 +403,11 @@ impl Directory {
         let selector = Selector::parse(&service.to_ascii_lowercase())?;
         let balancing = selector.narrow(settings.balancing(filter));
 
-        let mesh = settings.calls.mesh;
+        // TLS with the instances' own certificates takes the place of the mesh's.
+        let mesh = match settings.tls {
+            Some(_) => Some(false),
+            None => settings.calls.mesh,
+        };
         let tls = match mesh {
             Some(true) => Some(self.mesh_tls(&selector.service)?),
             Some(false) | None => None,
@@ -444,7 +495,7 @@ impl Directory {
     /// All open upstreams, by name.
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
         let open = self.open.lock();
-        let upstreams = open.configured.iter().chain(open.by_host.values());
+        let upstreams = open.configured.iter().chain(open.on_demand.values());
         let mut all: Vec<_> = upstreams
             .map(|per_worker| Arc::clone(&per_worker[0].shared))
             .collect();
@@ -456,7 +507,7 @@ impl Directory {
     /// Closes upstreams that were unused for `idle_ticks`. Those without instances close earlier,
     /// so that misspelt names do not fill the directory.
     pub(crate) fn close_unused(&self, now_ticks: u64, idle_ticks: u64) {
-        self.open.lock().by_host.retain(|_, per_worker| {
+        self.open.lock().on_demand.retain(|_, per_worker| {
             let upstream = &per_worker[0].shared;
             let is_empty = upstream.targets().members().next().is_none();
             let idle_max = if is_empty {
@@ -493,13 +544,12 @@ impl Directory {
 }
 
 /// Returns where the inbound port reaches the local application.
-fn application_endpoint(service: &ServiceConfig, inbound: &InboundConfig) -> Endpoint {
-    let endpoint = match &inbound.application {
-        None => Endpoint::new(&service.name, "127.0.0.1", service.port),
-        Some(ListenAddress::Tcp(address)) => {
+fn application_endpoint(service: &ServiceConfig, application: &ListenAddress) -> Endpoint {
+    let endpoint = match application {
+        ListenAddress::Tcp(address) => {
             Endpoint::new(&service.name, &address.ip().to_string(), address.port())
         }
-        Some(ListenAddress::Unix(path)) => {
+        ListenAddress::Unix(path) => {
             Endpoint::new(&service.name, "127.0.0.1", 0).at_path(&path.to_string_lossy())
         }
     };
@@ -511,16 +561,4 @@ fn find<'a>(upstreams: &'a [PerWorker], label: &str) -> Option<&'a PerWorker> {
     upstreams
         .iter()
         .find(|per_worker| per_worker[0].shared.label.eq_ignore_ascii_case(label))
-}
-
-/// Returns the name of a host's upstream: `[TAG.]SERVICE[@DATACENTER]`.
-fn label(host: &Host) -> String {
-    let mut label = host.service.as_str().to_owned();
-    if let Some(tag) = &host.tag {
-        label = format!("{tag}.{label}");
-    }
-    if let Some(datacenter) = &host.datacenter {
-        label = format!("{label}@{datacenter}");
-    }
-    label
 }

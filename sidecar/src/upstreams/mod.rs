@@ -2,6 +2,7 @@
 
 pub(crate) mod directory;
 pub(crate) mod ejection_log;
+pub(crate) mod named;
 pub(crate) mod targets;
 pub(crate) mod tunnels;
 pub(crate) mod upstream;

@@ -1,5 +1,5 @@
-//! Ends the TCP connections and tunnels of a worker that are idle, or whose instance has left their
-//! upstream.
+//! Ends the TCP connections and tunnels of a worker that are idle, whose instance has left their
+//! upstream, or that would hold up a stop with nothing in flight.
 //!
 //! The worker checks them once a second, so that the copying needs no timer.
 
@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 
 use callboard::call::Removal;
 use callboard::endpoint::Endpoint;
+use callboard::registration::QUIET_AFTER;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
-use super::upstream::WorkerUpstream;
+use super::upstream::{Upstream, WorkerUpstream};
 use crate::clients::connection::{ConnectionState, ShutdownSignal};
 use crate::config::Timeouts;
 
@@ -27,6 +29,26 @@ pub(crate) enum CloseReason {
     Unreachable,
     #[error("the sidecar is stopping")]
     Stopping,
+    #[error("it is idle, and the sidecar is stopping")]
+    IdleAtStop,
+}
+
+/// The ports that a stop has closed. Each token is cancelled then.
+#[derive(Default)]
+pub(crate) struct ClosedPorts {
+    pub(crate) inbound: CancellationToken,
+    pub(crate) outbound: CancellationToken,
+}
+
+impl ClosedPorts {
+    /// Returns the token of the port that leads to an upstream.
+    pub(crate) fn of(&self, upstream: &Upstream) -> &CancellationToken {
+        if upstream.is_application() {
+            &self.inbound
+        } else {
+            &self.outbound
+        }
+    }
 }
 
 /// An open tunnel.
@@ -58,8 +80,14 @@ impl Tunnel {
         let instance = &*self.instance_id;
         let address = &*self.instance_address;
         let service = &self.upstream.shared.label;
+        // Every deployment ends the pooled connections of all callers.
+        let is_routine = matches!(reason, CloseReason::IdleAtStop);
         let reason = reason.to_string();
-        tracing::warn!(service, instance, address, reason, "closed a connection");
+        if is_routine {
+            tracing::debug!(service, instance, address, reason, "closed a connection");
+        } else {
+            tracing::warn!(service, instance, address, reason, "closed a connection");
+        }
     }
 
     /// Returns how long the tunnel may be idle; none for no limit.
@@ -111,10 +139,10 @@ impl Tunnels {
         tunnel
     }
 
-    /// Closes the tunnels that have been idle for too long, or whose instance has been out of their
-    /// upstream for `removed_grace`. Stops tracking those, and the tunnels that have ended by
+    /// Closes the tunnels that have been idle for too long, whose instance has been out of their
+    /// upstream for `removed_grace`, or that are quiet at a port that is `closed`. Stops tracking those, and the tunnels that have ended by
     /// themselves. The worker calls this once a second, so that tunnels need no timers.
-    pub(crate) fn sweep(&self) {
+    pub(crate) fn sweep(&self, closed: &ClosedPorts) {
         let now = Instant::now();
         // Many tunnels share an upstream, so cache its timeouts and its instances for this sweep.
         let mut upstreams = HashMap::new();
@@ -145,6 +173,11 @@ impl Tunnels {
                 && now - tracked.idle_since >= idle_max
             {
                 CloseReason::Idle(idle_max)
+            } else if now - tracked.idle_since >= QUIET_AFTER
+                && tunnel.state.tunnel.is_at_rest()
+                && closed.of(&tunnel.upstream.shared).is_cancelled()
+            {
+                CloseReason::IdleAtStop
             } else {
                 return true;
             };

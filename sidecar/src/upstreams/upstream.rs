@@ -17,7 +17,7 @@ use callboard::call::{
 };
 use callboard::catalog::Member;
 use callboard::connect::Connector;
-use callboard::http::{PoolSettings, Protocol as PoolProtocol};
+use callboard::http::{Dialer, PoolSettings, Protocol as PoolProtocol, Tls};
 use callboard::watch::Watch;
 use callboard_proto::api::traffic::Durations;
 use http::Request;
@@ -40,6 +40,8 @@ pub(crate) struct Settings {
     pub(crate) policy: Policy,
     /// Whether `/ready` reports success while there is no instance.
     pub(crate) start_empty: bool,
+    /// TLS to instances that have certificates of their own.
+    pub(crate) tls: Option<Tls>,
     /// How calls are balanced, repeated and limited.
     pub(crate) calls: CallConfig,
 }
@@ -83,6 +85,7 @@ impl Settings {
         HttpSettings {
             pool: PoolSettings {
                 protocol,
+                dialer: self.tls.clone().map_or(Dialer::Tcp, Dialer::Tls),
                 connect_timeout: timeouts.connect,
                 idle_timeout,
                 ..PoolSettings::default()
@@ -218,9 +221,9 @@ impl Upstream {
         self.is_application
     }
 
-    /// Returns whether the upstream is raw TCP.
-    pub(crate) fn is_tcp(&self) -> bool {
-        self.settings.protocol == Protocol::Tcp
+    /// Returns whether its instances are called over TLS with certificates of their own.
+    pub(crate) fn has_own_tls(&self) -> bool {
+        self.settings.tls.is_some()
     }
 
     /// Returns whether a client that does not speak HTTP is connected to an instance as it is.
@@ -503,8 +506,11 @@ impl WorkerUpstream {
     /// Returns whether connections are forwarded as they are, by the settings or by the service's
     /// declaration.
     pub(crate) fn is_tcp(&self) -> bool {
-        self.shared.is_tcp()
-            || (self.shared.settings.protocol == Protocol::Auto && self.declared() == Protocol::Tcp)
+        match self.shared.settings.protocol {
+            Protocol::Tcp => true,
+            Protocol::Auto => self.declared() == Protocol::Tcp,
+            Protocol::Http | Protocol::Http1 | Protocol::Http2 => false,
+        }
     }
 
     /// The protocol that the service declares; recomputed when the declarations, the targets or

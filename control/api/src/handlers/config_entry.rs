@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_node::catalog::chain_change::ChainChange;
 use callboard_node::catalog::client_rules::check_entry;
+use callboard_node::catalog::declared_protocol::implied_defaults;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::config::ConfigShown;
@@ -88,7 +89,40 @@ pub(super) async fn write(
         .heavy(|| validate(call, &entry))
         .await
         .map_err(Failure::Refused)?;
-    let body = String::from_utf8_lossy(&encode(&entry, false))
+
+    for defaults in missing_defaults(call, &entry, cas)? {
+        // Index 0 means "if absent", so an entry that was written meanwhile stays.
+        set(call, &defaults, Some(Index(0))).await?;
+    }
+    set(call, &entry, cas).await
+}
+
+/// Returns the `service-defaults` to write before a rule that needs HTTP: those that instances imply,
+/// if the caller may write all of them.
+fn missing_defaults(
+    call: &Call<'_>,
+    entry: &ConfigEntry,
+    cas: Option<Index>,
+) -> Result<Vec<ConfigEntry>, Failure> {
+    let registry = call.api.cluster.registry();
+    let stored = registry.config(entry.kind(), entry.name());
+    let stored_index = stored.map_or(Index(0), |row| row.modified);
+    if cas.is_some_and(|cas| cas != stored_index) {
+        return Ok(Vec::new());
+    }
+
+    let implied = implied_defaults(&registry, entry);
+    let access = call.access()?;
+    for defaults in &implied {
+        let (resource, guard) = guard(defaults.kind(), defaults.name());
+        access.permit(resource, guard, Level::Write)?;
+    }
+    Ok(implied)
+}
+
+/// Writes an entry that has been checked. Returns whether the condition was met.
+async fn set(call: &Call<'_>, entry: &ConfigEntry, cas: Option<Index>) -> Result<bool, Failure> {
+    let body = String::from_utf8_lossy(&encode(entry, false))
         .as_ref()
         .into();
     let outcome = call

@@ -4,6 +4,7 @@
 //! the last inbound request, while its upstreams can still be called. SIGQUIT and SIGUSR1 are
 //! passed on to its first process at once, SIGHUP and SIGUSR2 only on request.
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
@@ -44,10 +45,11 @@ impl Application {
     /// Starts the application of `callboard-sidecar run -- COMMAND` as a child process. It gets its
     /// own process group, so that a shutdown can signal all of its processes.
     ///
-    /// SIGQUIT, SIGUSR1 and the signals in `forwarded` are passed on to it when the sidecar
+    /// `variables` are added to its environment. SIGQUIT, SIGUSR1 and the signals in `forwarded` are passed on to it when the sidecar
     /// receives them.
     pub(crate) fn start(
         command: &[String],
+        variables: &BTreeMap<String, String>,
         forwarded: &[OwnSignal],
     ) -> anyhow::Result<Application> {
         let (program, arguments) = command
@@ -63,6 +65,7 @@ impl Application {
         // The sidecar has raised its own limit on open files; this command gets the original limit.
         let child = open_files::command(program)
             .args(arguments)
+            .envs(variables)
             .process_group(0)
             .stdin(stdin)
             .kill_on_drop(true)

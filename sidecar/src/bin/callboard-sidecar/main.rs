@@ -24,6 +24,7 @@ use sd_notify::NotifyState;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 
 /// Give an application a local port for each service that it calls, and register it
 #[derive(Parser)]
@@ -35,6 +36,7 @@ use tokio::sync::{mpsc, oneshot};
 )]
 #[command(after_help = "\
 Examples:
+  callboard-sidecar run --service api --port auto --upstream users -- npm start
   callboard-sidecar --upstream payments=127.0.0.1:9101
   callboard-sidecar --service web --port 8080 --check-http /health
   callboard-sidecar --config /etc/callboard/sidecar.toml")]
@@ -49,9 +51,11 @@ struct Arguments {
 enum Command {
     /// Start the application as well: pass signals on to it, drain before it ends, and exit as it
     /// does
-    #[command(
-        after_help = "Examples:\n  callboard-sidecar run --service web --port 8080 -- ./server"
-    )]
+    #[command(after_help = "\
+Examples:
+  callboard-sidecar run --service api --port auto --upstream users -- npm start
+  callboard-sidecar run --service redis --port auto --protocol tcp -- redis-server --port {port}
+  callboard-sidecar run --service worker --upstream redis -- ./worker")]
     Run {
         #[command(flatten)]
         flags: Box<Flags>,
@@ -59,7 +63,7 @@ enum Command {
         /// reloads on it
         #[arg(long, value_name = "SIGNAL", value_delimiter = ',', ignore_case = true)]
         forward_signal: Vec<OwnSignal>,
-        /// Command that starts the application, such as -- ./server --port 8080
+        /// Command that starts the application, such as -- ./server --port {port}
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
@@ -235,6 +239,13 @@ fn drain(port: u16) -> anyhow::Result<()> {
 /// Runs the sidecar, and the application if there is a command for it.
 fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<ExitCode> {
     let config = Config::load(flags.clone())?;
+    if config.chooses_port() && command.is_empty() {
+        return Err(Error::Usage {
+            message: "the port auto needs `run`, which passes it to the application".to_owned(),
+            hint: Some("callboard-sidecar run --service NAME --port auto -- COMMAND".to_owned()),
+        }
+        .into());
+    }
     callboard::check::open_files::raise();
 
     // This runtime carries watches, the registration and the admin port; requests have threads of
@@ -271,9 +282,12 @@ async fn serve(
     let application = if runs_alone {
         None
     } else {
-        Some(Arc::new(Application::start(command, forwarded)?))
+        let command = with_port(command, server.addresses().application_port);
+        let started = Application::start(&command, &server.environment(), forwarded)?;
+        Some(Arc::new(started))
     };
-    notify_systemd(&[NotifyState::Ready]);
+    let in_service = CancellationToken::new();
+    notify_ready(&server, in_service.clone());
 
     let (begin_drain, drain_begun) = oneshot::channel();
     let mut lifecycle = Lifecycle {
@@ -284,6 +298,7 @@ async fn serve(
         reloads,
         replacements,
         before_close: None,
+        in_service,
     };
     // The drain stops the application after its inbound requests, and before the outbound ports
     // close.
@@ -299,6 +314,28 @@ async fn serve(
         }
     }
     Ok(application.map_or(ExitCode::SUCCESS, |application| application.exit_code()))
+}
+
+/// Tells systemd that the start is complete. If the sidecar has chosen the ports, a script knows none
+/// at which to wait for the application, so `systemctl restart` itself waits until it is `in_service`.
+fn notify_ready(server: &Server, in_service: CancellationToken) {
+    if server.addresses().application_port.is_none() {
+        return notify_systemd(&[NotifyState::Ready]);
+    }
+    tokio::spawn(async move {
+        in_service.cancelled().await;
+        notify_systemd(&[NotifyState::Ready]);
+    });
+}
+
+/// Puts the port that was chosen for the application into its command.
+fn with_port(command: &[String], port: Option<u16>) -> Vec<String> {
+    let Some(port) = port else {
+        return command.to_vec();
+    };
+    let port = port.to_string();
+    let words = command.iter().map(|word| word.replace("{port}", &port));
+    words.collect()
 }
 
 /// Prints the line of JSON with the addresses and the process id.

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 
 use callboard_node::problems::missing_heartbeats;
 use callboard_proto::CheckStatus;
-use callboard_proto::check::AggregatedStatus;
+use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::check::{AggregatedStatus, LISTENS_ELSEWHERE};
 
 use crate::check_output::first_line;
 use crate::doctor::dns::Reply;
@@ -105,7 +106,7 @@ fn instance(findings: &mut Findings, instance: &Instance) {
             return findings.failed(
                 Part::Service,
                 format!("{label}: {}", reason(error)),
-                remedy(error),
+                remedy(error, entry),
             );
         }
         None if entry.service.port == 0 => {
@@ -144,8 +145,25 @@ fn instance(findings: &mut Findings, instance: &Instance) {
     }
 }
 
-fn remedy(error: &io::Error) -> &'static str {
+fn remedy<'a>(error: &io::Error, entry: &'a ServiceEntry) -> &'a str {
+    // A sidecar sees from the inside where its application listens, and names the remedy.
+    let from_sidecar = entry.checks.iter().find_map(|check| {
+        let start = check.output.find(LISTENS_ELSEWHERE)?;
+        check.output[start..].lines().next()
+    });
+    if let Some(text) = from_sidecar {
+        return text;
+    }
+
+    let has_own_check = entry
+        .checks
+        .iter()
+        .any(|check| !check.service.as_str().is_empty());
     match error.kind() {
+        ErrorKind::ConnectionRefused if has_own_check && is_usable(entry.status()) => {
+            "its checks pass, so it may listen only on 127.0.0.1: let it listen on this address, \
+             or correct the registered port"
+        }
         ErrorKind::ConnectionRefused => {
             "nothing listens there: start the application, or correct the registered port"
         }

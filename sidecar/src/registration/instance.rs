@@ -1,5 +1,4 @@
-//! The registration of the local application: it is registered, checked from here, and deregistered
-//! in an orderly shutdown.
+//! Registers the local application, and deregisters it in an orderly shutdown.
 //!
 //! Heartbeats and repeated registration are the SDK's (`Registered`). This module converts a
 //! [`ServiceConfig`] to the SDK's description and reports the state for `/ready`. Called by
@@ -11,18 +10,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard::check::{Context, probe};
-use callboard::registration::{InProcessCheck, Phase, RegistrationState};
+use callboard::registration::{Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;
-use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
+use super::checks;
+use super::reach::{Front, Reach};
 use crate::config::{Config, InboundConfig, ListenAddress, Protocol, ServiceConfig};
 use crate::error::Error;
 
-/// The maximum length of a check's output, in bytes.
-const OUTPUT_MAX: usize = 4_096;
 /// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the
 /// sidecar and the SDK add.
 const OWN_META_MAX: usize = 59;
@@ -47,10 +45,12 @@ impl ApplicationReadiness {
 }
 
 /// The ports of the inbound side, which are registered instead of the application's own.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) struct InboundPorts {
-    /// The port for requests.
-    pub(crate) requests: u16,
+    /// The address for requests.
+    pub(crate) requests: SocketAddr,
+    /// Where they are forwarded to.
+    pub(crate) application: ListenAddress,
     /// The port for load probes.
     pub(crate) probes: u16,
 }
@@ -66,6 +66,7 @@ pub(crate) struct InheritedRegistration {
 #[derive(Default)]
 pub(crate) struct Registration {
     registered: Option<Registered>,
+    reach: Option<Arc<Reach>>,
     service: String,
     reason: watch::Sender<Option<String>>,
     is_critical: Arc<AtomicBool>,
@@ -98,20 +99,22 @@ impl Registration {
             service_config.id = service_config.id.or(inherited.instance);
         }
 
-        // The checks go to the application directly, not through the inbound port.
-        let inbound_config = settings.inbound.as_ref();
-        let application = inbound_config
-            .and_then(|config| config.application.clone())
-            .unwrap_or(ListenAddress::Tcp(
-                (Ipv4Addr::LOCALHOST, service_config.port).into(),
-            ));
-
         add_admin_port(&mut service_config, admin);
-        let mut definition =
-            service_definition(&service_config, &application, inbound, initial_status);
+        let mut definition = service_definition(&service_config, inbound.as_ref());
         // Callers learn from the registration whether to use mutual TLS, and which protocol.
-        if let Some(inbound_config) = inbound_config {
+        if let Some(inbound_config) = &settings.inbound {
             definition = declare_inbound(definition, inbound_config);
+        }
+
+        // The checks go to the application directly, not through the inbound port.
+        let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service_config.port));
+        let (application, front) = match inbound {
+            Some(ports) => (ports.application, Front::Inbound(ports.requests)),
+            None => (on_loopback.into(), Front::Application(on_loopback)),
+        };
+        let reach = Arc::new(Reach::new(client.clone(), &service_config, front));
+        for check in checks::all(&service_config, &application, &reach, initial_status) {
+            definition = definition.probe(check);
         }
 
         // The definition asks for registration in the background, so this does not wait for the
@@ -128,6 +131,7 @@ impl Registration {
         let reason = Some(format!("service {service}: not registered yet"));
         Ok(Registration {
             registered: Some(registered),
+            reach: Some(reach),
             service,
             reason: watch::Sender::new(reason),
             is_critical: Arc::default(),
@@ -146,9 +150,11 @@ impl Registration {
     /// - `reason`, for `/ready`: why the application is not registered. Each change is logged.
     /// - `is_critical`, for `/ready?application`: whether its check status keeps callers away.
     ///
+    /// Cancels `in_service` once the registry has confirmed a status that admits callers.
+    ///
     /// Returns only if the registry refuses the first registration, which a retry would not change.
     /// Can be cancelled and called again, because the last reason is kept in `self`.
-    pub(crate) async fn monitor_until_refused(&self) -> Error {
+    pub(crate) async fn monitor_until_refused(&self, in_service: &CancellationToken) -> Error {
         let Some(registered) = &self.registered else {
             return pending().await;
         };
@@ -160,6 +166,14 @@ impl Registration {
                     // Set the flag in here, because a changed check status does not end the wait.
                     let is_critical = state.status == Some(CheckStatus::Critical);
                     self.is_critical.store(is_critical, Relaxed);
+                    if state.status.is_some() && !is_critical {
+                        in_service.cancel();
+                    }
+                    if state.registrations > 0
+                        && let Some(reach) = &self.reach
+                    {
+                        reach.registered_as(registered.id());
+                    }
 
                     self.unready_reason(state) != last_reason || is_refused_at_start(state)
                 })
@@ -172,6 +186,8 @@ impl Registration {
                     id = registered.id(),
                     "application registered"
                 ),
+                // The returned error says it.
+                Some(_) if is_refused_at_start(&state) => {}
                 Some(reason) => tracing::warn!(
                     service = self.service,
                     reason,
@@ -286,17 +302,10 @@ fn declare_inbound(mut service: Service, inbound: &InboundConfig) -> Service {
     }
 }
 
-/// Builds the service definition that the sidecar registers for the local application. The sidecar
-/// runs its health checks itself, against the address `application`, and reports them with its TTL
-/// heartbeat. They have `initial_status` until their first run.
-fn service_definition(
-    config: &ServiceConfig,
-    application: &ListenAddress,
-    inbound: Option<InboundPorts>,
-    initial_status: CheckStatus,
-) -> Service {
-    // Callers use the inbound port, if there is one.
-    let port = inbound.map_or(config.port, |ports| ports.requests);
+/// Describes the instance for the registry, without its checks. Callers use the inbound port, if
+/// there is one.
+fn service_definition(config: &ServiceConfig, inbound: Option<&InboundPorts>) -> Service {
+    let port = inbound.map_or(config.port, |ports| ports.requests.port());
     let mut service = Service::new(&config.name)
         .port(port)
         .tags(&config.tags)
@@ -311,61 +320,16 @@ fn service_definition(
     if let Some(address) = &config.address {
         service = service.address(address);
     }
-
-    // A URL needs a host even if the check connects to a Unix socket.
-    let (host, context) = match application {
-        ListenAddress::Tcp(address) => (address.to_string(), Context::new()),
-        ListenAddress::Unix(path) => ("localhost".to_owned(), Context::new().unix_socket(path)),
-    };
-    if let Some(path) = &config.check_http {
-        let http = HttpProbe {
-            url: format!("http://{host}{path}").into(),
-            method: "GET".into(),
-            header: Vec::new(),
-            body: "".into(),
-            follow_redirects: true,
-            tls: Tls::default(),
-        };
-        let name = format!("http {path}");
-        let check = in_process_check(config, context.clone(), name, Probe::Http(http));
-        service = service.probe(check.initially(initial_status));
+    if let Some(weight) = config.weight {
+        service = service.weight(weight);
     }
-    if config.check_tcp {
-        let address = application.to_string().into();
-        let name = format!("tcp {application}");
-        let check = in_process_check(config, context, name, Probe::Tcp { address, tls: None });
-        service = service.probe(check.initially(initial_status));
+
+    // Copies of one command differ only in their ports. `bound` puts the port into the ID, so that
+    // two copies that start together do not compete for one.
+    if config.port == 0 {
+        service = service.bound((Ipv4Addr::UNSPECIFIED, port).into());
     }
 
     // Register in the background, so that the sidecar starts even while no control node responds.
     service.ttl(config.ttl).in_background()
-}
-
-/// A check that runs in this process; its result is sent with the heartbeat.
-fn in_process_check(
-    config: &ServiceConfig,
-    context: Context,
-    name: String,
-    kind: Probe,
-) -> InProcessCheck {
-    let definition = Arc::new(CheckDefinition {
-        probe: kind,
-        interval: config.check_interval,
-        timeout: config.check_timeout,
-        thresholds: Thresholds::default(),
-        reap_after: None,
-        output_max: OUTPUT_MAX,
-        limits: Limits::default(),
-    });
-
-    InProcessCheck::graded(name, config.check_interval, move || {
-        let definition = Arc::clone(&definition);
-        let context = context.clone();
-        async move {
-            let report = probe(&definition, &context).await;
-            (report.status, report.output)
-        }
-    })
-    // The probe enforces its own timeout; this one covers a probe that never returns.
-    .timeout(config.check_timeout + Duration::from_secs(1))
 }

@@ -1,0 +1,67 @@
+//! Accepts the connections of the admin port, and passes their requests to a function.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Request, Response};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::sync::Semaphore;
+
+use super::response::Body;
+use crate::clients::request_body::RequestBody;
+use crate::ports::socket::Listener;
+
+/// Connections served at once; further ones wait.
+const CONNECTIONS_MAX: usize = 64;
+/// The time limit for a request head, and for an idle connection.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, so that the loop does not spin.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Serves until it is dropped. `respond` gets each request, and whether its client has a loopback
+/// address.
+pub(super) async fn serve<F>(
+    listener: &Listener,
+    respond: impl Fn(Request<RequestBody>, bool) -> F + Clone + Send + 'static,
+) -> Infallible
+where
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    loop {
+        let permit = Arc::clone(&permits)
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
+        let (socket, is_local) = match listener.accept().await {
+            Ok((socket, peer)) => (socket, peer.to_canonical().is_loopback()),
+            Err(error) => {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not accept a connection on the admin port; retrying"
+                );
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+
+        let respond = respond.clone();
+        let service = service_fn(move |request| {
+            // No path reads a body. This wrapper discards it, so that the response is not lost.
+            let response = respond(RequestBody::of(request, None), is_local);
+            async move { Ok::<_, Infallible>(response.await) }
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .serve_connection(TokioIo::new(socket), service);
+        tokio::spawn(async move {
+            // A client that disconnects is not an error.
+            let _ = connection.await;
+            drop(permit);
+        });
+    }
+}

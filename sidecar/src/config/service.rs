@@ -1,0 +1,241 @@
+//! The settings of the local application, as a file or the flags give them.
+//!
+//! With a port, the application is an instance and is registered. Without one it only calls, under
+//! its name.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use callboard_proto::name::ServiceName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer};
+
+use super::settings::ServiceConfig;
+use super::value::Time;
+use crate::error::Error;
+
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
+const DEFAULT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The local application.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ServiceLayer {
+    /// Name of the service.
+    pub(crate) name: Option<String>,
+    /// Port that the application listens on, or `auto` for a free one that `run` passes to it.
+    /// Default: none, so the application only calls and is not registered.
+    #[schemars(with = "Option<PortText>")]
+    pub(crate) port: Option<Port>,
+    /// Id of the instance. Default: generated.
+    pub(crate) id: Option<String>,
+    /// Address for callers. Default: the node's address.
+    pub(crate) address: Option<String>,
+    /// Tags.
+    #[serde(default)]
+    pub(crate) tags: Vec<String>,
+    /// Free key-value pairs.
+    #[serde(default)]
+    pub(crate) meta: BTreeMap<String, String>,
+    /// Share of the calls in relation to the other instances: 1 to 65535. Default: 1.
+    pub(crate) weight: Option<u16>,
+    #[serde(skip)]
+    pub(crate) zone: Option<String>,
+    /// Path of the application that must respond with a 2xx status, such as `/health`.
+    pub(crate) check_http: Option<String>,
+    /// Whether the port must accept connections. Default: only with `port = "auto"` and without
+    /// `check_http`.
+    pub(crate) check_tcp: Option<bool>,
+    /// Time between two runs of a check. Default: `2s`.
+    #[schemars(with = "Option<String>")]
+    pub(crate) check_interval: Option<Time>,
+    /// Time limit of one run. Default: `1s`.
+    #[schemars(with = "Option<String>")]
+    pub(crate) check_timeout: Option<Time>,
+    /// Time after which the registration is critical without a heartbeat. Default: `10s`.
+    #[schemars(with = "Option<String>")]
+    pub(crate) ttl: Option<Time>,
+    /// Node that the application runs on.
+    pub(crate) node: Option<String>,
+    /// Address of that node.
+    pub(crate) node_address: Option<String>,
+}
+
+/// The port of the application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Port {
+    Number(u16),
+    /// The sidecar chooses one.
+    Auto,
+}
+
+/// A [`Port`] as a file has it.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+enum PortText {
+    Number(u16),
+    Text(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("expected a number up to 65535, or auto")]
+pub(crate) struct InvalidPort;
+
+impl FromStr for Port {
+    type Err = InvalidPort;
+
+    fn from_str(text: &str) -> Result<Port, InvalidPort> {
+        match text {
+            "auto" => Ok(Port::Auto),
+            _ => text
+                .parse()
+                .map(Port::Number)
+                .map_err(|_not_a_port| InvalidPort),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Port {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let port = match PortText::deserialize(deserializer) {
+            Ok(PortText::Number(port)) => Ok(Port::Number(port)),
+            Ok(PortText::Text(text)) => text.parse(),
+            // serde's error would only name the private enum.
+            Err(_) => Err(InvalidPort),
+        };
+        port.map_err(serde::de::Error::custom)
+    }
+}
+
+/// What the local application is to the registry.
+pub(super) enum Role {
+    /// It has no name.
+    Unnamed,
+    /// It has this name, and accepts no calls.
+    Caller(String),
+    Instance(Box<ServiceConfig>),
+}
+
+impl ServiceLayer {
+    /// Merges two layers; values of this one take precedence.
+    pub(super) fn or(self, lower: ServiceLayer) -> ServiceLayer {
+        ServiceLayer {
+            name: self.name.or(lower.name),
+            port: self.port.or(lower.port),
+            id: self.id.or(lower.id),
+            address: self.address.or(lower.address),
+            tags: if self.tags.is_empty() {
+                lower.tags
+            } else {
+                self.tags
+            },
+            meta: if self.meta.is_empty() {
+                lower.meta
+            } else {
+                self.meta
+            },
+            weight: self.weight.or(lower.weight),
+            zone: self.zone,
+            check_http: self.check_http.or(lower.check_http),
+            check_tcp: self.check_tcp.or(lower.check_tcp),
+            check_interval: self.check_interval.or(lower.check_interval),
+            check_timeout: self.check_timeout.or(lower.check_timeout),
+            ttl: self.ttl.or(lower.ttl),
+            node: self.node.or(lower.node),
+            node_address: self.node_address.or(lower.node_address),
+        }
+    }
+
+    /// Validates the `service` table, and fills in its defaults.
+    pub(super) fn finish(mut self) -> Result<Role, Error> {
+        let has_check = self.check_http.is_some() || self.check_tcp.is_some();
+        let Some(name) = self.name.take() else {
+            if self.port.is_some() || has_check {
+                return Err(Error::usage(
+                    "a port or a check is given, but no service name",
+                ));
+            }
+            return Ok(Role::Unnamed);
+        };
+
+        // These settings describe an instance, so their user has forgotten the port.
+        let describes_instance = has_check
+            || self.id.is_some()
+            || self.weight.is_some()
+            || !self.tags.is_empty()
+            || !self.meta.is_empty();
+        let port = match self.port {
+            None if !describes_instance => {
+                ServiceName::parse(&name)
+                    .map_err(|error| Error::usage(format!("service.name: {error}")))?;
+                return Ok(Role::Caller(name));
+            }
+            None | Some(Port::Number(0)) => return Err(missing_port(&name)),
+            Some(Port::Number(port)) => port,
+            Some(Port::Auto) => 0,
+        };
+        self.into_instance(name, port)
+            .map(|instance| Role::Instance(Box::new(instance)))
+    }
+
+    fn into_instance(self, name: String, port: u16) -> Result<ServiceConfig, Error> {
+        if let Some(path) = &self.check_http
+            && !path.starts_with('/')
+        {
+            return Err(Error::usage(format!(
+                "check_http must be a path such as /health, not {path:?}"
+            )));
+        }
+        let ttl = self.ttl.map_or(DEFAULT_TTL, Time::duration);
+        if ttl < Duration::from_secs(1) {
+            return Err(Error::usage("ttl must be at least 1s"));
+        }
+        let check_interval = self
+            .check_interval
+            .map_or(DEFAULT_CHECK_INTERVAL, Time::duration);
+        if check_interval.is_zero() {
+            return Err(Error::usage("check_interval must be greater than zero"));
+        }
+        if self.weight == Some(0) {
+            return Err(Error::usage("weight must be at least 1"));
+        }
+
+        // Callers read the zone of an instance from its metadata.
+        let mut meta = self.meta;
+        if let Some(zone) = self.zone {
+            meta.insert("zone".to_owned(), zone);
+        }
+
+        // Without a check, an application that is still starting would get calls.
+        let needs_check = port == 0 && self.check_http.is_none();
+        Ok(ServiceConfig {
+            name,
+            port,
+            id: self.id,
+            address: self.address,
+            tags: self.tags,
+            meta,
+            weight: self.weight,
+            check_http: self.check_http,
+            check_tcp: self.check_tcp.unwrap_or(needs_check),
+            check_interval,
+            check_timeout: self
+                .check_timeout
+                .map_or(DEFAULT_CHECK_TIMEOUT, Time::duration),
+            ttl,
+            node: self.node,
+            node_address: self.node_address,
+        })
+    }
+}
+
+/// The error for settings of an instance without its port.
+pub(super) fn missing_port(name: &str) -> Error {
+    Error::Usage {
+        message: format!("service {name:?} needs the port the application listens on"),
+        hint: Some("add --port 8080, or with `run` --port auto".to_owned()),
+    }
+}

@@ -1,0 +1,177 @@
+//! The health checks of the local application. They run in this process, their results travel with
+//! its heartbeats, and each change is logged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard::check::{Context, probe};
+use callboard::registration::InProcessCheck;
+use callboard_proto::CheckStatus;
+use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
+use parking_lot::Mutex;
+
+use super::reach::Reach;
+use crate::config::{ListenAddress, ServiceConfig};
+
+/// The maximum length of a check's output, in bytes.
+const OUTPUT_MAX: usize = 4_096;
+/// The time that a run gets beyond the timeout of its probe. Each step enforces its own limit, so
+/// this only covers one that never returns.
+const SPARE_TIME: Duration = Duration::from_secs(5);
+
+/// Builds the checks of the settings, which probe `application`. They have `initial_status` until
+/// their first run.
+pub(super) fn all(
+    config: &ServiceConfig,
+    application: &ListenAddress,
+    reach: &Arc<Reach>,
+    initial_status: CheckStatus,
+) -> Vec<InProcessCheck> {
+    // A URL needs a host even if the check connects to a Unix socket.
+    let (host, context) = match application {
+        ListenAddress::Tcp(address) => (address.to_string(), Context::new()),
+        ListenAddress::Unix(path) => ("localhost".to_owned(), Context::new().unix_socket(path)),
+    };
+
+    let mut probes = Vec::new();
+    if let Some(path) = &config.check_http {
+        let http = HttpProbe {
+            url: format!("http://{host}{path}").into(),
+            method: "GET".into(),
+            header: Vec::new(),
+            body: "".into(),
+            follow_redirects: true,
+            tls: Tls::default(),
+        };
+        probes.push((format!("http {path}"), Probe::Http(http)));
+    }
+    if config.check_tcp {
+        let address = application.to_string().into();
+        let tcp = Probe::Tcp { address, tls: None };
+        probes.push((format!("tcp {application}"), tcp));
+    }
+
+    // Without a check, an instance passes as long as its sidecar lives, unless it is out of reach.
+    if probes.is_empty() {
+        let check = Check::new("address".to_owned(), None, Some(Arc::clone(reach)));
+        return vec![check.schedule(config).initially(CheckStatus::Passing)];
+    }
+
+    // One verdict on the address is enough, so only the first check gives it.
+    let mut reach = Some(Arc::clone(reach));
+    let checks = probes.into_iter().map(|(name, kind)| {
+        let probe = Some((definition(config, kind), context.clone()));
+        let check = Check::new(name, probe, reach.take());
+        check.schedule(config).initially(initial_status)
+    });
+    checks.collect()
+}
+
+fn definition(config: &ServiceConfig, kind: Probe) -> CheckDefinition {
+    CheckDefinition {
+        probe: kind,
+        interval: config.check_interval,
+        timeout: config.check_timeout,
+        thresholds: Thresholds::default(),
+        reap_after: None,
+        output_max: OUTPUT_MAX,
+        limits: Limits::default(),
+    }
+}
+
+/// One check, with what the log has said about it.
+struct Check {
+    name: String,
+    probe: Option<(CheckDefinition, Context)>,
+    reach: Option<Arc<Reach>>,
+    logged: Mutex<Logged>,
+}
+
+#[derive(PartialEq, Eq)]
+enum Logged {
+    Nothing,
+    Passing,
+    /// With the reason.
+    Failing(String),
+}
+
+impl Check {
+    fn new(
+        name: String,
+        probe: Option<(CheckDefinition, Context)>,
+        reach: Option<Arc<Reach>>,
+    ) -> Check {
+        // A check that the user did not ask for is mentioned only when it fails.
+        let logged = match probe {
+            Some(_) => Logged::Nothing,
+            None => Logged::Passing,
+        };
+        Check {
+            name,
+            probe,
+            reach,
+            logged: Mutex::new(logged),
+        }
+    }
+
+    fn schedule(self, config: &ServiceConfig) -> InProcessCheck {
+        let name = self.name.clone();
+        let check = Arc::new(self);
+        InProcessCheck::graded(name, config.check_interval, move || {
+            let check = Arc::clone(&check);
+            async move {
+                let (status, output) = check.run().await;
+                check.log_change(status, &output);
+                (status, output)
+            }
+        })
+        .timeout(config.check_timeout + SPARE_TIME)
+    }
+
+    async fn run(&self) -> (CheckStatus, String) {
+        let (status, output) = match &self.probe {
+            Some((definition, context)) => {
+                let report = probe(definition, context).await;
+                (report.status, report.output)
+            }
+            None => (CheckStatus::Passing, String::new()),
+        };
+
+        if let Some(reach) = &self.reach {
+            if status == CheckStatus::Critical {
+                // The application may come back on another address.
+                reach.doubt();
+            } else if let Err(unreachable) = reach.verify().await {
+                return (CheckStatus::Critical, unreachable.to_string());
+            }
+        }
+        (status, output)
+    }
+
+    fn log_change(&self, status: CheckStatus, output: &str) {
+        // The body of a response may differ in every run, and would fill the log.
+        let reason = output.split(" Output:").next().unwrap_or_default();
+        let now = match status {
+            CheckStatus::Passing => Logged::Passing,
+            CheckStatus::Warning | CheckStatus::Critical => Logged::Failing(reason.to_owned()),
+        };
+
+        let mut logged = self.logged.lock();
+        if *logged == now {
+            return;
+        }
+        let check = &self.name;
+        let is_starting = *logged == Logged::Nothing && reason.ends_with("connection refused");
+        match status {
+            CheckStatus::Passing => tracing::info!(check, "check passes"),
+            CheckStatus::Critical if is_starting => {
+                tracing::info!(check, reason, "waiting for the application to listen");
+            }
+            CheckStatus::Critical => {
+                tracing::warn!(check, reason, "check fails; the instance gets no calls");
+            }
+            CheckStatus::Warning => tracing::warn!(check, reason, "check warns"),
+        }
+        *logged = now;
+    }
+}

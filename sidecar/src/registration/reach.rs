@@ -1,0 +1,185 @@
+//! Finds an instance that listens where its callers do not connect, typically only on loopback.
+//!
+//! Its checks pass, because they run on its host. The verdict is given only where it is certain:
+//! the registered address belongs to this host, and refuses a connection. A mapped address, as of a
+//! container, says nothing from the inside.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use callboard::Client;
+use callboard_proto::api::query::ReadOptions;
+use callboard_proto::check::LISTENS_ELSEWHERE;
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::config::ServiceConfig;
+
+/// The time limit for finding the registered address, and for each connection to this host.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often the catalog is asked for that address.
+const LOOKUPS_MAX: u32 = 10;
+
+/// What listens on the registered port, and where it is known or expected to.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Front {
+    Inbound(SocketAddr),
+    Application(SocketAddr),
+}
+
+/// Callers are refused at the registered address.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unreachable {
+    #[error(
+        "{LISTENS_ELSEWHERE}: they connect to {registered}, but the inbound port listens only on \
+         {listening}; use --inbound auto, or --inbound {registered}"
+    )]
+    Inbound {
+        registered: SocketAddr,
+        listening: SocketAddr,
+    },
+    #[error(
+        "{LISTENS_ELSEWHERE}: they connect to {registered}, but the application listens only on \
+         loopback; add --inbound auto, or let it listen on all addresses"
+    )]
+    Application { registered: SocketAddr },
+}
+
+/// Whether callers reach the instance.
+pub(super) struct Reach {
+    client: Client,
+    service: String,
+    front: Front,
+    /// The ID of the instance, once the registry has it.
+    id: watch::Sender<Option<String>>,
+    /// The host that callers connect to, once it is known.
+    host: Mutex<Option<String>>,
+    lookups: AtomicU32,
+    /// Whether a connection there has succeeded. No further one is made then, because databases
+    /// log or even block a client that only connects.
+    is_confirmed: AtomicBool,
+}
+
+impl Reach {
+    pub(super) fn new(client: Client, config: &ServiceConfig, front: Front) -> Reach {
+        Reach {
+            client,
+            service: config.name.clone(),
+            front,
+            id: watch::Sender::new(None),
+            host: Mutex::new(config.address.clone().filter(|host| !host.is_empty())),
+            lookups: AtomicU32::new(0),
+            is_confirmed: AtomicBool::new(false),
+        }
+    }
+
+    /// Notes that the catalog has the instance, and with it the address for callers.
+    pub(super) fn registered_as(&self, id: &str) {
+        if self.id.borrow().as_deref() != Some(id) {
+            self.id.send_replace(Some(id.to_owned()));
+        }
+    }
+
+    /// Makes the next [`Reach::verify`] try the address again.
+    pub(super) fn doubt(&self) {
+        self.is_confirmed.store(false, Relaxed);
+    }
+
+    /// Tries the registered address, if it is one of this host.
+    ///
+    /// # Errors
+    /// When callers are certain to be refused there.
+    pub(super) async fn verify(&self) -> Result<(), Unreachable> {
+        if self.is_confirmed.load(Relaxed) {
+            return Ok(());
+        }
+        let Some(ip) = self.registered_ip().await.filter(|ip| is_own(*ip)) else {
+            return Ok(());
+        };
+
+        let (Front::Inbound(listening) | Front::Application(listening)) = self.front;
+        if covers(listening.ip(), ip) {
+            return Ok(());
+        }
+        // An application that does not listen at all is a matter for its own checks.
+        if matches!(self.front, Front::Application(_)) && connect(listening).await.is_err() {
+            return Ok(());
+        }
+
+        let registered = SocketAddr::new(ip, listening.port());
+        let connected = connect(registered).await;
+        self.is_confirmed.store(connected.is_ok(), Relaxed);
+        if connected != Err(ErrorKind::ConnectionRefused) {
+            return Ok(());
+        }
+        Err(match self.front {
+            Front::Inbound(_) => Unreachable::Inbound {
+                registered,
+                listening,
+            },
+            Front::Application(_) => Unreachable::Application { registered },
+        })
+    }
+
+    /// Returns the address that callers connect to; none if it is a name, or not known in time.
+    async fn registered_ip(&self) -> Option<IpAddr> {
+        // The catalog never shows the instance to a token without the right to read nodes.
+        if self.host.lock().is_none() && self.lookups.load(Relaxed) < LOOKUPS_MAX {
+            let found = timeout(STEP_TIMEOUT, self.read_host()).await.ok()?;
+            *self.host.lock() = found;
+        }
+        self.host.lock().as_ref()?.parse().ok()
+    }
+
+    /// Reads the address of the instance from the catalog, where it defaults to that of its node.
+    /// Returns an empty one if it is not of this host, and none if it is worth asking again.
+    async fn read_host(&self) -> Option<String> {
+        let mut id = self.id.subscribe();
+        let id = id.wait_for(Option::is_some).await.ok()?.clone()?;
+        let (Front::Inbound(listening) | Front::Application(listening)) = self.front;
+        let options = ReadOptions {
+            filter: Some(format!("Service.Port == {}", listening.port())),
+            ..ReadOptions::default()
+        };
+
+        // The registration logs it if the registry is away.
+        self.lookups.fetch_add(1, Relaxed);
+        let read = self.client.health_service(&self.service, false, &options);
+        let entries = read.await.ok()?.value;
+
+        // Instances on other nodes may have the same ID and port.
+        let mut hosts = entries
+            .iter()
+            .filter(|entry| entry.service.id.as_str() == id)
+            .map(|entry| match &*entry.service.address {
+                "" => &*entry.node.address,
+                own => own,
+            })
+            .peekable();
+        // An agent passes a new instance on to the servers a moment later.
+        hosts.peek()?;
+        let own = hosts.find(|host| host.parse().is_ok_and(is_own));
+        Some(own.unwrap_or_default().to_owned())
+    }
+}
+
+/// Returns whether a socket that listens on `listening` accepts connections to `ip`.
+fn covers(listening: IpAddr, ip: IpAddr) -> bool {
+    listening == ip || (listening.is_unspecified() && (listening.is_ipv6() || ip.is_ipv4()))
+}
+
+/// Returns whether this host has the address. Only then can a socket be bound to it.
+fn is_own(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_ok()
+}
+
+async fn connect(address: SocketAddr) -> Result<(), ErrorKind> {
+    match timeout(STEP_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(connected) => connected.map(drop).map_err(|error| error.kind()),
+        Err(_elapsed) => Err(ErrorKind::TimedOut),
+    }
+}

@@ -1,0 +1,77 @@
+//! The addresses of a sidecar, and the environment variables that tell them to its application.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use serde::Serialize;
+
+use crate::config::{Config, ListenAddress, OutboundConfig, Protocol};
+
+/// The addresses of a sidecar, with every port filled in.
+#[derive(Debug, Clone, Serialize)]
+pub struct Addresses {
+    /// The admin port.
+    pub admin: SocketAddr,
+    /// The shared outbound port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outbound: Option<ListenAddress>,
+    /// The port in front of the local application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inbound: Option<ListenAddress>,
+    /// The port that was chosen for the local application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application_port: Option<u16>,
+    /// The addresses of the upstreams, by name.
+    pub upstreams: BTreeMap<String, ListenAddress>,
+}
+
+impl Addresses {
+    /// Returns a variable for each port that the sidecar has chosen. A port of the settings has
+    /// none, because it would replace what the user has set for the application.
+    pub(super) fn environment(&self, config: &Config) -> BTreeMap<String, String> {
+        let mut variables = BTreeMap::new();
+        if let Some(port) = self.application_port {
+            variables.insert("PORT".to_owned(), port.to_string());
+        }
+
+        for upstream in &config.upstreams {
+            let address = self.upstreams.get(&upstream.label());
+            if let Some(prefix) = upstream.variable_prefix()
+                && let Some(address) = address.and_then(ListenAddress::tcp)
+            {
+                add_address(&mut variables, &prefix, address, upstream.protocol);
+            }
+        }
+
+        if let Some(outbound) = &config.outbound
+            && outbound.listen.is_any_port()
+            && let Some(address) = self.outbound.as_ref().and_then(ListenAddress::tcp)
+        {
+            let prefix = OutboundConfig::VARIABLE_PREFIX;
+            add_address(&mut variables, prefix, address, Protocol::Http);
+        }
+        variables
+    }
+}
+
+/// Adds the forms in which client libraries take an address.
+fn add_address(
+    variables: &mut BTreeMap<String, String>,
+    prefix: &str,
+    mut address: SocketAddr,
+    protocol: Protocol,
+) {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+
+    variables.insert(format!("{prefix}_ADDR"), address.to_string());
+    variables.insert(format!("{prefix}_HOST"), address.ip().to_string());
+    variables.insert(format!("{prefix}_PORT"), address.port().to_string());
+    // Libraries of other protocols read such a variable by themselves, and expect their own scheme.
+    if protocol != Protocol::Tcp {
+        variables.insert(format!("{prefix}_URL"), format!("http://{address}"));
+    }
+}

@@ -1,0 +1,86 @@
+//! Obtains the certificate and the intentions that a sidecar in the mesh needs before it serves.
+//!
+//! A host that boots, or a pod, often starts its sidecars before a control node or a login is
+//! available. So the start waits, and the admin port says for what. Called by `start`.
+
+use std::time::Duration;
+
+use callboard::Error as SdkError;
+use callboard::mesh::Mesh;
+use sd_notify::NotifyState;
+use tokio::sync::watch;
+
+use crate::admin::serve_while_waiting;
+use crate::config::Config;
+use crate::error::Error;
+use crate::ports::socket::Listener;
+use crate::upstreams::directory::Directory;
+
+/// The pause after a failed attempt. An attempt itself waits for a control node for some seconds.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How much longer systemd is asked to wait for the start after each attempt, in microseconds.
+const START_EXTENSION_US: u32 = 60_000_000;
+
+/// Makes one attempt to obtain the identity of `service`.
+pub(super) async fn obtain(
+    config: &Config,
+    service: &str,
+    directory: &Directory,
+) -> Result<Mesh, SdkError> {
+    let client = directory.local_client()?.ok_or(SdkError::Closed)?;
+    let mesh = client.mesh(service).await?;
+
+    // The inbound port would refuse every caller while its intentions are unknown.
+    if config.inbound.as_ref().is_some_and(|inbound| inbound.mesh) {
+        mesh.intentions().await?;
+    }
+    Ok(mesh)
+}
+
+/// Tries until it has the identity of `service`, and responds at the admin port meanwhile.
+///
+/// # Errors
+/// When the settings cannot be used, which waiting does not change.
+pub(super) async fn wait_for(
+    config: &Config,
+    service: &str,
+    directory: &Directory,
+    admin: &Listener,
+) -> Result<Mesh, Error> {
+    let servers = config.control.servers.join(", ");
+    let waiting_for = format!("waiting for the certificate of {service} from {servers}");
+    let reason = watch::Sender::new(waiting_for.clone());
+
+    let attempts = async {
+        let mut last_cause = String::new();
+        loop {
+            let cause = match obtain(config, service, directory).await {
+                Ok(mesh) => return Ok(mesh),
+                Err(SdkError::Answer { doing, source }) => format!("{doing}: {source}"),
+                Err(other) => return Err(Error::Mesh(other)),
+            };
+
+            if cause != last_cause {
+                tracing::warn!(
+                    service,
+                    control = servers,
+                    cause,
+                    "waiting for the certificate; no call is accepted or made until then"
+                );
+                reason.send_replace(format!("{waiting_for}: {cause}"));
+                last_cause = cause;
+            }
+            if let Err(error) =
+                sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)])
+            {
+                tracing::warn!(%error, "could not notify the service manager");
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+
+    tokio::select! {
+        obtained = attempts => obtained,
+        never = serve_while_waiting(admin, reason.subscribe()) => match never {},
+    }
+}
