@@ -4,13 +4,14 @@
 //! connection need no lock and no split.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, Shutdown};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use crate::config::ListenAddress;
@@ -29,6 +30,25 @@ impl Socket {
             Socket::Tcp(socket) => socket.readable().await,
             Socket::Unix(socket) => socket.readable().await,
         }
+    }
+
+    /// Waits until the peer has sent a byte or closed its side, and leaves the byte unread.
+    /// [`Socket::readable`] cannot tell that, because tokio assumes it of every accepted socket.
+    pub(crate) async fn until_peer_speaks(&self) -> io::Result<()> {
+        let peek = |socket: SockRef<'_>| socket.peek(&mut [MaybeUninit::uninit()]);
+        let peeked = match self {
+            Socket::Tcp(socket) => {
+                socket
+                    .async_io(Interest::READABLE, || peek(socket.into()))
+                    .await
+            }
+            Socket::Unix(socket) => {
+                socket
+                    .async_io(Interest::READABLE, || peek(socket.into()))
+                    .await
+            }
+        };
+        peeked.map(drop)
     }
 
     /// Reads the available bytes without waiting.

@@ -61,7 +61,7 @@ impl ListenerTarget {
             tokio::select! {
                 biased;
                 () = upstream.wait_for_protocol() => {}
-                readable = socket.readable() => readable?,
+                spoken = socket.until_peer_speaks() => spoken?,
             }
         }
 
