@@ -37,7 +37,7 @@ Examples:
   callboard top -caller web -sort errors
   callboard top -o json | jq '.Edges[] | select(.ErrorShare > 0.01)'")]
 pub(crate) struct Top {
-    /// Show the callers and the endpoints of this service
+    /// Show the callers and the endpoints of this service; if it has no callers, its own calls
     service: Option<String>,
     /// Count only the calls that this service makes
     #[arg(long, value_name = "NAME")]
@@ -77,17 +77,32 @@ pub(crate) async fn run(top: Top) -> CommandResult {
 }
 
 async fn read(api: &Api, top: &Top, after: Duration) -> Result<Reading, Failure> {
-    const DOING: &str = "reading the traffic";
     tokio::time::sleep(after).await;
-    let target = Target::new("/v1/traffic").maybe("service", top.service.as_deref());
-    let answer = api
-        .ask(
-            Method::GET,
-            target.maybe("caller", top.caller.as_deref()),
-            "",
-            ANSWER_MAX,
-        )
-        .await?;
+    let service = top.service.as_deref();
+    let reading = read_calls(api, top.caller.as_deref(), service).await?;
+
+    // A worker is never called, so its name can only mean the calls that it makes. Scripts get
+    // exactly what they have asked for.
+    let may_be_worker = service.is_some() && top.caller.is_none() && !top.shape.is_data();
+    if may_be_worker && reading.report.services.is_empty() {
+        let of_caller = read_calls(api, service, None).await?;
+        if !of_caller.report.services.is_empty() {
+            return Ok(of_caller);
+        }
+    }
+    Ok(reading)
+}
+
+async fn read_calls(
+    api: &Api,
+    caller: Option<&str>,
+    service: Option<&str>,
+) -> Result<Reading, Failure> {
+    const DOING: &str = "reading the traffic";
+    let target = Target::new("/v1/traffic")
+        .maybe("service", service)
+        .maybe("caller", caller);
+    let answer = api.ask(Method::GET, target, "", ANSWER_MAX).await?;
     if answer.status == StatusCode::NOT_FOUND {
         let failure = Failure::new(
             Kind::Failed,
