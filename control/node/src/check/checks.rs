@@ -11,6 +11,7 @@ use callboard_cluster::ttl_timers::{self, TtlTimers};
 use callboard_cluster::{CheckTimers, Cluster, Error, HeartbeatOutcome, PresenceId};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::valid::InvalidRequest;
+use callboard_proto::check::LISTENS_ELSEWHERE;
 use callboard_proto::definition::{Figures, Probe};
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckId, CheckStatus, NodeName};
@@ -383,6 +384,11 @@ impl Checks {
             // A check begins as critical, so its first failure changes no status; operators need
             // the reason at once.
             Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
+            // This failure follows that of an application that is still starting, and has another
+            // remedy.
+            Some(known)
+                if output.contains(LISTENS_ELSEWHERE)
+                    != known.output.contains(LISTENS_ELSEWHERE) => {}
             Some(known) if known.status == status => {
                 let wait = self
                     .shared
