@@ -141,7 +141,7 @@ fn warn_if_callers_look_local(inbound: &InboundConfig, address: SocketAddr) {
         tracing::warn!(
             %address,
             "callers of the inbound port look local to the application; if it trusts local \
-             clients, set inbound.mesh, or let it read X-Forwarded-For or the PROXY protocol"
+             clients, add --mesh, or let it read X-Forwarded-For or the PROXY protocol"
         );
     }
 }

@@ -7,6 +7,7 @@ use std::future::pending;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use parking_lot::RwLock;
@@ -215,7 +216,14 @@ impl Running {
             )
             .await;
         } else {
-            stop.drain(timeouts.settle, self.registration, lifecycle.before_close)
+            // A mere caller that the sidecar has started has no clients that must notice the stop.
+            let has_clients = self.config.caller.is_none() || lifecycle.before_close.is_none();
+            let settle = if has_clients {
+                timeouts.settle
+            } else {
+                Duration::ZERO
+            };
+            stop.drain(settle, self.registration, lifecycle.before_close)
                 .await;
         }
 
