@@ -6,6 +6,7 @@
 //! | `application`, `examples`, `traces` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
+//! | `one_command` | `run` with chosen ports, callers without a port, outside services, and a start that waits |
 //! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
@@ -29,6 +30,7 @@ mod local_application;
 mod login;
 mod matrix;
 mod mesh_calls;
+mod one_command;
 mod presence;
 mod rate_limits;
 mod release;

@@ -29,7 +29,16 @@ impl Backend {
     /// When binding to loopback fails.
     #[must_use]
     pub fn start(body: &str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
+        Self::start_at(([127, 0, 0, 1], 0).into(), body)
+    }
+
+    /// The same at a given address.
+    ///
+    /// # Panics
+    /// When binding to it fails.
+    #[must_use]
+    pub fn start_at(address: SocketAddr, body: &str) -> Self {
+        let listener = TcpListener::bind(address).expect("binding succeeds");
         let address = listener
             .local_addr()
             .expect("a bound listener has an address");

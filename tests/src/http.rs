@@ -80,7 +80,8 @@ impl Reply {
 pub struct Http {
     /// The address.
     pub address: SocketAddr,
-    token: Option<&'static str>,
+    /// The token of each request.
+    pub token: Option<&'static str>,
 }
 
 impl Http {

@@ -393,3 +393,21 @@ impl ServerCertVerifier for AnyCertificate {
 
     signature_methods!(self => self.0);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_of_a_request_has_the_verified_name_and_no_default_port() {
+        for (name, authority, host) in [
+            (None, "api.example.com:443", "api.example.com"),
+            (None, "api.example.com:8443", "api.example.com:8443"),
+            (None, "[2001:db8::1]:443", "[2001:db8::1]"),
+            (Some("api.example.com"), "192.0.2.1:443", "api.example.com"),
+        ] {
+            let tls = Tls::from_pem(None, None, name).unwrap();
+            assert_eq!(tls.host_for(authority), host);
+        }
+    }
+}

@@ -31,6 +31,7 @@ mod rules;
 mod servers;
 mod simulation;
 mod stuck;
+mod subscriptions;
 mod values;
 mod watch;
 mod world;

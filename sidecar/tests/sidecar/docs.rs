@@ -21,11 +21,9 @@ fn kind(setting: &Value, schema: &Value) -> String {
         };
     }
     if let Some(forms) = setting["anyOf"].as_array() {
-        return forms
-            .iter()
-            .map(|form| kind(form, schema))
-            .find(|kind| kind != "null")
-            .unwrap();
+        let kinds = forms.iter().map(|form| kind(form, schema));
+        let kinds: Vec<_> = kinds.filter(|kind| kind != "null").collect();
+        return kinds.join(" or ");
     }
     let kinds: Vec<&str> = match &setting["type"] {
         Value::Array(kinds) => kinds

@@ -4,6 +4,7 @@
 //! Tests with a real control node are in `tests/data_plane` of the workspace.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod by_name;
 mod common;
 mod delivery;
 mod docs;
@@ -20,4 +21,5 @@ mod raw;
 mod registration;
 mod request_forms;
 mod seen;
+mod stop;
 mod traces;

@@ -18,6 +18,7 @@ fn outbound(services_max: usize) -> OutboundConfig {
     OutboundConfig {
         listen: "127.0.0.1:0".parse().unwrap(),
         domain: "consul".to_owned(),
+        pass_outside: false,
         policy: Policy::RoundRobin,
         services_max,
         calls: callboard_sidecar::CallConfig::default(),

@@ -167,6 +167,22 @@ async fn the_timeout_of_an_envoy_in_front_begins_after_the_upload() {
 }
 
 #[tokio::test]
+async fn the_timeout_of_an_envoy_in_front_does_not_limit_a_download() {
+    let request = "GET / HTTP/1.1\r\nhost: a\r\nx-envoy-expected-rq-timeout-ms: 3000\r\n\r\n";
+    let (_sidecar, mut client, mut instance, head) = exchange(request, false).await;
+    assert!(!head.contains("callboard-timeout-ms"), "{head}");
+
+    instance
+        .write("HTTP/1.1 200 OK\r\ncontent-length: 40\r\n\r\n")
+        .await;
+    for _ in 0..40 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        instance.write(".").await;
+    }
+    assert_eq!(client.answer().await.1, ".".repeat(40));
+}
+
+#[tokio::test]
 async fn a_client_that_closes_its_sending_side_gets_a_fast_or_slow_response() {
     for (request, hints, begin) in [
         (

@@ -1,0 +1,40 @@
+//! A server that drains ends its quiet gRPC streams, instead of waiting for them.
+
+use std::time::Duration;
+
+use callboard::testing::Registry;
+use callboard::{Drain, Service};
+use tokio::net::{TcpListener, TcpStream};
+
+#[tokio::test]
+async fn an_open_watch_ends_as_unavailable_and_does_not_hold_the_drain() {
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let (_reporter, health) = tonic_health::server::health_reporter();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let drain = Drain {
+        settle: Duration::ZERO,
+        grace: Duration::from_secs(60),
+    };
+    let server = callboard::tonic::serve(listener, tonic::service::Routes::new(health))
+        .drain(drain)
+        .register(&client, Service::new("web"))
+        .start()
+        .await
+        .unwrap();
+
+    let socket = TcpStream::connect(server.address()).await.unwrap();
+    let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let watch = http::Request::post("http://web/grpc.health.v1.Health/Watch")
+        .header("content-type", "application/grpc");
+    let (response, mut upload) = sender.send_request(watch.body(()).unwrap(), false).unwrap();
+    let empty_message = vec![0; 5];
+    upload.send_data(empty_message.into(), true).unwrap();
+    let mut updates = response.await.unwrap().into_body();
+    updates.data().await.unwrap().unwrap();
+
+    assert!(server.drain().await.finished);
+    let trailers = updates.trailers().await.unwrap().unwrap();
+    assert_eq!(trailers["grpc-status"], "14");
+}
