@@ -283,7 +283,7 @@ impl FromStr for UpstreamConfig {
                     upstream.tls.get_or_insert_default().server_name = Some(value.to_owned());
                 }
                 None if part == "tls" => {
-                    upstream.tls = upstream.tls.or(Some(UpstreamTls::default()))
+                    upstream.tls.get_or_insert_default();
                 }
                 None if part == "start-empty" => upstream.start_empty = true,
                 _ => {

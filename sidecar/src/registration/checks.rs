@@ -9,6 +9,7 @@ use callboard::registration::InProcessCheck;
 use callboard_proto::CheckStatus;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::reach::Reach;
 use crate::config::{ListenAddress, ServiceConfig};
@@ -20,12 +21,13 @@ const OUTPUT_MAX: usize = 4_096;
 const SPARE_TIME: Duration = Duration::from_secs(5);
 
 /// Builds the checks of the settings, which probe `application`. They have `initial_status` until
-/// their first run.
+/// their first run. Once `leaving` is cancelled, the end of the application is no news for the log.
 pub(super) fn all(
     config: &ServiceConfig,
     application: &ListenAddress,
     reach: &Arc<Reach>,
     initial_status: CheckStatus,
+    leaving: &CancellationToken,
 ) -> Vec<InProcessCheck> {
     // A URL needs a host even if the check connects to a Unix socket.
     let (host, context) = match application {
@@ -54,7 +56,11 @@ pub(super) fn all(
     // Without a check, an instance passes as long as its sidecar lives, unless it is out of reach.
     if probes.is_empty() {
         let check = Check::new("address".to_owned(), None, Some(Arc::clone(reach)));
-        return vec![check.schedule(config).initially(CheckStatus::Passing)];
+        return vec![
+            check
+                .schedule(config, leaving.clone())
+                .initially(CheckStatus::Passing),
+        ];
     }
 
     // One verdict on the address is enough, so only the first check gives it.
@@ -62,7 +68,9 @@ pub(super) fn all(
     let checks = probes.into_iter().map(|(name, kind)| {
         let probe = Some((definition(config, kind), context.clone()));
         let check = Check::new(name, probe, reach.take());
-        check.schedule(config).initially(initial_status)
+        check
+            .schedule(config, leaving.clone())
+            .initially(initial_status)
     });
     checks.collect()
 }
@@ -114,14 +122,17 @@ impl Check {
         }
     }
 
-    fn schedule(self, config: &ServiceConfig) -> InProcessCheck {
+    fn schedule(self, config: &ServiceConfig, leaving: CancellationToken) -> InProcessCheck {
         let name = self.name.clone();
         let check = Arc::new(self);
         InProcessCheck::graded(name, config.check_interval, move || {
             let check = Arc::clone(&check);
+            let leaving = leaving.clone();
             async move {
                 let (status, output) = check.run().await;
-                check.log_change(status, &output);
+                if !leaving.is_cancelled() {
+                    check.log_change(status, &output);
+                }
                 (status, output)
             }
         })

@@ -67,6 +67,8 @@ pub(crate) struct InheritedRegistration {
 pub(crate) struct Registration {
     registered: Option<Registered>,
     reach: Option<Arc<Reach>>,
+    /// Cancelled when the drain begins.
+    leaving: CancellationToken,
     service: String,
     reason: watch::Sender<Option<String>>,
     is_critical: Arc<AtomicBool>,
@@ -113,7 +115,14 @@ impl Registration {
             None => (on_loopback.into(), Front::Application(on_loopback)),
         };
         let reach = Arc::new(Reach::new(client.clone(), &service_config, front));
-        for check in checks::all(&service_config, &application, &reach, initial_status) {
+        let leaving = CancellationToken::new();
+        for check in checks::all(
+            &service_config,
+            &application,
+            &reach,
+            initial_status,
+            &leaving,
+        ) {
             definition = definition.probe(check);
         }
 
@@ -132,6 +141,7 @@ impl Registration {
         Ok(Registration {
             registered: Some(registered),
             reach: Some(reach),
+            leaving,
             service,
             reason: watch::Sender::new(reason),
             is_critical: Arc::default(),
@@ -250,6 +260,7 @@ impl Registration {
             return finish.await;
         };
 
+        self.leaving.cancel();
         self.reason
             .send_replace(Some(format!("service {}: leaving", self.service)));
         let drained = registered.drain_with(Drain { settle, grace }, finish).await;
