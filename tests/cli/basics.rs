@@ -179,6 +179,33 @@ fn kv_import_reads_the_output_of_kv_export() {
 }
 
 #[test]
+fn an_outside_service_is_registered_under_a_node_without_an_agent() {
+    let node = Node::dev();
+    for name in ["payments", "mail"] {
+        let line =
+            format!("services register -node outside -name {name} -address {name}.test -port 443");
+        check(&node, &line, &format!("Registered service: {name}"));
+    }
+    let listed = run(&node, "services get mail").stdout;
+    assert!(
+        listed.contains("mail.test:443") && listed.contains("outside"),
+        "{listed}"
+    );
+
+    let deregister = "services deregister -node outside -id mail";
+    check(&node, deregister, "Deregistered service: mail");
+    check_error(&node, deregister, 3, "has no instance mail");
+    assert_eq!(run(&node, "services get payments").code, 0);
+
+    let own = run(&node, "catalog nodes -service consul -o name").stdout;
+    let line = format!(
+        "services register -node {} -name a -address a.test",
+        own.trim()
+    );
+    check_error(&node, &line, 5, "has an agent");
+}
+
+#[test]
 fn services_are_registered_from_flags_and_files() {
     let node = Node::dev();
     let folder = tempfile::tempdir().expect("a temporary directory can be made");

@@ -59,6 +59,9 @@ struct Register {
     /// Kind of the service, for example connect-proxy
     #[arg(long)]
     kind: Option<String>,
+    /// Register in the catalog under this node, which has no agent, as for an outside API
+    #[arg(long, value_name = "NAME", requires_all = ["name", "address"], conflicts_with = "files")]
+    node: Option<String>,
     #[command(flatten)]
     client: ClientFlags,
     /// Files with service definitions, HCL or JSON; `-` reads standard input
@@ -70,6 +73,9 @@ struct Deregister {
     /// Id of the instance
     #[arg(long)]
     id: Option<String>,
+    /// Node without an agent under which it was registered
+    #[arg(long, value_name = "NAME", requires = "id", conflicts_with = "files")]
+    node: Option<String>,
     #[command(flatten)]
     client: ClientFlags,
     /// Files with service definitions, HCL or JSON; `-` reads standard input
@@ -188,6 +194,9 @@ fn from_flags(flags: &Register) -> Result<Value, Failure> {
 
 async fn register(flags: Register) -> CommandResult {
     let api = flags.client.api()?;
+    if let Some(node) = &flags.node {
+        return register_outside(&api, node, &flags).await;
+    }
     api.require_own_datacenter("services register").await?;
     let definitions = match (flags.files.is_empty(), &flags.name) {
         (true, None) => {
@@ -215,6 +224,9 @@ async fn register(flags: Register) -> CommandResult {
 
 async fn deregister(flags: Deregister) -> CommandResult {
     let api = flags.client.api()?;
+    if let (Some(node), Some(id)) = (&flags.node, &flags.id) {
+        return deregister_outside(&api, node, id).await;
+    }
     api.require_own_datacenter("services deregister").await?;
     let ids: Vec<String> = match (&flags.id, flags.files.is_empty()) {
         (Some(id), true) => vec![id.clone()],
@@ -238,6 +250,59 @@ async fn deregister(flags: Deregister) -> CommandResult {
         print_line(format!("Deregistered service: {id}"))?;
     }
     Ok(0)
+}
+
+/// Registers an instance that depends on no agent, and so stays healthy when a host stops.
+async fn register_outside(api: &Api, node: &str, flags: &Register) -> CommandResult {
+    require_no_agent(api, node).await?;
+    let name = flags.name.as_deref().unwrap_or_default();
+    let mut service = from_flags(flags)?;
+    // The catalog has another key for the name than an agent.
+    if let Some(fields) = service.as_object_mut() {
+        fields.remove("Name");
+    }
+    service["Service"] = name.into();
+
+    // Other instances of the node have addresses of their own, so an existing node stays as it is.
+    let body =
+        json!({"Node": node, "Address": flags.address, "SkipNodeUpdate": true, "Service": service});
+    let doing = format!("Error registering service {name:?}");
+    api.put_json(&doing, Target::new("/v1/catalog/register"), &body)
+        .await?;
+    print_line(format!("Registered service: {name}")).map(|()| 0)
+}
+
+async fn deregister_outside(api: &Api, node: &str, id: &str) -> CommandResult {
+    require_no_agent(api, node).await?;
+    let doing = format!("Error deregistering service {id:?}");
+    // The catalog reports no error for an unknown instance.
+    let known: Value = api
+        .json(&doing, Target::of("/v1/catalog/node/", node))
+        .await?;
+    if known["Services"][id].is_null() {
+        let text = format!("the node {node} has no instance {id}");
+        return Err(Failure::new(Kind::NotFound, text));
+    }
+
+    let body = json!({"Node": node, "ServiceID": id});
+    api.put_json(&doing, Target::new("/v1/catalog/deregister"), &body)
+        .await?;
+    print_line(format!("Deregistered service: {id}")).map(|()| 0)
+}
+
+/// An agent undoes every change to the instances of its node that it has not made itself.
+async fn require_no_agent(api: &Api, node: &str) -> Result<(), Failure> {
+    let checks: Vec<Value> = api
+        .json(
+            "Error reading the node",
+            Target::of("/v1/health/node/", node),
+        )
+        .await?;
+    if checks.iter().any(|check| check["CheckID"] == "serfHealth") {
+        let failure = Failure::new(Kind::Conflict, format!("the node {node} has an agent"));
+        return Err(failure.hint("name another node, or run the command there without -node"));
+    }
+    Ok(())
 }
 
 /// Adds the service to the config entry `exported-services`, unless the entry was changed in the
