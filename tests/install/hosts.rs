@@ -1,7 +1,8 @@
 //! Hosts in a network that reaches nothing else. Each is a root shell with a network namespace, and
-//! with `/etc` and `/var` of its own (`host.sh`).
+//! with `/etc` and `/var` of its own (`host.sh`). `systemctl.sh` stands in for systemd.
 
 use std::io::Write as _;
+use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::ChildStdin;
@@ -17,14 +18,18 @@ use crate::shell::Session;
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
 /// The bridge between the hosts.
-pub(crate) struct Switch(Namespace);
+pub(crate) struct Switch {
+    network: Namespace,
+    /// A link to the home directory of each host, for `scp`.
+    homes: TempDir,
+}
 
 /// A host. Its processes end when it is dropped.
 pub(crate) struct Host {
     shell: Session,
     input: ChildStdin,
     pub(crate) home: TempDir,
-    _network: Namespace,
+    network: Namespace,
 }
 
 fn configure(network: &Namespace, line: &str) {
@@ -39,26 +44,32 @@ impl Switch {
     pub(crate) fn make() -> Switch {
         let network = Namespace::make("switch");
         configure(&network, "link add switch up type bridge");
-        Switch(network)
+        let homes = tempfile::tempdir().expect("creating a temporary directory succeeds");
+        Switch { network, homes }
     }
 
     /// Adds a host with an address in 10.0.0.0/8.
     pub(crate) fn host(&self, name: &str, address: &str) -> Host {
         let network = Namespace::make(&format!("host-{name}"));
         configure(
-            &self.0,
+            &self.network,
             &format!(
                 "link add to-{name} type veth peer name eth0 netns {}",
                 network.name()
             ),
         );
-        configure(&self.0, &format!("link set to-{name} master switch up"));
+        configure(
+            &self.network,
+            &format!("link set to-{name} master switch up"),
+        );
         configure(&network, &format!("addr add {address}/8 dev eth0"));
         configure(&network, "link set eth0 up");
         let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
+        symlink(&home, self.homes.path().join(name)).expect("each host has a name of its own");
+
         let mut command = network.inside(Path::new("unshare"));
         command
-            .args(["--mount", "bash", "-e"])
+            .args(["--mount", "--uts", "bash", "-e"])
             .current_dir(&home)
             .process_group(0);
         command
@@ -70,6 +81,11 @@ impl Switch {
                 .parent()
                 .expect("a binary is in a directory"),
         );
+        command
+            .env("NAME", name)
+            .env("HOMES", self.homes.path())
+            .env("SOURCES", binaries::workspace().join("tests/install"));
+
         let (process, mut input) = Process::with_input(&mut command);
         // If a mount fails, the shell ends before a command can change this machine.
         writeln!(
@@ -83,8 +99,15 @@ impl Switch {
             shell: Session(process),
             input,
             home,
-            _network: network,
+            network,
         }
+    }
+}
+
+impl Drop for Host {
+    /// `callboard-sidecar run` takes its application out of the process group of the shell.
+    fn drop(&mut self) {
+        self.network.kill_processes();
     }
 }
 

@@ -15,16 +15,20 @@ use crate::pages::run::shows;
 pub(crate) const OWN: &str = "own";
 /// Blocks that begin with these commands only read, so they are repeated until the state is
 /// reached.
-const READS: [&str; 5] = [
+const READS: [&str; 8] = [
     "curl ",
     "dig ",
     "promtool ",
     "callboard doctor",
     "callboard operator ",
+    "callboard members",
+    "callboard services list",
+    "callboard services get ",
 ];
 
 pub(crate) struct Site {
-    /// The directory that the reader copies to each host, and its address.
+    /// The directory that the reader copies to each host, and its address. Where the page has the
+    /// commands that copy, it is only the name of the host.
     plan: &'static [(&'static str, &'static str)],
     hosts: BTreeMap<String, Host>,
     switch: Switch,
@@ -45,15 +49,17 @@ impl Site {
             let (folder, address) = self
                 .plan
                 .iter()
-                .find(|(it, _)| it.ends_with(&format!("/{name}")))
+                .find(|(it, _)| it.rsplit('/').next() == Some(name))
                 .expect("a known host");
             let host = self.switch.host(name, address);
-            succeed(
-                Command::new("cp")
-                    .arg("-r")
-                    .arg(self.hosts[OWN].home.path().join(folder))
-                    .arg(host.home.path()),
-            );
+            if *folder != name {
+                succeed(
+                    Command::new("cp")
+                        .arg("-r")
+                        .arg(self.hosts[OWN].home.path().join(folder))
+                        .arg(host.home.path()),
+                );
+            }
             self.hosts.insert(name.to_owned(), host);
         }
         self.hosts.get_mut(name).expect("the host exists")
@@ -82,30 +88,51 @@ impl Site {
         assert!(printed.contains(reason), "{command}: {printed}");
     }
 
-    /// A block for several hosts is written for the first of them.
     pub(crate) fn follow(&mut self, page: &str) {
-        let blocks = Page::parse("", page).blocks;
-        for (at, block) in blocks
-            .iter()
-            .enumerate()
-            .filter(|(_, block)| block.language == "sh")
-        {
-            let output = blocks
-                .get(at + 1)
-                .filter(|next| next.is_adjacent && next.language == "text");
-            let block = block.text.as_str();
-            let expected = output.map_or("", |output| &output.text);
-            let (names, commands) = block
-                .strip_prefix("# On ")
-                .and_then(|it| it.split_once('\n'))
-                .unwrap_or((OWN, block));
-            let names: Vec<_> = names
-                .split([' ', ','])
-                .filter(|word| !["", "and", "likewise", "on"].contains(word))
-                .collect();
-            for name in &names {
-                self.check(name, &commands.replace(names[0], name), expected);
-            }
+        for step in steps(page) {
+            self.check(&step.host, &step.commands, &step.expected);
         }
     }
+}
+
+/// A block of a page on one host.
+pub(crate) struct Step {
+    pub(crate) host: String,
+    pub(crate) commands: String,
+    expected: String,
+}
+
+/// A block for several hosts is written for the first of them. It runs on each after `# On`, and on
+/// the reader's computer for each after `# For`.
+pub(crate) fn steps(page: &str) -> Vec<Step> {
+    let blocks = Page::parse("", page).blocks;
+    let mut steps = Vec::new();
+    for (at, block) in blocks.iter().enumerate() {
+        if block.language != "sh" || block.mark.as_ref().is_some_and(|(key, _)| key == "not run") {
+            continue;
+        }
+        let output = blocks
+            .get(at + 1)
+            .filter(|next| next.is_adjacent && next.language == "text");
+        let expected = output.map_or("", |output| &output.text);
+
+        let block = block.text.as_str();
+        let is_remote = block.starts_with("# On ");
+        let (names, commands) = block
+            .strip_prefix(if is_remote { "# On " } else { "# For " })
+            .and_then(|it| it.split_once('\n'))
+            .unwrap_or((OWN, block));
+        let names: Vec<_> = names
+            .split([' ', ','])
+            .filter(|word| !["", "and", "likewise", "on", "for"].contains(word))
+            .collect();
+        for name in &names {
+            steps.push(Step {
+                host: if is_remote { name } else { OWN }.to_owned(),
+                commands: commands.replace(names[0], name),
+                expected: expected.to_owned(),
+            });
+        }
+    }
+    steps
 }

@@ -4,6 +4,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -21,10 +22,14 @@ impl Namespace {
     /// and `ip`.
     #[must_use]
     pub fn make(purpose: &str) -> Self {
+        // Under `cargo test`, the tests of one process may have the same purpose.
+        static MADE: AtomicU32 = AtomicU32::new(0);
+
         needs::root();
         needs::program("ip");
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
         let namespace = Self {
-            name: format!("callboard-{purpose}-{}", std::process::id()),
+            name: format!("callboard-{purpose}-{}-{number}", std::process::id()),
         };
         if let Err(error) = ip(&["netns", "add", &namespace.name]) {
             needs::missing(&format!(

@@ -51,7 +51,7 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
     for host in SERVERS.into_iter().chain(APPS) {
         // As the page about upgrades says, a client agent of that release must not get SIGTERM.
         let stop = if APPS.contains(&host) {
-            "kill -KILL ${pids[callboard]}; wait ${pids[callboard]} || true"
+            "systemctl kill --signal=KILL callboard; systemctl stop callboard"
         } else {
             "systemctl stop callboard"
         };
@@ -143,8 +143,6 @@ impl Week {
                 "",
             );
         }
-        let home = site.host("app1").home.path().display().to_string();
-        site.check(OWN, &format!("scp() {{ cp \"$1\" '{home}'; }}"), "");
         site.check(
             "prometheus",
             "prometheus --config.file prometheus/prometheus.yml --storage.tsdb.path data 2>log &",
