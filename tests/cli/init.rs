@@ -1,7 +1,22 @@
-//! `init` refuses a host that could not work, before it asks a server. `tests/install` adds hosts
-//! to a running cluster.
+//! `init` refuses a change that could not work, before it asks a server. `tests/install` changes a
+//! running cluster.
+
+use std::path::Path;
+use std::process::Command;
+
+use callboard_tests::process::succeed;
 
 use crate::run::{command_at, finish};
+
+#[track_caller]
+fn check(folder: &Path, line: &str, code: i32, part: &str) {
+    let mut command = command_at("unix:///nonexistent", &format!("init {line}"));
+    let output = finish(command.current_dir(folder));
+    assert!(
+        output.code == code && (output.stdout.contains(part) || output.stderr.contains(part)),
+        "{line}: {output:?}"
+    );
+}
 
 #[test]
 fn a_host_that_cannot_work_is_refused_with_the_reason() {
@@ -56,11 +71,120 @@ fn a_host_that_cannot_work_is_refused_with_the_reason() {
             "cannot be used with",
         ),
     ] {
-        let output =
-            finish(command_at("unix:///nonexistent", &format!("init {line}")).current_dir(&folder));
-        assert!(
-            output.code == code && (output.stdout.contains(part) || output.stderr.contains(part)),
-            "{line}: {output:?}"
-        );
+        check(folder.path(), line, code, part);
+    }
+}
+
+#[test]
+fn a_service_or_removal_that_cannot_work_is_refused_with_the_reason() {
+    let folder = tempfile::tempdir().unwrap();
+    check(folder.path(), "-server s1=192.0.2.1", 0, "Created");
+    for (line, code, part) in [
+        ("-host s1", 2, "needs -service or -remove"),
+        ("-host s2 -service web -- app", 3, "no host s2; known: s1"),
+        ("-service web -- app", 2, "-host"),
+        ("-host s1 -service web", 2, "web has no command"),
+        ("-host s1 -service web=80 -- app", 2, "chooses the port"),
+        (
+            "-host s1 -service web -public 8501 -- app",
+            2,
+            "another use",
+        ),
+        (
+            "-host s1 -service web -worker -public 80 -- app",
+            2,
+            "cannot be used with",
+        ),
+        (
+            "-host s1 -service web -workdir srv -- app",
+            2,
+            "begin with /",
+        ),
+        (
+            "-host s1 -service web -- app 'a\nUser=root'",
+            2,
+            "control character",
+        ),
+        (
+            "-host s1 -service web -upstream db -upstream db -- app",
+            2,
+            "db twice",
+        ),
+        (
+            "-client h=192.0.2.9 -service web -- node app",
+            2,
+            "add the host first",
+        ),
+        (
+            "-client h=192.0.2.9 -service web -- app",
+            2,
+            "add the host first",
+        ),
+        (
+            "-client h=192.0.2.9 -service web=80 -worker",
+            2,
+            "cannot be used with",
+        ),
+        (
+            "-client h=192.0.2.1 -service web=80",
+            5,
+            "init -host s1 -service",
+        ),
+        (
+            "-server s2=192.0.2.2",
+            5,
+            "run the command in its directory",
+        ),
+        ("-remove", 2, "-host"),
+        ("-remove -host s1", 2, "no server left"),
+        ("-remove -host s1 -service web", 3, "s1 has no service web"),
+    ] {
+        check(folder.path(), line, code, part);
+    }
+}
+
+#[test]
+fn the_directory_of_a_cluster_gets_no_second_one_by_surprise() {
+    let folder = tempfile::tempdir().unwrap();
+    check(folder.path(), "-- one", 0, "Created one");
+    let cluster = folder.path().join("one");
+    for (line, code, part) in [
+        // Only a server that is added to this cluster could have this fault.
+        ("-server s4=192.0.2.4", 2, "loopback address 127.0.0.1"),
+        ("-server s4=192.0.2.4 -datacenter dc1", 2, "loopback"),
+        ("-server s1=192.0.2.4", 5, "init -remove -host s1"),
+        (
+            "-server s4=192.0.2.4 -datacenter dc2",
+            5,
+            "that of a cluster",
+        ),
+        ("-kubernetes", 5, "that of a cluster"),
+        ("", 5, "that of a cluster"),
+    ] {
+        check(&cluster, line, code, part);
+    }
+    assert!(!cluster.join("cluster").exists());
+    check(folder.path(), "-server s4=192.0.2.4 one", 2, "loopback");
+
+    check(&cluster, "-server s4=192.0.2.4 ../two", 0, "Created ../two");
+    let secondary = "-primary . -datacenter dc2 -server t1=192.0.2.4";
+    check(&cluster, secondary, 0, "Created cluster");
+}
+
+#[test]
+#[ignore = "needs bash: cargo verify"]
+fn the_environment_is_read_in_the_directory_or_with_bash_from_anywhere() {
+    let folder = tempfile::tempdir().unwrap();
+    check(folder.path(), "", 0, "Created");
+    for (shell, read) in [
+        ("sh", "cd cluster; . ./env.sh"),
+        ("bash", "cd cluster; . ./env.sh"),
+        ("bash", ". cluster/env.sh"),
+    ] {
+        let script =
+            format!(r#"{read}; cd /; cat "$CALLBOARD_CACERT" "$CALLBOARD_HTTP_TOKEN_FILE""#);
+        let mut command = Command::new(callboard_tests::needs::program(shell));
+        let printed = succeed(command.args(["-c", &script]).current_dir(&folder));
+        assert!(printed.contains("BEGIN CERTIFICATE"), "{shell}: {read}");
     }
 }

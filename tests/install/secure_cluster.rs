@@ -54,6 +54,7 @@ fn the_page_leads_from_init_to_a_whole_installation() {
     );
     site.follow(secondary);
     a_host_joins_the_secondary_after_a_key_rotation(&mut site);
+    a_later_server_of_the_secondary_knows_the_primary(&mut site);
     site.follow(
         &fs::read_to_string(binaries::workspace().join("control/docs/manage-datacenters.md"))
             .unwrap(),
@@ -98,14 +99,10 @@ fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
     site.check(OWN, rotate, "");
     site.check(
         OWN,
-        "callboard init -client web2=10.1.0.11 -service web=8080 -upstream web=9101",
-        "",
+        "callboard init -client web2=10.1.0.11 -service web=8080 -upstream web=9101 -allow",
+        "Created the intention web => web (allow)",
     );
-    site.check(
-        OWN,
-        "callboard intention create -allow web web; callboard init -prometheus",
-        "",
-    );
+    site.check(OWN, "callboard init -prometheus", "");
     site.check(
         "web2",
         "mkdir www; echo dc2 >www/name; python3 -m http.server -b 127.0.0.1 -d www 8080 &>log &",
@@ -131,4 +128,12 @@ fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
         r#"[{"targets":["10.1.0.11:8501"],"labels":{"node":"web2"}}]"#,
     );
     site.check(OWN, "callboard doctor", "");
+}
+
+fn a_later_server_of_the_secondary_knows_the_primary(site: &mut Site) {
+    let compare = "links() { grep -E 'primary_datacenter|_wan|replication' $1/callboard.hcl; }
+        callboard init -server t2=10.1.0.2; callboard validate t2
+        diff <(links t1) <(links t2); links t2 | wc -l";
+    site.check(OWN, compare, "Configuration is valid!\n4");
+    site.check(OWN, "callboard init -remove -yes -host t2", "Removed t2 …");
 }

@@ -114,14 +114,15 @@ pub(crate) async fn run(intention: Intention) -> CommandResult {
     }
 }
 
-fn exact(source: &str, destination: &str) -> Target {
+/// The request for the intention between exactly these services.
+pub(crate) fn exact(source: &str, destination: &str) -> Target {
     Target::new("/v1/connect/intentions/exact")
         .parameter("source", source)
         .parameter("destination", destination)
 }
 
 /// An intention as one line.
-fn line(row: &Value) -> String {
+pub(crate) fn line(row: &Value) -> String {
     let action = match text(row, "Action") {
         action if action.is_empty() => {
             format!("{} permissions", rows(row["Permissions"].clone()).len())

@@ -85,7 +85,8 @@ pub(crate) async fn run(members: Members) -> CommandResult {
     Ok(0)
 }
 
-fn status_word(member: &Value) -> &'static str {
+/// The status of a row of `/v1/agent/members`.
+pub(crate) fn status_word(member: &Value) -> &'static str {
     match member["Status"].as_u64() {
         Some(1) => "alive",
         Some(2) => "leaving",

@@ -1,17 +1,17 @@
 //! Adds a part to the directory of a running cluster, with the tokens that its files contain: both
 //! or neither.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::directory::{self, CA, Directory, urls};
-use crate::client::{Api, ClientFlags, Secret, Target};
+use super::directory::{self, Directory};
+use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::output::print_note;
 
-/// A part that is not yet created.
+/// Files of a part and their tokens, which are not yet created.
 pub(super) struct Addition {
     /// The servers of the directory, whichever cluster the environment names.
     pub(super) api: Api,
@@ -22,31 +22,20 @@ pub(super) struct Addition {
 impl Addition {
     /// Checks that the name is free, and that the cluster accepts the management token.
     pub(super) async fn begin(cluster: &Directory, name: &str) -> Result<Addition, Failure> {
-        let path = cluster.path.join(name);
-        let path = path.strip_prefix(".").unwrap_or(&path).to_owned();
-        let hint =
-            "files are never overwritten; to start again, delete the directory and its tokens";
+        let path = cluster.part(name);
+        let hint = "files are never overwritten; -remove takes a host out of the cluster. For \
+                    anything else, delete the directory and its tokens";
         directory::check_absent(&path).map_err(|failure| failure.hint(hint))?;
-        let token = Secret(cluster.management_token.clone());
-        let api = ClientFlags::api_at(
-            urls(cluster.addresses.iter().copied()),
-            cluster.path.join(CA),
-            token,
-        )?;
-        let accepted = api
-            .get(
-                "checking management.token",
-                Target::new("/v1/acl/token/self"),
-            )
-            .await;
-        accepted.map_err(|failure| {
-            failure.hint("this creates tokens: start the servers and run finish.sh first")
-        })?;
-        Ok(Addition {
+        Ok(Addition::to(cluster.connect().await?, path))
+    }
+
+    /// An addition to a part that may exist.
+    pub(super) fn to(api: Api, path: PathBuf) -> Addition {
+        Addition {
             api,
             path,
             tokens: Vec::new(),
-        })
+        }
     }
 
     /// Plans a token and returns its secret. It is global, because other datacenters check it when
@@ -61,7 +50,18 @@ impl Addition {
     }
 
     /// Creates the tokens and the directory, and returns its path.
-    pub(super) async fn create(self, files: &[(&str, String)]) -> Result<PathBuf, Failure> {
+    pub(super) async fn create(
+        self,
+        files: &[(impl AsRef<Path>, String)],
+    ) -> Result<PathBuf, Failure> {
+        self.commit(|path| directory::write(path, files)).await
+    }
+
+    /// Creates the tokens, has `write` store their files in the part, and returns its path.
+    pub(super) async fn commit(
+        self,
+        write: impl FnOnce(&Path) -> Result<(), Failure>,
+    ) -> Result<PathBuf, Failure> {
         let mut sent = 0;
         let created = async {
             for token in &self.tokens {
@@ -71,7 +71,7 @@ impl Addition {
                     .put_json("creating a token", Target::new("/v1/acl/token"), token)
                     .await?;
             }
-            directory::write(&self.path, files)
+            write(&self.path)
         };
         let Err(failure) = created.await else {
             return Ok(self.path);

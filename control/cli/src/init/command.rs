@@ -1,61 +1,107 @@
-//! The arguments of `init`, and their checks.
+//! The arguments of `init`, their checks, and the task that they select.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 
-use super::directory::{self, Directory, LINK_PORT, MANAGEMENT_TOKEN, Node};
+use super::application::{Application, Port, Upstream};
+use super::directory::{self, Directory, MANAGEMENT_TOKEN, Node};
 use super::files::Cluster;
 use super::host::{Host, Service};
-use super::{kubernetes, prometheus, renewal};
-use crate::error::{CommandResult, Failure};
-use crate::output::{cells, print_line, table};
+use super::{creation, kubernetes, prometheus, removal, renewal, servers};
+use crate::confirm::Consent;
+use crate::error::{CommandResult, Failure, Kind};
+use crate::output::print_line;
 
-/// Create the files of a secure cluster, or add a host to it
+const DATACENTER: &str = "dc1";
+const HOSTS: &str = "Hosts";
+const SERVICES: &str = "Services";
+
+/// Create the files of a secure cluster, or change its hosts and services
 ///
-/// Writes one directory, with a part for each server, and prints the steps that start the cluster.
-/// TLS, gossip encryption and access control are on. Nothing is installed, started or overwritten.
+/// Writes one directory, with a part for each host, and prints the steps that install the parts.
+/// TLS, gossip encryption and access control are on. Nothing is installed or started.
 ///
-/// When the cluster runs, -client and -prometheus add a part to that directory, and create its
-/// tokens at the servers. -renew replaces the certificates in it and at the nodes.
+/// When the cluster runs, init in that directory changes it, and the cluster's tokens with
+/// it. -server and -client add a host. -host and -service write the unit that runs a command as a
+/// service, behind a sidecar with mutual TLS. -remove undoes either.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("addition").args(["client", "service", "upstream", "prometheus", "renew"]).multiple(true)
+#[command(group = ArgGroup::new("addition")
+    .args(["client", "host", "service", "upstream", "prometheus", "renew", "remove"]).multiple(true)
     .conflicts_with_all(["server", "datacenter", "primary"]))]
+#[command(group = ArgGroup::new("place").args(["client", "host"]))]
+#[command(group = ArgGroup::new("unit").args(["protocol", "check_http", "public", "worker", "workdir"])
+    .multiple(true).requires_all(["host", "service"]).conflicts_with_all(["client", "remove"]))]
 pub(crate) struct Init {
-    /// Name and IP address of a server; repeat for a cluster of three or five
-    #[arg(long, value_name = "NAME=ADDRESS", default_value = "s1=127.0.0.1", value_parser = node)]
-    server: Vec<Node>,
-    /// Name of the datacenter
-    #[arg(long, value_name = "NAME", default_value = "dc1", value_parser = label)]
-    datacenter: String,
+    /// Name of the datacenter [default: dc1]
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    datacenter: Option<String>,
     /// Add the datacenter to an existing one: the directory that init created for the primary
     #[arg(long, value_name = "DIR")]
     primary: Option<PathBuf>,
     /// Write a Secret for the Helm chart, in place of a directory for each server
     #[arg(long, conflicts_with_all = ["server", "primary", "addition"])]
     kubernetes: bool,
-    /// Add a host with a client agent to the running cluster: its name and IP address
-    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node)]
-    client: Vec<Node>,
-    /// Give that host a sidecar with mutual TLS, for the application on this local port
-    #[arg(long, value_name = "NAME=PORT", value_parser = service, requires = "client")]
-    service: Vec<Service>,
-    /// Local port at which that application calls another service; may be repeated
-    #[arg(long, value_name = "NAME=PORT", value_parser = service, requires = "service")]
-    upstream: Vec<Service>,
     /// Add the configuration and the token with which Prometheus scrapes the running cluster
-    #[arg(long, conflicts_with_all = ["client", "service", "upstream", "days"])]
+    #[arg(long, conflicts_with_all = ["place", "service", "upstream", "days"])]
     prometheus: bool,
     /// Renew the certificates of all nodes of the running cluster, without a restart
-    #[arg(long, conflicts_with_all = ["client", "service", "upstream", "prometheus"])]
+    #[arg(long, conflicts_with_all = ["place", "service", "upstream", "prometheus"])]
     renew: bool,
     /// Lifetime of the nodes' certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
-    /// Directory to create or to add to [default: cluster; for an addition, the current one if it
-    /// is a cluster's]
+    #[command(flatten)]
+    consent: Consent,
+    /// Name and IP address of a server, of a new cluster or of the running one; may be repeated
+    /// [default: s1=127.0.0.1]
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node, help_heading = HOSTS)]
+    server: Vec<Node>,
+    /// Add a host with a client agent to the running cluster: its name and IP address
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node, help_heading = HOSTS)]
+    client: Vec<Node>,
+    /// Servers or clients of the directory that -service or -remove apply to, separated by commas
+    #[arg(long, value_name = "NAMES", value_parser = label, value_delimiter = ',',
+        conflicts_with = "days", help_heading = HOSTS)]
+    host: Vec<String>,
+    /// Remove the -service from these hosts, or else the hosts from the cluster, with their tokens
+    #[arg(long, requires = "host", help_heading = HOSTS,
+        conflicts_with_all = ["client", "upstream", "prometheus", "renew"])]
+    remove: bool,
+    /// Name of the service. With -client, NAME=PORT of an application that you start yourself
+    #[arg(long, value_name = "NAME", value_parser = service, requires = "place", help_heading = SERVICES)]
+    service: Vec<(String, Option<u16>)>,
+    /// Service that it calls, as for the sidecar's --upstream, such as users or payments,tls; may be
+    /// repeated. With -client, NAME=PORT
+    #[arg(long, value_name = "NAME", value_parser = upstream, requires = "service", help_heading = SERVICES)]
+    upstream: Vec<Upstream>,
+    /// Create the intentions that allow these calls
+    #[arg(long, requires = "upstream", help_heading = SERVICES)]
+    allow: bool,
+    /// Protocol of the application [default: http]
+    #[arg(long, value_parser = ["http", "http1", "http2", "grpc", "tcp"], help_heading = SERVICES)]
+    protocol: Option<String>,
+    /// Path that must respond with a 2xx status [default: the port must accept connections]
+    #[arg(long, value_name = "PATH", value_parser = absolute, help_heading = SERVICES)]
+    check_http: Option<String>,
+    /// Accept every caller at this port, without mutual TLS, as a front end for browsers does
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..), help_heading = SERVICES)]
+    public: Option<u16>,
+    /// The application only makes calls, and has no port
+    #[arg(long, conflicts_with_all = ["protocol", "check_http", "public"], help_heading = SERVICES)]
+    worker: bool,
+    /// Directory in which the command runs [default: /var/lib/callboard-app-NAME]
+    #[arg(long, value_name = "DIR", value_parser = absolute, help_heading = SERVICES)]
+    workdir: Option<String>,
+    /// Directory to create or to change [default: the current one if it is a cluster's, else
+    /// cluster]
     #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
+    /// Command that starts the application of -service. It gets its port in PORT, and in place of
+    /// {port}
+    #[arg(last = true)]
+    command: Vec<String>,
 }
 
 /// Names become parts of DNS names, paths and scripts.
@@ -83,100 +129,173 @@ fn node(text: &str) -> Result<Node, String> {
     Ok(node)
 }
 
-fn service(text: &str) -> Result<Service, String> {
-    let wrong = "accepted: a name and a port, such as web=8080";
-    let (name, port) = text.split_once('=').ok_or(wrong)?;
-    // A service identity may have underscores where a label has hyphens.
-    label(&name.replace('_', "-"))?;
-    Ok(Service {
-        name: name.to_ascii_lowercase(),
-        port: port.parse().ok().filter(|port| *port > 0).ok_or(wrong)?,
+/// A service identity may have underscores where a label has hyphens.
+fn service_name(text: &str) -> Result<String, String> {
+    label(&text.replace('_', "-"))?;
+    Ok(text.to_ascii_lowercase())
+}
+
+fn service(text: &str) -> Result<(String, Option<u16>), String> {
+    let Some((name, port)) = text.split_once('=') else {
+        return Ok((service_name(text)?, None));
+    };
+    let port = port.parse().ok().filter(|port| *port > 0);
+    let port = port.ok_or("accepted: a name, or a name and a port, such as web=8080")?;
+    Ok((service_name(name)?, Some(port)))
+}
+
+fn upstream(text: &str) -> Result<Upstream, String> {
+    let mut parts = text.split(',');
+    let (name, port) = service(parts.next().unwrap_or_default())?;
+    Ok(Upstream {
+        name,
+        port,
+        settings: parts.map(str::to_owned).collect(),
     })
 }
 
+fn absolute(text: &str) -> Result<String, String> {
+    if text.starts_with('/') {
+        Ok(text.to_owned())
+    } else {
+        Err("the path must begin with /".to_owned())
+    }
+}
+
 /// Runs `init`.
-pub(crate) async fn run(init: Init) -> CommandResult {
-    let Init {
-        server,
+pub(crate) async fn run(mut init: Init) -> CommandResult {
+    // Where no service needs a command, `--` only ends the flags.
+    let has_port = |(_, port): &(String, Option<u16>)| port.is_some();
+    let needs_command = !init.host.is_empty() || !init.service.iter().all(has_port);
+    if !needs_command && init.folder.is_none() && init.command.len() == 1 {
+        init.folder = init.command.pop().map(PathBuf::from);
+    }
+    if !init.command.is_empty() && (init.host.is_empty() || init.remove) {
+        return Err(Failure::usage("a command belongs to -host and -service")
+            .hint("add the host first, then: callboard init -host NAME -service NAME -- COMMAND"));
+    }
+
+    let changes = !init.client.is_empty() || !init.host.is_empty() || init.prometheus || init.renew;
+    let here = Path::new(".");
+    let is_here = if changes {
+        here.join(MANAGEMENT_TOKEN).exists()
+    } else {
+        // With -primary, a second directory is what the user asks for.
+        init.primary.is_none() && directory::is_of_a_cluster(here)
+    };
+    let is_chosen = is_here || init.folder.is_some();
+    let default = if is_here { "." } else { "cluster" };
+    let folder = init.folder.take().unwrap_or_else(|| default.into());
+
+    if changes {
+        change(init, &folder).await
+    } else if init.primary.is_none() && directory::is_of_a_cluster(&folder) {
+        grow(&init, &folder, is_chosen).await
+    } else {
+        create(init, &folder)
+    }
+}
+
+fn create(init: Init, folder: &Path) -> CommandResult {
+    let datacenter = init.datacenter.unwrap_or_else(|| DATACENTER.to_owned());
+    if init.kubernetes {
+        return kubernetes::create(&datacenter, init.days, folder);
+    }
+
+    let hint =
+        "-primary names the directory that `callboard init` created for the primary datacenter";
+    let primary = init.primary.as_deref().map(Directory::read).transpose();
+    let primary = primary.map_err(|failure| failure.hint(hint))?;
+    let mut servers = init.server;
+    if servers.is_empty() {
+        servers.push(Node {
+            name: "s1".to_owned(),
+            address: Ipv4Addr::LOCALHOST.into(),
+        });
+    }
+    let cluster = Cluster {
+        servers,
         datacenter,
         primary,
-        kubernetes,
-        client,
-        service,
-        upstream,
-        prometheus,
-        renew,
-        days,
-        folder,
-    } = init;
-    let client = single(client, "-client", "run the command for each host")?;
-    let service = single(service, "-service", "a sidecar stands for one service")?;
-    let adds = client.is_some() || prometheus || renew;
-    let folder = folder.unwrap_or_else(|| {
-        if adds && Path::new(MANAGEMENT_TOKEN).exists() {
-            "."
-        } else {
-            "cluster"
+        days: init.days,
+    };
+    creation::create(&cluster, folder)
+}
+
+/// The form that creates a cluster, where the directory has one already: it can only add servers.
+/// Unless the user has named or entered the directory (`is_chosen`), a second cluster may be meant.
+async fn grow(init: &Init, folder: &Path, is_chosen: bool) -> CommandResult {
+    let adds = !init.server.is_empty() && !folder.join(kubernetes::SECRET).exists();
+    if adds && is_chosen {
+        let cluster = Directory::read(folder)?;
+        let datacenter = init.datacenter.as_ref();
+        if datacenter.is_none_or(|name| *name == cluster.datacenter) {
+            return servers::add(cluster, &init.server, init.days).await;
         }
-        .into()
-    });
-    if kubernetes {
-        return kubernetes::create(&datacenter, days, &folder);
     }
-    if adds && folder.join(kubernetes::SECRET).exists() {
-        let refusal = || {
-            Failure::usage(
-                "-client and -prometheus need servers with fixed addresses, which pods lack",
-            )
-        };
-        return if renew {
-            kubernetes::renew(days, &folder)
+
+    let text = if folder == Path::new(".") {
+        "the current directory is that of a cluster".to_owned()
+    } else {
+        format!("{} exists", folder.display())
+    };
+    let mut hint = "name a new directory; the keys of a cluster are never overwritten".to_owned();
+    if adds && !is_chosen {
+        hint += ". To add servers to this one, run the command in its directory";
+    }
+    Err(Failure::new(Kind::Conflict, text).hint(hint))
+}
+
+async fn change(mut init: Init, folder: &Path) -> CommandResult {
+    let client = single(&mut init.client, "-client", "run the command for each host")?;
+    let hint = "run the command for each service, with -host";
+    let service = single(&mut init.service, "-service", hint)?;
+    if folder.join(kubernetes::SECRET).exists() {
+        return if init.renew {
+            kubernetes::renew(init.days, folder)
         } else {
-            Err(refusal())
+            Err(Failure::usage(
+                "-client, -host and -prometheus need servers with fixed addresses, which pods lack",
+            ))
         };
-    }
-    if !adds {
-        let hint =
-            "-primary names the directory that `callboard init` created for the primary datacenter";
-        let primary = primary
-            .as_deref()
-            .map(Directory::read)
-            .transpose()
-            .map_err(|failure| failure.hint(hint))?;
-        return create(
-            &Cluster {
-                servers: server,
-                datacenter,
-                primary,
-                days,
-            },
-            &folder,
-        );
     }
     let hint = "name the directory that `callboard init` created for the cluster, or run the \
                 command in it";
-    let cluster = Directory::read(&folder).map_err(|failure| failure.hint(hint))?;
-    if renew {
-        return renewal::run(&cluster, days).await;
+    let cluster = Directory::read(folder).map_err(|failure| failure.hint(hint))?;
+
+    if init.renew {
+        return renewal::run(&cluster, init.days).await;
     }
-    print_line(match client {
-        Some(node) => {
-            Host {
-                node,
-                service,
-                upstreams: upstream,
-                days,
-            }
-            .add(&cluster)
-            .await?
+    if init.prometheus {
+        return print_line(prometheus::add(&cluster).await?).map(|()| 0);
+    }
+    check_upstreams(&init.upstream)?;
+    if let Some(node) = client {
+        let host = host(node, service, &init)?;
+        return host.add(&cluster, init.allow).await;
+    }
+
+    let hosts = cluster.hosts(&init.host)?;
+    match service {
+        Some((name, Some(port))) => Err(Failure::usage(format!(
+            "{name}={port}: with -host, the sidecar chooses the port"
+        ))
+        .hint("the application gets it in PORT, and in place of {port} in its arguments")),
+        Some((name, None)) if init.remove => {
+            removal::service(&cluster, &hosts, &name, &init.consent).await
         }
-        None => prometheus::add(&cluster).await?,
-    })?;
-    Ok(0)
+        Some((name, None)) => {
+            let allow = init.allow;
+            application(name, init)?.add(&cluster, &hosts, allow).await
+        }
+        None if init.remove => removal::hosts(cluster, &hosts, &init.consent).await,
+        None => Err(Failure::usage("-host needs -service or -remove")
+            .hint("to add a host, use -server or -client")),
+    }
 }
 
 /// The last of a repeated flag usually applies, which here would drop a host or a service.
-fn single<T>(mut values: Vec<T>, flag: &str, hint: &str) -> Result<Option<T>, Failure> {
+fn single<T>(values: &mut Vec<T>, flag: &str, hint: &str) -> Result<Option<T>, Failure> {
     if values.len() > 1 {
         Err(Failure::usage(format!("{flag} is repeated")).hint(hint))
     } else {
@@ -184,98 +303,64 @@ fn single<T>(mut values: Vec<T>, flag: &str, hint: &str) -> Result<Option<T>, Fa
     }
 }
 
-fn create(cluster: &Cluster, folder: &Path) -> CommandResult {
-    check(&cluster.servers)?;
-    if let Some(primary) = &cluster.primary {
-        check_against(primary, &cluster.datacenter, &cluster.servers)?;
-    }
-    let hint = "name a new directory; the keys of a cluster are never overwritten";
-    directory::check_absent(folder).map_err(|failure| failure.hint(hint))?;
-    directory::write(folder, &cluster.files()?)?;
-    print_line(summary(folder, &cluster.servers))?;
-    if let Some(Directory { datacenter, .. }) = &cluster.primary {
-        print_line(format!(
-            "These servers and those of {datacenter} must reach each other on port {LINK_PORT} \
-             (TCP)."
-        ))?;
-    }
-    Ok(0)
-}
-
-fn check(servers: &[Node]) -> Result<(), Failure> {
-    let count = servers.len();
-    if count.is_multiple_of(2) {
-        let failure = Failure::usage(format!(
-            "{count} servers survive no more failures than {}",
-            count - 1
-        ));
-        return Err(failure.hint("name one, three or five servers"));
-    }
-    for (place, server) in servers.iter().enumerate() {
-        if servers[..place]
-            .iter()
-            .any(|other| other.name == server.name || other.address == server.address)
-        {
-            let failure = Failure::usage(format!(
-                "{}={} repeats a name or an address",
-                server.name, server.address
-            ));
-            return Err(failure.hint("each server needs a name and a host of its own"));
+fn check_upstreams(upstreams: &[Upstream]) -> Result<(), Failure> {
+    for (place, Upstream { name, settings, .. }) in upstreams.iter().enumerate() {
+        // Other settings, such as a tag, make another upstream of the same service.
+        let is_same = |other: &Upstream| other.name == *name && other.settings == *settings;
+        if upstreams[..place].iter().any(is_same) {
+            return Err(Failure::usage(format!("-upstream names {name} twice")));
         }
     }
     Ok(())
 }
 
-fn check_against(primary: &Directory, datacenter: &str, servers: &[Node]) -> Result<(), Failure> {
-    if primary.datacenter == datacenter {
-        let failure = Failure::usage(format!("{datacenter} is the name of the primary"));
-        return Err(failure.hint("name the new datacenter with -datacenter"));
+/// The host of `-client`. Its application is started by the user, and so has fixed ports.
+fn host(node: Node, service: Option<(String, Option<u16>)>, init: &Init) -> Result<Host, Failure> {
+    let unfit = |given: &str| {
+        Failure::usage(format!(
+            "{given}: accepted with -client: a name and a port, such as web=8080"
+        ))
+        .hint("for free ports, add the host alone, and then each service with -host")
+    };
+    let service = match service {
+        Some((name, Some(port))) => Some(Service { name, port }),
+        Some((name, None)) => return Err(unfit(&name)),
+        None => None,
+    };
+
+    let mut upstreams = Vec::new();
+    for upstream in &init.upstream {
+        let port = upstream.port.filter(|_| upstream.settings.is_empty());
+        upstreams.push(Service {
+            name: upstream.name.clone(),
+            port: port.ok_or_else(|| unfit(&upstream.to_string()))?,
+        });
     }
-    if let Some(server) = servers
-        .iter()
-        .find(|server| primary.addresses.contains(&server.address))
-    {
-        let failure = Failure::usage(format!(
-            "{} is the address of a server of {}",
-            server.address, primary.datacenter
-        ));
-        return Err(failure.hint("each server needs a host of its own"));
-    }
-    Ok(())
+    Ok(Host {
+        node,
+        service,
+        upstreams,
+        days: init.days,
+    })
 }
 
-fn summary(folder: &Path, servers: &[Node]) -> String {
-    let part = |server: &Node| {
-        cells([
-            format!("  {}/", server.name),
-            format!("for the server at {}", server.address),
-        ])
+fn application(name: String, init: Init) -> Result<Application, Failure> {
+    if init.command.is_empty() {
+        return Err(Failure::usage(format!("{name} has no command"))
+            .hint("end the line with -- and the command that starts the application"));
+    }
+    let port = match init.public {
+        Some(port) => Port::Public(port),
+        None if init.worker => Port::Absent,
+        None => Port::Mesh,
     };
-    let mut parts: Vec<_> = servers.iter().map(part).collect();
-    parts.push(cells([
-        "  management.token",
-        "may do everything: keep it like a root password",
-    ]));
-    parts.push(cells([
-        "  consul-agent-ca-key.pem",
-        "signs certificates: keep it off the servers",
-    ]));
-    let folder = folder.display();
-    let parts = table(&parts);
-    let first = &servers[0].name;
-    format!(
-        "\
-Created {folder}, readable only by you:
-{parts}
-1. Copy the directory of each server to its host, and run there:
-     sudo sh {first}/install.sh
-     sudo systemctl enable --now callboard
-2. When all servers run, in {folder}:
-     . ./env.sh
-     sh finish.sh
-     callboard doctor
-3. Add hosts and monitoring, in {folder}:
-     callboard init -client NAME=ADDRESS -service NAME=PORT
-     callboard init -prometheus"
-    )
+    Ok(Application {
+        name,
+        port,
+        protocol: init.protocol,
+        check_http: init.check_http,
+        upstreams: init.upstream,
+        workdir: init.workdir,
+        command: init.command,
+    })
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use callboard_cluster::private_files;
 use callboard_cluster::tls::issue::Issued;
 
+use crate::client::{Api, ClientFlags, Secret, Target};
 use crate::definition_file;
 use crate::error::{Failure, Kind};
 use crate::input::file_text;
@@ -22,6 +23,8 @@ pub(super) const MANAGEMENT_TOKEN: &str = "management.token";
 pub(super) const HTTPS_PORT: u16 = 8501;
 pub(super) const GOSSIP_PORT: u16 = 8301;
 pub(super) const LINK_PORT: u16 = 8302;
+/// The ports on which every control node listens.
+pub(super) const NODE_PORTS: [u16; 5] = [8300, GOSSIP_PORT, 8500, HTTPS_PORT, 8600];
 
 /// A server or a client agent.
 #[derive(Debug, Clone)]
@@ -45,16 +48,9 @@ pub(super) struct Directory {
 impl Directory {
     pub(super) fn read(folder: &Path) -> Result<Directory, Failure> {
         let read = |name: &str| file_text(&folder.join(name).to_string_lossy());
-        let unreadable = |error| {
-            Failure::caused_by(
-                Kind::Failed,
-                format!("reading {}", folder.display()),
-                &error,
-            )
-        };
         let entries = fs::read_dir(folder)
             .and_then(Iterator::collect::<io::Result<Vec<_>>>)
-            .map_err(unreadable)?;
+            .map_err(|error| failed("reading", folder, &error))?;
         let ca = Issued {
             certificate: read(CA)?,
             key: read(CA_KEY)?,
@@ -107,6 +103,58 @@ impl Directory {
             management_token,
         })
     }
+
+    /// The path of a part, as messages show it.
+    pub(super) fn part(&self, name: &str) -> PathBuf {
+        let path = self.path.join(name);
+        path.strip_prefix(".").unwrap_or(&path).to_owned()
+    }
+
+    pub(super) fn is_server(&self, node: &Node) -> bool {
+        self.addresses.contains(&node.address)
+    }
+
+    /// The nodes with these names, each once.
+    pub(super) fn hosts(&self, names: &[String]) -> Result<Vec<Node>, Failure> {
+        let known: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
+        if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
+            let text = format!("there is no host {name}; known: {}", known.join(", "));
+            let hint = format!("to add it: callboard init -client {name}=ADDRESS");
+            return Err(Failure::new(Kind::NotFound, text).hint(hint));
+        }
+        let named = self.nodes.iter().filter(|node| names.contains(&node.name));
+        Ok(named.cloned().collect())
+    }
+
+    /// A client for these nodes with the management token, whichever cluster the environment names.
+    pub(super) fn api_at(&self, addresses: &[IpAddr]) -> Result<Api, Failure> {
+        self.api_with(addresses, &self.management_token)
+    }
+
+    /// The same with another token.
+    pub(super) fn api_with(&self, addresses: &[IpAddr], secret: &str) -> Result<Api, Failure> {
+        let token = Secret(secret.to_owned());
+        ClientFlags::api_at(urls(addresses.iter().copied()), self.path.join(CA), token)
+    }
+
+    /// A client for the servers, which have accepted the management token.
+    pub(super) async fn connect(&self) -> Result<Api, Failure> {
+        let api = self.api_at(&self.addresses)?;
+        let target = Target::new("/v1/acl/token/self");
+        let accepted = api.get("checking management.token", target).await;
+        accepted.map_err(|failure| {
+            failure.hint(
+                "this changes the cluster of the directory: start its servers and run finish.sh \
+                 first",
+            )
+        })?;
+        Ok(api)
+    }
+}
+
+/// Whether `init` has created this directory.
+pub(super) fn is_of_a_cluster(folder: &Path) -> bool {
+    folder.join(MANAGEMENT_TOKEN).exists() && folder.join(CA).exists()
 }
 
 /// The HTTPS ports of servers, as the value of `-http-addr`.
@@ -150,11 +198,27 @@ pub(super) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Resu
         draft.disable_cleanup(true);
         Ok(())
     };
-    write().map_err(|error| {
-        Failure::caused_by(
-            Kind::Failed,
-            format!("writing {}", folder.display()),
-            &error,
-        )
-    })
+    write().map_err(|error| failed("writing", folder, &error))
+}
+
+/// Creates or replaces one file that only its owner can read.
+pub(super) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+    let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
+    parent
+        .and_then(|()| private_files::replace(path, text.as_bytes()))
+        .map_err(|error| failed("writing", path, &error))
+}
+
+/// The text of a file; `None` if there is no such file.
+pub(super) fn read_if_any(path: &Path) -> Result<Option<String>, Failure> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed("reading", path, &error)),
+    }
+}
+
+/// An error of the file system.
+pub(super) fn failed(doing: &str, path: &Path, error: &io::Error) -> Failure {
+    Failure::caused_by(Kind::Failed, format!("{doing} {}", path.display()), error)
 }

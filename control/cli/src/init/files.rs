@@ -1,11 +1,11 @@
-//! The files of a new cluster: the templates, filled with new secrets and certificates.
+//! The files of a new cluster and of its nodes: the templates, filled with new secrets and certificates.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use callboard_cluster::tls::issue::{
     AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate, certificate_for,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -55,46 +55,24 @@ impl Cluster {
         let urls = urls(self.servers.iter().map(|server| server.address));
         let mut files = common(&ca, &management_token, dns_token, &urls, &prepare);
         for server in &self.servers {
-            let issued = issue(server, Role::Server, &self.datacenter, self.days, &ca, None)?;
             let others = self
                 .servers
                 .iter()
                 .filter(|other| other.name != server.name);
-            let others: Vec<_> = others
-                .map(|other| SocketAddr::new(other.address, GOSSIP_PORT))
-                .collect();
-            let configuration = format!(
-                include_str!("templates/callboard.hcl"),
-                name = server.name,
-                address = server.address,
-                datacenter = self.datacenter,
-                role = "server",
-                others = json!(others),
-                https_port = HTTPS_PORT,
-                gossip_key = gossip_key,
-                server = format_args!(
-                    include_str!("templates/server.hcl"),
-                    count = self.servers.len(),
-                    links = links
-                ),
-                token = token,
-                dns_token = dns_token,
-            );
-            let own = [
-                ("callboard.hcl", configuration),
-                ("ca.pem", ca.certificate.clone()),
-                ("server.pem", issued.certificate),
-                ("server-key.pem", issued.key),
-                (
-                    "callboard.service",
-                    include_str!("templates/callboard.service").to_owned(),
-                ),
-                (
-                    "install.sh",
-                    include_str!("templates/install.sh").to_owned(),
-                ),
-            ];
-            files.extend(own.map(|(name, text)| (format!("{}/{name}", server.name), text)));
+            let own = NodeFiles {
+                node: server,
+                role: Role::Server,
+                datacenter: &self.datacenter,
+                join: others.map(|other| other.address).collect(),
+                gossip_key: &gossip_key,
+                server: server_settings(Some(self.servers.len()), &links),
+                token: &token,
+                dns_token: &dns_token.to_string(),
+            }
+            .make(&ca, self.days)?;
+            for (name, text) in own {
+                files.push((format!("{}/{name}", server.name), text));
+            }
         }
         Ok(files)
     }
@@ -119,12 +97,8 @@ impl Cluster {
             .collect();
         let secret = Uuid::new_v4();
         RoleParts {
-            links: format!(
-                include_str!("templates/links.hcl"),
-                primary = datacenter,
-                servers = json!(servers)
-            ),
-            token: format!("replication        = \"{secret}\""),
+            links: link_settings(datacenter, &json!(servers)),
+            token: replication_setting(&secret.to_string()),
             prepare: format!(
                 include_str!("templates/replication.sh"),
                 urls = urls(addresses.iter().copied()),
@@ -134,6 +108,83 @@ impl Cluster {
             ),
         }
     }
+}
+
+/// What differs between the parts of control nodes.
+pub(super) struct NodeFiles<'a> {
+    pub(super) node: &'a Node,
+    pub(super) role: Role,
+    pub(super) datacenter: &'a str,
+    /// The servers that it joins.
+    pub(super) join: Vec<IpAddr>,
+    pub(super) gossip_key: &'a str,
+    /// The settings that only a server has.
+    pub(super) server: String,
+    /// A line of `acl.tokens`.
+    pub(super) token: &'a str,
+    pub(super) dns_token: &'a str,
+}
+
+impl NodeFiles<'_> {
+    /// The names and contents of the files, with a new key and its certificate.
+    pub(super) fn make(&self, ca: &Issued, days: u32) -> Result<Vec<(String, String)>, Failure> {
+        let issued = issue(self.node, self.role, self.datacenter, days, ca, None)?;
+        let role = self.role.as_str();
+        let others: Vec<_> = self
+            .join
+            .iter()
+            .map(|address| SocketAddr::new(*address, GOSSIP_PORT))
+            .collect();
+        let configuration = format!(
+            include_str!("templates/callboard.hcl"),
+            name = self.node.name,
+            address = self.node.address,
+            datacenter = self.datacenter,
+            role = role,
+            others = json!(others),
+            https_port = HTTPS_PORT,
+            gossip_key = self.gossip_key,
+            server = self.server,
+            token = self.token,
+            dns_token = self.dns_token,
+        );
+
+        let unit = include_str!("templates/callboard.service");
+        let script = include_str!("templates/install.sh");
+        Ok(vec![
+            ("callboard.hcl".to_owned(), configuration),
+            ("ca.pem".to_owned(), ca.certificate.clone()),
+            (format!("{role}.pem"), issued.certificate),
+            (format!("{role}-key.pem"), issued.key),
+            ("callboard.service".to_owned(), unit.to_owned()),
+            ("install.sh".to_owned(), script.to_owned()),
+        ])
+    }
+}
+
+/// The settings that only a server has. `founders` is the number of servers that start the cluster
+/// together; a later server has none, so that it can never start a cluster of its own.
+pub(super) fn server_settings(founders: Option<usize>, links: &str) -> String {
+    let bootstrap = founders.map(|count| format!("bootstrap_expect = {count}\n"));
+    format!(
+        include_str!("templates/server.hcl"),
+        bootstrap = bootstrap.unwrap_or_default(),
+        links = links
+    )
+}
+
+/// The settings with which a server of a secondary finds the primary.
+pub(super) fn link_settings(primary: &str, servers: &Value) -> String {
+    format!(
+        include_str!("templates/links.hcl"),
+        primary = primary,
+        servers = servers
+    )
+}
+
+/// The line of `acl.tokens` for a server of a secondary.
+pub(super) fn replication_setting(secret: &str) -> String {
+    format!("replication        = \"{secret}\"")
 }
 
 pub(super) fn new_authority() -> Result<Issued, Failure> {

@@ -1,15 +1,25 @@
-//! `init`: everything that a secure installation needs, in one directory. `files` makes the
-//! contents for a new cluster. `host` and `prometheus` make those that `addition` adds once the
-//! cluster runs. `directory` reads and writes them. `kubernetes` makes the Secret for the Helm
-//! chart.
+//! `init`: everything that a secure installation needs, in one directory, which `directory` reads
+//! and writes.
+//!
+//! `creation` writes the `files` of a new cluster, and `kubernetes` the Secret for the Helm chart.
+//! Once the cluster runs, `servers`, `host`, `application` and `prometheus` each make an `addition`
+//! with its `tokens`, `removal` undoes one, and `renewal` replaces the certificates.
 
 mod addition;
+mod application;
 mod command;
+mod creation;
 mod directory;
 mod files;
 mod host;
+mod intentions;
+mod joining;
 mod kubernetes;
 mod prometheus;
+mod removal;
 mod renewal;
+mod servers;
+mod tokens;
+mod units;
 
 pub(crate) use command::{Init, run};

@@ -55,7 +55,7 @@ Copy the directory to the host of Prometheus, and run there:
 
 /// The shipped file has lines for three example servers. Those of the first are repeated for each
 /// real one.
-fn configuration(servers: &[IpAddr]) -> String {
+pub(super) fn configuration(servers: &[IpAddr]) -> String {
     const FIRST: &str = "10.0.0.1:8501";
     let mut text = String::new();
     for line in include_str!("templates/prometheus.yml").split_inclusive('\n') {

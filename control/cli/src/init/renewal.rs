@@ -1,14 +1,13 @@
 //! `init -renew`: signs the key of every node again, and hands the certificates to the running
 //! nodes.
 
-use callboard_cluster::private_files;
 use callboard_cluster::tls::issue::Role;
 use time::OffsetDateTime;
 
-use super::directory::{CA, Directory, Node, urls};
+use super::directory::{self, Directory, Node};
 use super::files::issue;
 use crate::certificate::{Certificate, Validity};
-use crate::client::{ClientFlags, Secret, Target};
+use crate::client::Target;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::input::file_text;
 use crate::output::{print_line, print_note};
@@ -44,7 +43,7 @@ pub(super) async fn run(cluster: &Directory, days: u32) -> CommandResult {
 }
 
 async fn renew(cluster: &Directory, node: &Node, days: u32) -> Result<(), Failure> {
-    let role = if cluster.addresses.contains(&node.address) {
+    let role = if cluster.is_server(node) {
         Role::Server
     } else {
         Role::Client
@@ -71,20 +70,8 @@ async fn renew(cluster: &Directory, node: &Node, days: u32) -> Result<(), Failur
             "its certificate is valid for more than {days} days; raise -days"
         )));
     }
-    let unwritable = |error| {
-        Failure::caused_by(
-            Kind::Failed,
-            format!("writing {}", path("").display()),
-            &error,
-        )
-    };
-    private_files::replace(&path(""), certificate.as_bytes()).map_err(unwritable)?;
-    let token = Secret(cluster.management_token.clone());
-    let api = ClientFlags::api_at(
-        urls([node.address].into_iter()),
-        cluster.path.join(CA),
-        token,
-    )?;
+    directory::replace(&path(""), &certificate)?;
+    let api = cluster.api_at(&[node.address])?;
     api.put(
         "sending the certificate",
         Target::new("/v1/agent/certificate"),

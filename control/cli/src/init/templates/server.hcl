@@ -1,6 +1,5 @@
 server           = true
-bootstrap_expect = {count}
-{links}
+{bootstrap}{links}
 # The leader saves snapshots here. Copy them to another host.
 snapshots {{
   directory = "/var/lib/callboard-snapshots"
