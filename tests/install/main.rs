@@ -3,8 +3,9 @@
 //! `quickstart` builds a project with the SDK. `packages`, `container` and `fresh_system` install
 //! what `cargo debian` builds. `pages` tries the blocks of every page with `shell`. The tutorials
 //! that need more have `first_steps`, `migration`, `kubernetes` and `secure_cluster`, which runs on
-//! a `site` of `hosts`, as the planned changes of `week` do.
+//! a `site` of `hosts`, as `shop`, `change_hosts` and the planned changes of `week` do.
 
+mod change_hosts;
 mod container;
 mod first_steps;
 mod fresh_system;
@@ -16,5 +17,6 @@ mod pages;
 mod quickstart;
 mod secure_cluster;
 mod shell;
+mod shop;
 mod site;
 mod week;

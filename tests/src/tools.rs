@@ -46,6 +46,12 @@ pub const PY_CONSUL: Tool = Tool::new(
     "py-consul",
     Source::Python(&["py-consul[asyncio]==1.8.0", "redis"]),
 );
+/// What the Python programs of `examples/shop` import. Before Python 3.11.3, `redis` needs the
+/// second package, and the hosts of the test may have another Python than the installer.
+pub const SHOP_PYTHON: Tool = Tool::new(
+    "shop-python",
+    Source::Python(&["redis>=5,<8", "async-timeout"]),
+);
 /// What the test suite of py-consul needs.
 pub const PYTEST: Tool = Tool::new(
     "pytest",

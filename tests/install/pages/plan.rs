@@ -26,6 +26,11 @@ const TUTORIALS: &[(&str, &str)] = &[
         "tests/install/secure_cluster.rs",
     ),
     (
+        "control/docs/change-hosts.md",
+        "tests/install/change_hosts.rs",
+    ),
+    ("sidecar/docs/shop.md", "tests/install/shop/mod.rs"),
+    (
         "sidecar/docs/first-steps.md",
         "tests/install/first_steps.rs",
     ),

@@ -83,6 +83,7 @@ const TOOLS: &[Tool] = &[
     tools::PYTHON_CLIENTS,
     tools::PYTHON_CONSUL,
     tools::PY_CONSUL,
+    tools::SHOP_PYTHON,
     tools::NPM,
     tools::GO_CLIENTS,
 ];
