@@ -1,8 +1,8 @@
 //! The HTTP/1.1 client of the load generator: one persistent connection with one request at a time,
 //! and very little overhead.
 //!
-//! It only parses what the control node sends (a status line, headers with a length, a body), so
-//! that the results are those of the server.
+//! It only parses what the control node and Consul send (a status line, headers, a body with a
+//! length or in chunks), so that the results are those of the server.
 
 use std::net::SocketAddr;
 
@@ -97,28 +97,60 @@ impl Connection {
         self.buffer.clear();
         self.stream.readable().await?;
         self.buffer.reserve(8192);
-        let (status, index, begin, end) = loop {
-            ensure!(
-                self.stream.read_buf(&mut self.buffer).await? > 0,
-                "the server closed the connection"
-            );
-            if let Some(found) = head(&self.buffer)? {
-                break found;
+        let head = loop {
+            self.read_more().await?;
+            if let Some(head) = head(&self.buffer)? {
+                break head;
             }
-            ensure!(self.buffer.len() < ANSWER_MAX, "the response is too long");
         };
+
+        let end = match head.length {
+            Some(length) => head.size + length,
+            None => self.join_chunks(head.size).await?,
+        };
+        self.read_up_to(end).await?;
+        Ok(Reply {
+            status: head.status,
+            index: head.index,
+            body: &self.buffer[head.size..end],
+        })
+    }
+
+    /// Reads a chunked body that begins at `begin`, and removes its framing. Returns its end.
+    async fn join_chunks(&mut self, begin: usize) -> Result<usize> {
+        let mut end = begin;
+        loop {
+            let Some(digits) = self.buffer[end..].windows(2).position(|two| two == b"\r\n") else {
+                self.read_more().await?;
+                continue;
+            };
+            let size = usize::from_str_radix(str::from_utf8(&self.buffer[end..end + digits])?, 16)?;
+            self.buffer.drain(end..end + digits + 2);
+
+            end += size;
+            self.read_up_to(end + 2).await?;
+            self.buffer.drain(end..end + 2);
+            if size == 0 {
+                return Ok(end);
+            }
+        }
+    }
+
+    async fn read_up_to(&mut self, end: usize) -> Result<()> {
         self.buffer.reserve(end.saturating_sub(self.buffer.len()));
         while self.buffer.len() < end {
-            ensure!(
-                self.stream.read_buf(&mut self.buffer).await? > 0,
-                "the server closed the connection"
-            );
+            self.read_more().await?;
         }
-        Ok(Reply {
-            status,
-            index,
-            body: &self.buffer[begin..end],
-        })
+        Ok(())
+    }
+
+    async fn read_more(&mut self) -> Result<()> {
+        ensure!(self.buffer.len() < ANSWER_MAX, "the response is too long");
+        ensure!(
+            self.stream.read_buf(&mut self.buffer).await? > 0,
+            "the server closed the connection"
+        );
+        Ok(())
     }
 
     /// Opens a change stream and reads its first line.
@@ -150,8 +182,18 @@ impl Connection {
     }
 }
 
-/// Status, index, and start and end of the body, once the header is complete.
-fn head(bytes: &[u8]) -> Result<Option<(u16, u64, usize, usize)>> {
+/// What precedes the body of a response.
+struct Head {
+    status: u16,
+    index: u64,
+    /// Its own size, in bytes.
+    size: usize,
+    /// The length of the body; `None` if it comes in chunks.
+    length: Option<usize>,
+}
+
+/// Parses the head of a response, once it is complete.
+fn head(bytes: &[u8]) -> Result<Option<Head>> {
     let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else {
         return Ok(None);
     };
@@ -174,11 +216,14 @@ fn head(bytes: &[u8]) -> Result<Option<(u16, u64, usize, usize)>> {
             index = value.trim().parse()?;
         }
     }
-    let begin = end + 4;
-    Ok(Some((
+    ensure!(
+        length.is_some() || text.contains("chunked"),
+        "the response has no length"
+    );
+    Ok(Some(Head {
         status,
         index,
-        begin,
-        begin + length.context("the response has no length")?,
-    )))
+        size: end + 4,
+        length,
+    }))
 }

@@ -5,13 +5,14 @@
 //! set the number and the duration of the rounds (3 and 3). Load generator and server share the
 //! machine. Compared measurements alternate, and the median round is printed, so that other
 //! processes affect both alike. Missing programs (`etcd`, `wrk`, `dnsperf`) are installed as Debian
-//! packages; all traffic is on loopback.
+//! packages, and Consul by `cargo verify install`; all traffic is on loopback.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod agents;
 mod bare;
 mod churn;
 mod client;
+mod consul;
 mod etcd;
 mod growth;
 mod idle;
@@ -43,9 +44,9 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 18] = [
+const PARTS: [&str; 19] = [
     "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
-    "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth",
+    "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul",
 ];
 
 fn main() -> Result<()> {
@@ -134,6 +135,9 @@ fn main() -> Result<()> {
     }
     if wants("growth") {
         runtime.block_on(growth::measure(&mut table, effort))?;
+    }
+    if wants("consul") {
+        runtime.block_on(consul::measure(&mut table, effort))?;
     }
     println!("{table}");
     Ok(())

@@ -1,4 +1,5 @@
-//! A control node as a process: start, wait, kill, restart.
+//! A control node as a process: start, wait, kill, restart. Consul accepts the same settings, so
+//! the program may also be Consul.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -42,22 +43,28 @@ impl Node {
     /// The same, without versions of keys.
     pub(crate) async fn without_history() -> Result<Node> {
         let role = r#""node_name": "bench", "bootstrap": true, "history": {"enabled": false}"#;
-        let mut node = Node::spawn(Path::new(PROGRAM), role, 0, 0)?;
+        let mut node = Node::spawn(Path::new(PROGRAM), role, free_port())?;
         node.wait_until_serving().await?;
         Ok(node)
     }
 
-    /// The same with another build of the program.
+    /// The same with another program.
     pub(crate) async fn start_program(program: &Path) -> Result<Node> {
-        let mut node = Node::spawn(program, r#""node_name": "bench", "bootstrap": true"#, 0, 0)?;
+        let role = r#""node_name": "bench", "bootstrap": true"#;
+        let mut node = Node::spawn(program, role, free_port())?;
         node.wait_until_serving().await?;
         Ok(node)
     }
 
     /// Starts a cluster of such nodes. The leader comes first.
     pub(crate) async fn cluster(size: usize) -> Result<Vec<Node>> {
+        Node::cluster_of(Path::new(PROGRAM), size).await
+    }
+
+    /// The same with another program.
+    pub(crate) async fn cluster_of(program: &Path, size: usize) -> Result<Vec<Node>> {
         if size == 1 {
-            return Ok(vec![Node::start().await?]);
+            return Ok(vec![Node::start_program(program).await?]);
         }
         let ports = (0..size).map(|_| free_port()).collect::<Vec<u16>>();
         let mut nodes = Vec::new();
@@ -70,7 +77,7 @@ impl Node {
             let role = format!(
                 r#""node_name": "bench-{port}", "bootstrap_expect": {size}, "retry_join": {others:?}, "retry_interval": "1s""#
             );
-            nodes.push(Node::spawn(Path::new(PROGRAM), &role, free_port(), *port)?);
+            nodes.push(Node::spawn(program, &role, *port)?);
         }
         for at in 0..size {
             nodes[at].wait_until_serving().await?;
@@ -92,16 +99,18 @@ impl Node {
             .to_owned())
     }
 
-    fn spawn(program: &Path, role: &str, server: u16, gossip: u16) -> Result<Node> {
+    fn spawn(program: &Path, role: &str, gossip: u16) -> Result<Node> {
         let dir = folder()?;
         let config = dir.path().join("config.json");
         let http = free_port();
         let dns = free_port();
         let grpc = free_port();
+        let server = free_port();
         let settings = format!(
             r#"{{"data_dir": {:?}, "server": true, {role},
                 "ports": {{"http": {http}, "dns": {dns}, "grpc": {grpc}, "server": {server}, "serf_lan": {gossip}, "serf_wan": -1}},
-                "limits": {{"http_max_conns_per_client": 100000}}, "bind_addr": "127.0.0.1", "log_level": "warn"}}"#,
+                "limits": {{"http_max_conns_per_client": 100000}}, "bind_addr": "127.0.0.1", "log_level": "warn",
+                "disable_update_check": true}}"#,
             dir.path().join("data")
         );
         std::fs::write(&config, settings)?;
@@ -122,7 +131,10 @@ impl Node {
     pub(crate) async fn wait_until_serving(&mut self) -> Result<Duration> {
         let begun = Instant::now();
         loop {
+            // Without a leader, Consul holds a read and tries it again after a random pause.
             if let Ok(mut connection) = Connection::open(self.http).await
+                && let Ok(leader) = connection.get("/v1/status/leader").await
+                && leader.body.trim_ascii() != b"\"\""
                 && let Ok(reply) = connection.get("/v1/kv/?keys&separator=/").await
                 && matches!(reply.status, 200 | 404)
             {

@@ -29,10 +29,10 @@ const KEYS: usize = 1000;
 const CHANNELS: usize = 8;
 
 /// The results of one round.
-struct Round {
-    per_second: f64,
+pub(crate) struct Round {
+    pub(crate) per_second: f64,
     p50_ms: f64,
-    p99_ms: f64,
+    pub(crate) p99_ms: f64,
     server_us: f64,
     client_us: f64,
 }
@@ -133,6 +133,12 @@ pub(crate) async fn measure_history(table: &mut Table, effort: Effort) -> Result
         }
     }
     Ok(())
+}
+
+/// Measures one round at the first of these nodes, which leads them.
+pub(crate) async fn round_at(nodes: &[Node], writers: usize, time: Duration) -> Result<Round> {
+    let pids: Vec<u32> = nodes.iter().map(Node::pid).collect();
+    round(Server::Ours(nodes[0].http), &pids, writers, time).await
 }
 
 #[derive(Clone, Copy)]

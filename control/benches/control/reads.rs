@@ -17,10 +17,10 @@ use crate::{Effort, bare};
 
 /// The rates, 99th percentiles and CPU times of the rounds.
 #[derive(Default)]
-struct Rounds {
-    per_second: Vec<f64>,
-    p99_ms: Vec<f64>,
-    cpu_us: Vec<f64>,
+pub(crate) struct Rounds {
+    pub(crate) per_second: Vec<f64>,
+    pub(crate) p99_ms: Vec<f64>,
+    pub(crate) cpu_us: Vec<f64>,
 }
 
 pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: bool) -> Result<()> {
@@ -77,7 +77,7 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
 }
 
 /// Adds a round against the server with this process id.
-async fn wrk(
+pub(crate) async fn wrk(
     rounds: &mut Rounds,
     pid: u32,
     server: SocketAddr,
@@ -120,6 +120,29 @@ pub(crate) async fn dns(table: &mut Table, effort: Effort) -> Result<()> {
     program("dnsperf", "dnsperf")?;
     let node = Node::start().await?;
     node.register("web", 10).await?;
+    let mut plain = Vec::new();
+    let mut extended = Vec::new();
+    for _ in 0..effort.rounds {
+        plain.push(dnsperf(&node, effort, &[]).await?);
+        extended.push(dnsperf(&node, effort, &["-e"]).await?);
+    }
+    table.add(
+        "SRV of 10 instances, UDP",
+        "1/s",
+        plain,
+        Aim::AtLeast(55_775.0),
+    );
+    table.add(
+        "SRV of 10 instances, UDP with EDNS",
+        "1/s",
+        extended,
+        Aim::AtLeast(55_775.0),
+    );
+    Ok(())
+}
+
+/// Measures one round of SRV queries for `web`, and returns the responses per second.
+pub(crate) async fn dnsperf(node: &Node, effort: Effort, flags: &[&str]) -> Result<f64> {
     let questions = node.dir().join("questions");
     std::fs::write(&questions, "web.service.consul SRV\n")?;
     let questions = questions.display().to_string();
@@ -139,27 +162,7 @@ pub(crate) async fn dns(table: &mut Table, effort: Effort) -> Result<()> {
         "-q",
         "200",
     ];
-    let mut plain = Vec::new();
-    let mut extended = Vec::new();
-    for _ in 0..effort.rounds {
-        plain.push(answers(&output("dnsperf", &common).await?)?);
-        extended.push(answers(
-            &output("dnsperf", &[&common[..], &["-e"]].concat()).await?,
-        )?);
-    }
-    table.add(
-        "SRV of 10 instances, UDP",
-        "1/s",
-        plain,
-        Aim::AtLeast(55_775.0),
-    );
-    table.add(
-        "SRV of 10 instances, UDP with EDNS",
-        "1/s",
-        extended,
-        Aim::AtLeast(55_775.0),
-    );
-    Ok(())
+    answers(&output("dnsperf", &[&common, flags].concat()).await?)
 }
 
 fn answers(text: &str) -> Result<f64> {

@@ -59,34 +59,9 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
                 Aim::AtMost(20.0),
             );
         }
-        let status = if round % 2 == 0 {
-            "critical"
-        } else {
-            "passing"
-        };
-        let mut answers = JoinSet::new();
-        for mut watcher in watchers.drain(..) {
-            answers.spawn(async move {
-                let reply = watcher.answer().await?;
-                let index = reply.index;
-                ensure!(reply.status == 200, "{reply:?}");
-                watcher.shrink();
-                Ok((watcher, index))
-            });
-        }
-        // Gives every task time to wait for its socket, and the server time to finish.
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let begun = Instant::now();
-        writer.register("web", 0, status).await?;
-        let seen = index;
-        while let Some(answer) = answers.join_next().await {
-            let (watcher, newest) = answer??;
-            ensure!(newest > seen, "a query returned without a change");
-            index = newest;
-            watchers.push(watcher);
-        }
+        let delay = notify(&mut watchers, &mut writer, &mut index, round).await?;
         if round > 0 {
-            waited.push(begun.elapsed().as_secs_f64() * 1e3);
+            waited.push(delay.as_secs_f64() * 1e3);
         }
     }
     table.add(
@@ -104,8 +79,42 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     Ok(())
 }
 
+/// Changes an instance while the watchers wait at `index`, and returns the time until the last one
+/// has its response. Sets `index` to that of the change.
+pub(crate) async fn notify(
+    watchers: &mut Vec<Connection>,
+    writer: &mut Connection,
+    index: &mut u64,
+    round: usize,
+) -> Result<Duration> {
+    let status = ["critical", "passing"][round % 2];
+    let mut answers = JoinSet::new();
+    for mut watcher in watchers.drain(..) {
+        answers.spawn(async move {
+            let reply = watcher.answer().await?;
+            let index = reply.index;
+            ensure!(reply.status == 200, "{reply:?}");
+            watcher.shrink();
+            Ok((watcher, index))
+        });
+    }
+    // Gives every task time to wait for its socket, and the server time to finish.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+
+    let begun = Instant::now();
+    writer.register("web", 0, status).await?;
+    let seen = *index;
+    while let Some(answer) = answers.join_next().await {
+        let (watcher, newest) = answer??;
+        ensure!(newest > seen, "a query returned without a change");
+        *index = newest;
+        watchers.push(watcher);
+    }
+    Ok(begun.elapsed())
+}
+
 /// Sends the query of every watcher.
-async fn ask(watchers: Vec<Connection>, index: u64) -> Result<Vec<Connection>> {
+pub(crate) async fn ask(watchers: Vec<Connection>, index: u64) -> Result<Vec<Connection>> {
     let path = format!("/v1/health/service/web?index={index}&wait=10m");
     let mut sent = Vec::with_capacity(watchers.len());
     for mut watcher in watchers {
