@@ -363,10 +363,15 @@ impl Registry {
         }
         let limits = self.history.limits;
         let rows = self.history.rows();
-        if !rows.is_empty() || limits != HistoryLimits::default() {
+        let forgets_after = self.history.forgets_after;
+        if !rows.is_empty() || limits != HistoryLimits::default() || forgets_after.is_some() {
             postcard::to_io(&(HISTORY_FORMAT, limits, rows.len()), &mut to)?;
             rows.iter()
                 .try_for_each(|row| postcard::to_io(&row, &mut to).map(drop))?;
+            // Earlier releases stop reading after the rows.
+            if let Some(index) = forgets_after {
+                postcard::to_io(&index, &mut to)?;
+            }
         }
         Ok(())
     }
@@ -442,6 +447,9 @@ impl Registry {
             for _ in 0..from.value::<usize>()?? {
                 let (subject, row) = from.value()??;
                 registry.restore_versions(&subject, row);
+            }
+            if !from.is_at_end()? {
+                registry.history.forgets_after = Some(from.value()??);
             }
         }
         registry.verify().map_err(CheckpointError::Inconsistent)?;

@@ -80,6 +80,12 @@ impl Registry {
         self.history.limits
     }
 
+    /// Whether [`Note::ForgetShortLived`] has been applied.
+    #[must_use]
+    pub fn forgets_short_lived_keys(&self) -> bool {
+        self.history.forgets_after.is_some()
+    }
+
     /// The size that counts towards the limit of the history, in bytes.
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
@@ -167,6 +173,9 @@ impl Registry {
         match note {
             Note::Record(author) => return self.record(before, &author),
             Note::Trim { now, limits } => self.trim(now, limits),
+            Note::ForgetShortLived => {
+                self.history.forgets_after.get_or_insert(self.index);
+            }
             Note::Purge { subject, is_prefix } => self.purge(subject, is_prefix, &[], None),
             Note::PurgeBy {
                 subject,
@@ -275,9 +284,7 @@ impl Registry {
         };
         for subject in self.history.rows().clone().keys() {
             let mut row = self.history_up_to(subject, self.live(subject).as_ref());
-            let is_forgotten = row
-                .early_end(subject)
-                .is_some_and(|end| now.saturating_sub(end) > SHORT_LIVED_KEPT);
+            let is_forgotten = self.is_forgotten_early(subject, &row, now);
             let versions = &row.versions;
             // The newest old version has replaced all before it. An unrecorded write is as old as
             // the one before it.
@@ -298,6 +305,16 @@ impl Registry {
                 self.keep(subject, row);
             }
         }
+    }
+
+    fn is_forgotten_early(&self, subject: &Subject, row: &HistoryRow, now: Duration) -> bool {
+        let Some((after, last)) = self.history.forgets_after.zip(row.versions.last()) else {
+            return false;
+        };
+        last.index > after
+            && row
+                .early_end(subject)
+                .is_some_and(|end| now.saturating_sub(end) > SHORT_LIVED_KEPT)
     }
 
     fn keep(&mut self, subject: &Subject, mut row: HistoryRow) {

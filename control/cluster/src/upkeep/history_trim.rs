@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::acl::now;
+use crate::error::Error;
 use crate::handle::Cluster;
 
 /// The shortest pause, which also follows a failed write.
@@ -30,13 +31,7 @@ pub async fn trim_history(
 async fn as_leader(cluster: &Cluster, mut settings: watch::Receiver<HistoryLimits>) {
     loop {
         let limits = *settings.borrow_and_update();
-        let is_default =
-            [limits, cluster.registry().history_limits()] == [HistoryLimits::default(); 2];
-        if (!is_default || cluster.registry().history_bytes() > 0)
-            && let Err(error) = cluster
-                .propose_as_leader(&[Command::of_note(Note::Trim { now: now(), limits })])
-                .await
-        {
+        if let Err(error) = trim(cluster, limits).await {
             warn!(
                 error = &error as &dyn std::error::Error,
                 "could not remove expired versions; retrying"
@@ -52,11 +47,31 @@ async fn as_leader(cluster: &Cluster, mut settings: watch::Receiver<HistoryLimit
     }
 }
 
-/// Waits until a restored snapshot has brought other limits.
+/// Writes the notes that may have an effect.
+async fn trim(cluster: &Cluster, limits: HistoryLimits) -> Result<(), Error> {
+    let is_default = [limits, cluster.registry().history_limits()] == [HistoryLimits::default(); 2];
+    let has_work = !is_default || cluster.registry().history_bytes() > 0;
+
+    // This is repeated for servers that were upgraded since. It needs an entry of its own, because
+    // an earlier release would ignore the other note too.
+    if has_work || !cluster.registry().forgets_short_lived_keys() {
+        let command = Command::of_note(Note::ForgetShortLived);
+        cluster.propose_as_leader(&[command]).await?;
+    }
+    if has_work {
+        let command = Command::of_note(Note::Trim { now: now(), limits });
+        cluster.propose_as_leader(&[command]).await?;
+    }
+    Ok(())
+}
+
+/// Waits until a restored snapshot has brought other limits, or the history of an earlier release.
 async fn until_replaced(cluster: &Cluster, limits: HistoryLimits) {
     loop {
         let mut changes = cluster.hub().subscribe(&[Topic::History]);
-        if cluster.registry().history_limits() != limits {
+        if cluster.registry().history_limits() != limits
+            || !cluster.registry().forgets_short_lived_keys()
+        {
             return;
         }
         changes.changed().await;

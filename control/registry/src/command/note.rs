@@ -42,6 +42,10 @@ pub enum Note {
         /// The caller.
         author: Arc<Author>,
     },
+    /// From now on, [`Note::Trim`] forgets short-lived keys early. Keys that are deleted already
+    /// are exempt: release 0.3.1 has promised to keep their versions for the whole age. Repeating
+    /// this changes nothing. Earlier releases ignore all notes of an entry that contains it.
+    ForgetShortLived,
 }
 
 /// The token that made a write, and the time.

@@ -204,6 +204,8 @@ impl Usage {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HistoryTable {
     pub(crate) limits: HistoryLimits,
+    /// Short-lived keys are forgotten early if they were deleted after this index.
+    pub(crate) forgets_after: Option<Index>,
     rows: OrdMap<Subject, Arc<HistoryRow>>,
     usage: Arc<Usage>,
 }

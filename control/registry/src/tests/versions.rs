@@ -280,6 +280,7 @@ fn a_purge_removes_the_named_versions_and_leaves_a_trace_for_the_maximum_age() {
 #[test]
 fn short_lived_keys_are_forgotten_after_an_hour() {
     let registry = beside_quiet_keys(HistoryLimits::default(), |registry| {
+        apply(registry, Command::of_note(Note::ForgetShortLived));
         (0..1000).for_each(|n| put(registry, DAY, &format!("jobs/{n}"), "v"));
         delete(registry, DAY + 60, "jobs/");
         trim(registry, DAY + 3600, HistoryLimits::default());
@@ -291,6 +292,29 @@ fn short_lived_keys_are_forgotten_after_an_hour() {
         "{}",
         registry.history_bytes()
     );
+}
+
+#[test]
+fn short_lived_keys_of_an_earlier_release_stay_for_the_whole_age() {
+    let limits = HistoryLimits::default();
+    let mut registry = Registry::default();
+    put(&mut registry, 0, "before", "v");
+    put(&mut registry, 0, "across", "v");
+    delete(&mut registry, 60, "before");
+    // The log of that release has trims too, and is applied again after the upgrade.
+    trim(&mut registry, 4000, limits);
+    assert_eq!(values(&registry, "before"), "v -");
+
+    apply(&mut registry, Command::of_note(Note::ForgetShortLived));
+    delete(&mut registry, 120, "across");
+    let mut registry = Registry::read_from(&mut bytes(&registry).as_slice()).unwrap();
+    apply(&mut registry, Command::of_note(Note::ForgetShortLived));
+    trim(&mut registry, 29 * DAY, limits);
+    assert_eq!(values(&registry, "before"), "v -");
+    assert_eq!(values(&registry, "across"), "");
+
+    trim(&mut registry, 31 * DAY, limits);
+    assert_eq!(values(&registry, "before"), "");
 }
 
 proptest! {
