@@ -1,10 +1,10 @@
-//! The second day of single nodes: stops, token files and the initial token. `install::week` has
-//! them together under calls.
+//! The second day of a cluster: stops, fewer servers, token files, the initial token and the gossip
+//! key. `install::week` has most of them together under calls.
 
 use std::fs;
 use std::time::Duration;
 
-use callboard_tests::member::{Member, bootstrapped, wait_for_leader};
+use callboard_tests::member::{Member, bootstrapped, wait_for_leader, wait_for_voters};
 use callboard_tests::wait;
 use serde_json::json;
 
@@ -197,4 +197,69 @@ fn after_a_restore_every_watcher_sees_a_higher_index() {
         .zip(before)
         .for_each(|(after, before)| assert!(after > before, "{before:?} became {after:?}"));
     assert_eq!(server.get("/v1/kv/same"), same);
+}
+
+#[test]
+fn a_removed_gossip_key_stays_removed_after_a_restart() {
+    const OLD: &str = "AAECAwQFBgcICQoLDA0ODw==";
+    const NEW: &str = "EBESExQVFhcYGRobHB0eHw==";
+    let dir = tempfile::tempdir().unwrap();
+    let settings = json!({"encrypt": OLD}).to_string();
+    let mut server = Member::configured("s1", dir.path(), SERVER, &settings);
+    for (method, key) in [("POST", NEW), ("PUT", NEW), ("DELETE", OLD)] {
+        let body = json!({"Key": key}).to_string();
+        let reply = server
+            .http
+            .request(method, "/v1/operator/keyring", body.as_bytes());
+        _ = reply.unwrap().ok();
+    }
+
+    server.restart();
+    let pools = server.http.get("/v1/operator/keyring").ok().text();
+    assert!(pools.contains(NEW) && !pools.contains(OLD), "{pools}");
+    wait::until_true("the warning", LIMIT, || {
+        server
+            .process
+            .stderr()
+            .contains("not in the stored keyring")
+    });
+}
+
+#[test]
+fn a_stopped_server_loses_its_vote_when_the_others_expect_fewer() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = |expect: usize| {
+        let autopilot = json!({"server_stabilization_time": "1s"});
+        json!({"bootstrap_expect": expect, "autopilot": autopilot}).to_string()
+    };
+    let mut servers: Vec<Member> = ["s1", "s2", "s3", "s4", "s5"]
+        .map(|name| Member::configured(name, dir.path(), &["-server"], &settings(5)))
+        .into();
+    for server in &servers[1..] {
+        server.join(&servers[0]);
+    }
+    wait_for_voters(&servers);
+    let until_voters = |server: &Member, count: usize| {
+        wait::until_true(&format!("{count} voters"), LIMIT, || {
+            let peers = server.get("/v1/status/peers");
+            peers.is_some_and(|peers| peers.as_array().map(Vec::len) == Some(count))
+        });
+    };
+
+    servers[4].process.kill();
+    wait::until_true("the failure", LIMIT, || {
+        servers[0].members().contains(&("s5".into(), 4))
+    });
+    for server in &mut servers[..3] {
+        fs::write(
+            dir.path().join(format!("{}.json", server.name)),
+            settings(3),
+        )
+        .unwrap();
+        server.keep_ports();
+        server.restart();
+        wait_for_leader(server);
+    }
+    servers[3].put("/v1/agent/leave", b"");
+    until_voters(&servers[0], 3);
 }

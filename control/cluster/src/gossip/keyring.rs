@@ -127,8 +127,8 @@ impl fmt::Debug for Keyring {
 }
 
 impl Keyring {
-    /// Opens the stored keys and the configured one; without a configured key, gossip is not
-    /// encrypted.
+    /// Opens the stored keys, or the configured one if none is stored. Without a configured key,
+    /// gossip is not encrypted.
     ///
     /// # Errors
     /// When the configured key is malformed, or the key file cannot be read.
@@ -153,7 +153,7 @@ impl Keyring {
         for line in stored.lines() {
             match Key::parse(line) {
                 Ok(key) => keys.push(key),
-                // The configured key remains, and `keyring -install` brings the others back.
+                // `keyring -install` brings the key back.
                 Err(error) => warn!(
                     file = FILE,
                     error = &error as &dyn std::error::Error,
@@ -163,8 +163,15 @@ impl Keyring {
         }
         if let Some(key) = key {
             let key = Key::parse(key)?;
-            if !keys.contains(&key) {
+            if keys.is_empty() {
                 keys.push(key);
+            } else if !keys.contains(&key) {
+                // An operator has removed it, perhaps because it has leaked.
+                warn!(
+                    file = FILE,
+                    "the key of encrypt is not in the stored keyring, and is ignored; set encrypt \
+                     to a key of the keyring, or delete the file to begin with encrypt again"
+                );
             }
         }
         let mut salt = [0; SALT_LEN];
@@ -437,15 +444,13 @@ mod tests {
         let data_dir = tempfile::tempdir().unwrap();
         let configured = key(1, 32);
         let other = key(2, 16);
-        std::fs::write(
-            data_dir.path().join(FILE),
-            format!("{other}\n{}", &configured[..9]),
-        )
-        .unwrap();
-        assert_eq!(
-            open(Some(&configured), Some(data_dir.path())).list(),
-            [other, configured]
-        );
+        let opened = |stored: String| {
+            std::fs::write(data_dir.path().join(FILE), stored).unwrap();
+            open(Some(&configured), Some(data_dir.path())).list()
+        };
+        // The damaged line may have been any key, so it is no reason to trust the configured one.
+        assert_eq!(opened(format!("{other}\n{}", &configured[..9])), [&*other]);
+        assert_eq!(opened(other[..9].to_owned()), [&*configured]);
     }
 
     #[test]
@@ -464,8 +469,9 @@ mod tests {
         ring.remove(&old).unwrap();
         assert!(ring.decrypt(&before).is_none());
         assert!(matches!(ring.install("short"), Err(KeyError::Malformed)));
-        let again = open(Some(&new), Some(data_dir.path()));
-        assert_eq!(again.list(), [new]);
+        let again = open(Some(&old), Some(data_dir.path()));
+        assert_eq!(again.list(), [new], "the configured key stays removed");
+        assert!(again.decrypt(&before).is_none());
         assert!(matches!(
             open(None, None).install(&old),
             Err(KeyError::Empty)

@@ -5,8 +5,8 @@
 //! of the leader's log. A voter whose node returned under another identity, because it lost its
 //! data, is removed at once while a majority is up: it can never vote again. A failed voter is
 //! removed only if cleanup is enabled and enough voters remain up: a majority of the present
-//! voters, and at least the expected number. A server that reboots therefore keeps its vote until
-//! another one replaces it. One change at a time; the caller asks again after each.
+//! voters, and the number that the running ones expect. A server that reboots therefore keeps its
+//! vote until another one replaces it. One change at a time; the caller asks again after each.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -58,14 +58,12 @@ pub(crate) fn next_action(
     if !settings.cleanup {
         return None;
     }
-    let expected =
-        status
-            .voters
-            .iter()
-            .filter_map(|voter| match members.by_raft_id(voter.id)?.info.role {
-                MemberRole::Server { expect, .. } => Some(u64::from(expect)),
-                MemberRole::Client => None,
-            });
+    // A failed server still states the number from before the cluster was scaled down.
+    let running = status.voters.iter().filter(|voter| is_up(voter.id));
+    let expected = running.filter_map(|voter| match members.by_raft_id(voter.id)?.info.role {
+        MemberRole::Server { expect, .. } => Some(u64::from(expect)),
+        MemberRole::Client => None,
+    });
     let enough = quorum
         && (status.voters.len() as u64)
             > expected.fold(settings.voters_min.max(TOLERANT), u64::max);
