@@ -18,6 +18,7 @@ use callboard_node::check::Checks;
 use callboard_node::connect::Authority;
 use callboard_node::copies::Copies;
 use callboard_node::event::Events;
+use callboard_node::jwks::KeySets;
 use callboard_node::local_state::LocalState;
 use callboard_node::log_stream::LogStream;
 use callboard_node::problems::ProblemCache;
@@ -116,6 +117,7 @@ pub struct Api {
     parts: Parts,
     pub(crate) problems: ProblemCache,
     pub(crate) consul: ConsulLinks,
+    pub(crate) key_sets: KeySets,
     /// Gives other hashes after a restart, and at other nodes.
     pub(crate) lineage: RandomState,
     /// Held while a sidecar port is chosen.
@@ -148,6 +150,7 @@ impl Api {
             parts,
             problems: ProblemCache::default(),
             consul: ConsulLinks::default(),
+            key_sets: KeySets::default(),
             lineage: RandomState::new(),
             sidecar_turn: tokio::sync::Mutex::default(),
             heavy_turn: tokio::sync::Mutex::default(),

@@ -8,6 +8,7 @@ use callboard::Client;
 use callboard::config::{ClientBuilder, SERVICE_ACCOUNT_TOKEN};
 use callboard::http::{Address, Dialer, Tls};
 use callboard_cluster::acl::login::ServiceAccount;
+use callboard_cluster::tls::Certificate;
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::escape;
 use http::Method;
@@ -18,6 +19,7 @@ use serde_json::{Value, json};
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The annotation of a service account that takes the place of its name, as in Consul.
 const SERVICE_NAME: &str = "consul.hashicorp.com/service-name";
+const NEEDS: &str = "the auth method needs Host, CACert and ServiceAccountJWT";
 
 /// Why the API server gave no answer.
 #[derive(Debug, thiserror::Error)]
@@ -40,11 +42,29 @@ struct Settings {
     ca: String,
     #[serde(rename = "ServiceAccountJWT")]
     token: String,
+    #[serde(rename = "Audiences")]
+    audiences: Vec<String>,
+}
+
+impl Settings {
+    /// Whether they name an API server, instead of leaving that to the pod of this process.
+    fn name_a_cluster(&self) -> Result<bool, Error> {
+        match [&self.host, &self.ca, &self.token].map(String::is_empty) {
+            [true, true, true] => Ok(false),
+            [false, false, false] => Ok(true),
+            _ => Err(Error(NEEDS.to_owned())),
+        }
+    }
 }
 
 /// An API server.
 #[derive(Debug)]
-pub struct Kubernetes(Client);
+pub struct Kubernetes {
+    client: Client,
+    /// A reviewed token must be meant for one of these. Without any, it must be meant for the API
+    /// server.
+    audiences: Vec<String>,
+}
 
 /// A file that the kubelet gives to this pod.
 fn pod_file(name: &str) -> Result<String, Error> {
@@ -70,6 +90,7 @@ impl Kubernetes {
             host,
             ca: pod_file("ca.crt")?,
             token: pod_file("token")?,
+            audiences: Vec::new(),
         })
     }
 
@@ -78,16 +99,41 @@ impl Kubernetes {
     /// # Errors
     /// When a setting is missing or invalid.
     pub fn of_auth_method(config: &str) -> Result<Self, Error> {
+        // Earlier releases stored unknown keys.
         let settings: Settings = from_slice(config.as_bytes(), Unknown::Ignore)
             .map_err(|error| Error(error.detail()))?;
-        let needs = "the auth method needs Host, CACert and ServiceAccountJWT";
-        match [&settings.host, &settings.ca, &settings.token].map(String::is_empty) {
-            [true, true, true] => {
-                Self::own().map_err(|Error(reason)| Error(format!("{needs}, because {reason}")))
-            }
-            [false, false, false] => Self::connect(&settings),
-            _ => Err(Error(needs.to_owned())),
+        if settings.name_a_cluster()? {
+            return Self::connect(&settings);
         }
+
+        let own =
+            Self::own().map_err(|Error(reason)| Error(format!("{NEEDS}, because {reason}")))?;
+        Ok(Self {
+            audiences: settings.audiences,
+            ..own
+        })
+    }
+
+    /// Validates the `Config` of an auth method for a write, without connecting.
+    ///
+    /// # Errors
+    /// Names the setting and what is accepted.
+    pub fn check_auth_method(config: &str) -> Result<(), Error> {
+        let settings: Settings =
+            from_slice(config.as_bytes(), Unknown::Refuse).map_err(|error| {
+                Error(format!(
+                    "Config: {}; accepted: Host, CACert, ServiceAccountJWT, Audiences",
+                    error.detail()
+                ))
+            })?;
+        if !settings.name_a_cluster()? {
+            return Ok(());
+        }
+
+        if Certificate::from_pem(&settings.ca).is_none() {
+            return Err(Error("CACert is not a certificate in PEM".to_owned()));
+        }
+        Self::connect(&settings).map(drop)
     }
 
     fn connect(settings: &Settings) -> Result<Self, Error> {
@@ -113,27 +159,33 @@ impl Kubernetes {
             .server(url)
             .request_timeout(TIMEOUT);
         let builder = builder.dialer(Dialer::Tls(Tls::from_pem(Some(&settings.ca), None, None)?));
-        Ok(Self(
-            builder
-                .authorization(format!("Bearer {}", settings.token.trim()))
-                .build()?,
-        ))
+        let client = builder
+            .authorization(format!("Bearer {}", settings.token.trim()))
+            .build()?;
+        Ok(Self {
+            client,
+            audiences: settings.audiences.clone(),
+        })
     }
 
     async fn ask(&self, method: Method, path: &str, body: String) -> Result<Value, Error> {
-        let response = self.0.request(method, path, body).await?.success(path)?;
+        let response = self
+            .client
+            .request(method, path, body)
+            .await?
+            .success(path)?;
         serde_json::from_slice(&response.body).map_err(|error| Error(format!("{path}: {error}")))
     }
 
-    /// The service account of a token; `None` if the token is not a valid one of a service account.
+    /// The service account of a token, or why the token is not a valid one of a service account.
     ///
     /// # Errors
     /// When the API server does not respond, or refuses the question.
-    pub async fn review(&self, token: &str) -> Result<Option<ServiceAccount>, Error> {
+    pub async fn review(&self, token: &str) -> Result<Result<ServiceAccount, String>, Error> {
         let question = json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
-            "spec": {"token": token.trim()},
+            "spec": {"token": token.trim(), "audiences": self.audiences},
         });
         let review = self
             .ask(
@@ -142,22 +194,19 @@ impl Kubernetes {
                 question.to_string(),
             )
             .await?;
-        let user = &review["status"]["user"];
-        let name = user["username"]
-            .as_str()
-            .filter(|_| review["status"]["authenticated"] == true);
-        let Some((namespace, name)) =
-            name.and_then(|name| name.strip_prefix("system:serviceaccount:")?.split_once(':'))
-        else {
-            return Ok(None);
+        let (namespace, name) = match self.reviewed_account(&review["status"]) {
+            Ok(account) => account,
+            Err(reason) => return Ok(Err(reason)),
         };
+
         let path = format!(
             "/api/v1/namespaces/{}/serviceaccounts/{}",
             escape(namespace),
             escape(name)
         );
         let account = self.ask(Method::GET, &path, String::new()).await?;
-        Ok(Some(ServiceAccount {
+        let user = &review["status"]["user"];
+        Ok(Ok(ServiceAccount {
             namespace: namespace.to_owned(),
             name: account["metadata"]["annotations"][SERVICE_NAME]
                 .as_str()
@@ -168,6 +217,28 @@ impl Kubernetes {
                 .as_str()
                 .map(str::to_owned),
         }))
+    }
+
+    /// The namespace and the name of the service account in the status of a token review.
+    fn reviewed_account<'a>(&self, status: &'a Value) -> Result<(&'a str, &'a str), String> {
+        if status["authenticated"] != true {
+            return Err(match status["error"].as_str() {
+                Some(reason) => format!("the API server says: {reason:.512}"),
+                None => "the API server gives no reason".to_owned(),
+            });
+        }
+
+        // An authenticator that knows no audiences accepts the token, and names none of them.
+        let confirmed = status["audiences"].as_array().map(Vec::as_slice);
+        let is_confirmed = |audience| confirmed.unwrap_or_default().contains(&json!(audience));
+        if !self.audiences.is_empty() && !self.audiences.iter().any(is_confirmed) {
+            return Err("it is meant for none of the Audiences of the auth method".to_owned());
+        }
+
+        let user = status["user"]["username"].as_str().unwrap_or_default();
+        user.strip_prefix("system:serviceaccount:")
+            .and_then(|account| account.split_once(':'))
+            .ok_or_else(|| format!("it belongs to the user {user:?}"))
     }
 
     /// Whether the stateful set of a pod in this namespace goes on without it. With no replica, the

@@ -11,6 +11,7 @@
 //! - [`change_log`] records recent changes, [`traffic`] which services call each other, and
 //!   [`telemetry`] metrics.
 //! - [`problems`] judges what needs attention, for `status`, `doctor`, the console and a metric.
+//! - [`jwks`] and [`kubernetes`] ask the other systems that a login depends on.
 //! - [`watch_handler`] runs a program or sends a request after a change, and [`log_stream`] serves
 //!   the log.
 
@@ -29,6 +30,7 @@ pub mod event;
 pub mod exec;
 pub mod history;
 pub mod host;
+pub mod jwks;
 pub mod kubernetes;
 pub mod local_state;
 pub mod log_stream;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use callboard_cluster::acl::Access;
 use callboard_cluster::acl::login;
+use callboard_node::jwks;
+use callboard_node::kubernetes::Kubernetes;
 use callboard_proto::Index;
 use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow};
 use callboard_proto::api::acl::{AuthMethod, BindVars, BindingRule};
@@ -218,12 +220,15 @@ async fn put_method(
         );
         return Err(Failure::Refused(text));
     }
-    let config = request.config.unwrap_or_default();
-    if request.kind == "jwt" {
-        login::check(&config)
-            .map_err(|error| Failure::Refused(format!("Invalid Auth Method: {error}")))?;
+    // The tokens would never expire.
+    if request.token_ttl_max.is_some_and(|ttl| ttl.0 < 0) {
+        let text = "Invalid Auth Method: MaxTokenTTL must not be negative";
+        return Err(Failure::Refused(text.to_owned()));
     }
-    let config = serde_json::Value::Object(config).to_string();
+    let config = serde_json::Value::Object(request.config.unwrap_or_default()).to_string();
+    check_config(&request.kind, &config)
+        .map_err(|error| Failure::Refused(format!("Invalid Auth Method: {error}")))?;
+
     let method = Box::new(AuthMethodRow {
         name: name.clone(),
         kind: request.kind.into(),
@@ -247,6 +252,19 @@ async fn put_method(
         .acl_auth_method(&name)
         .ok_or(callboard_cluster::acl::UnknownToken)?;
     Ok(json(&shown_method(row), call.pretty()))
+}
+
+/// Validates the settings of the types that admit logins. No other server needs to be up for that.
+fn check_config(kind: &str, config: &str) -> Result<(), String> {
+    match kind {
+        "jwt" => {
+            let jwt = login::JwtMethod::read(config)?;
+            jwt.check()?;
+            jwt.jwks_url().as_ref().map_or(Ok(()), jwks::check)
+        }
+        "kubernetes" => Kubernetes::check_auth_method(config).map_err(|error| error.to_string()),
+        _ => Ok(()),
+    }
 }
 
 async fn remove_method(call: &Call<'_>) -> Result<Response, Failure> {
@@ -303,8 +321,16 @@ async fn put_rule(
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    login::check_rule(&rule)
+
+    let method = call
+        .api
+        .cluster
+        .registry()
+        .acl_auth_method(&rule.auth_method)
+        .cloned();
+    login::check_rule(&rule, method.as_deref())
         .map_err(|error| Failure::Refused(format!("Invalid Binding Rule: {error}")))?;
+
     call.api
         .cluster
         .propose(Command::Acl(AclCommand::BindingRulePut {

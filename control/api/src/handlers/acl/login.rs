@@ -59,8 +59,19 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
         })?;
     let claims = match &*method.kind {
         "kubernetes" => review(&method.config, &request.bearer_token).await?,
-        _ => login::verify(&method, &request.bearer_token, now())?,
+        "jwt" => {
+            let jwt = login::JwtMethod::read(&method.config).map_err(Failure::Refused)?;
+            // A token from a file often ends with a line break.
+            let token = request.bearer_token.trim();
+            call.api.key_sets.verify(&jwt, token).await?
+        }
+        other => {
+            return Err(Failure::Refused(format!(
+                "auth method type {other} is not supported for logins; accepted: jwt, kubernetes"
+            )));
+        }
     };
+
     let secret = Secret::new(&uuid::Uuid::new_v4().to_string());
     let token = login::token(
         &call.api.cluster.registry(),
@@ -96,32 +107,34 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 /// Has Kubernetes verify a token.
 async fn review(config: &str, token: &str) -> Result<login::Claims, Failure> {
-    let invalid = || {
-        login::LoginError::Refused(
-            "BearerToken is not a valid token of a service account".to_owned(),
-        )
-    };
     if token.trim().is_empty() || token.len() > login::PROOF_MAX {
-        return Err(invalid().into());
+        return Err(invalid_account("it is empty or too long"));
     }
+
     let busy =
         |_| Failure::Refused("too many logins are waiting for Kubernetes; try again".to_owned());
     let _permit = tokio::time::timeout(QUEUE_TIMEOUT, REVIEWS.acquire())
         .await
         .map_err(busy)?;
     let account = async { Kubernetes::of_auth_method(config)?.review(token).await }.await;
-    Ok(account
-        .map_err(|error| Failure::Refused(error.to_string()))?
-        .ok_or_else(invalid)?
-        .into())
+    match account.map_err(|error| Failure::Refused(error.to_string()))? {
+        Ok(account) => Ok(account.into()),
+        Err(reason) => Err(invalid_account(&reason)),
+    }
+}
+
+fn invalid_account(reason: &str) -> Failure {
+    let text = format!("BearerToken is not a valid token of a service account: {reason}");
+    login::LoginError::Refused(text).into()
 }
 
 impl From<login::LoginError> for Failure {
     fn from(error: login::LoginError) -> Failure {
         match error {
-            login::LoginError::Refused(_) | login::LoginError::NoRule => {
-                Failure::Forbidden(error.to_string())
-            }
+            login::LoginError::Refused(_)
+            | login::LoginError::UnknownKey
+            | login::LoginError::NoRule
+            | login::LoginError::InvalidRule { .. } => Failure::Forbidden(error.to_string()),
             login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => {
                 Failure::Refused(error.to_string())
             }

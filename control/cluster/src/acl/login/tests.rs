@@ -1,15 +1,21 @@
 //! Logins with keys that the tests create: only signed claims count.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use callboard_proto::Index;
-use callboard_registry::{AclCommand, ChangedTopics, Command, Outcome, Write};
-use jsonwebtoken::{EncodingKey, Header, encode};
+use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow, TokenRow};
+use callboard_proto::api::acl::LoginRequest;
+use callboard_proto::text::Text;
+use callboard_registry::{AclCommand, ChangedTopics, Command, Outcome, Registry, Write};
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::*;
+use crate::acl::{AclSettings, Secret};
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -52,12 +58,17 @@ impl Signer {
     }
 }
 
+fn check(config: &Json) -> Result<(), String> {
+    JwtMethod::read(&config.to_string())?.check()
+}
+
+/// Stores the rules without validation, as an earlier release may have.
 fn world(signer: &Signer, rules: &[(&str, &str, &str)]) -> (Registry, AuthMethodRow) {
     let config = json!({
         "JWTValidationPubKeys": [signer.pem], "BoundIssuer": "us", "BoundAudiences": ["callboard"],
         "ClaimMappings": {"sub": "name"}, "ListClaimMappings": {"groups": "groups"},
     });
-    assert_eq!(check(config.as_object().unwrap()), Ok(()));
+    assert_eq!(check(&config), Ok(()));
     let method = AuthMethodRow {
         name: "m".into(),
         kind: "jwt".into(),
@@ -92,7 +103,6 @@ fn world(signer: &Signer, rules: &[(&str, &str, &str)]) -> (Registry, AuthMethod
             created: Index::ZERO,
             modified: Index::ZERO,
         };
-        assert_eq!(check_rule(&rule), Ok(()));
         write(AclCommand::BindingRulePut {
             rule: Box::new(rule),
             write: Write::Create,
@@ -115,12 +125,13 @@ fn log_in(
         bearer_token: proof.to_owned(),
         ..LoginRequest::default()
     };
+    let jwt = JwtMethod::read(&method.config).unwrap();
     token(
         &registry,
         &settings,
         &method,
         &request,
-        &verify(&method, &request.bearer_token, NOW)?,
+        &jwt.verify(&jwt.own_keys()?, proof, NOW)?,
         &Secret::new("s"),
         NOW,
     )
@@ -167,7 +178,7 @@ fn a_token_that_is_not_signed_or_not_valid_now_is_refused() {
     );
     check(
         &signer.proof(|claims| claims["aud"] = json!("else")),
-        "another issuer",
+        "another audience",
     );
     check(
         &signer.proof(|claims| claims["exp"] = json!(NOW.as_secs() - 61)),
@@ -220,7 +231,7 @@ fn a_login_that_matches_no_rule_is_refused() {
 #[test]
 fn the_unusable_setting_is_named() {
     let wrong = |config: Json, part: &str| {
-        let error = check(config.as_object().unwrap()).unwrap_err();
+        let error = check(&config).unwrap_err();
         assert!(error.contains(part), "{error}");
     };
     wrong(json!({}), "must be set");
@@ -236,16 +247,85 @@ fn the_unusable_setting_is_named() {
         json!({"JWKSURL": "https://x", "Wings": 2}),
         "unknown field \"Wings\"",
     );
+    wrong(
+        json!({"JWKSURL": "https://x", "JWKSCACert": "text"}),
+        "JWKSCACert is not a certificate",
+    );
+    wrong(
+        json!({"JWKSURL": "https://x", "OIDCDiscoveryURL": "https://y"}),
+        "exactly one",
+    );
     assert_eq!(
-        check(
-            json!({"jwks_url": "https://x", "boundAudiences": ["a"]})
-                .as_object()
-                .unwrap()
+        check(&json!({"jwks_url": "https://x", "boundAudiences": ["a"]})),
+        Ok(())
+    );
+}
+
+#[test]
+fn a_mistyped_rule_is_refused_and_a_stored_one_admits_nobody() {
+    let signer = Signer::new();
+    let proof = signer.proof(|_| {});
+    for (name, selector, reason) in [
+        ("x", "value.nmae != Web", "has value.name, list.groups"),
+        ("x", "not (value.name == A or value.x == B)", "\"value.x\""),
+        ("x", "nmae not in value", "\"value.nmae\""),
+        ("x", "ops not in list.grups", "\"list.grups\""),
+        ("x", "list.groups != ops", "is a list"),
+        ("x", "list.groups not matches ops", "is a list"),
+        ("x", "value.groups is empty", "\"value.groups\""),
+        ("x", "serviceaccount.name != Web", "not a variable"),
+        ("x", "pod is empty", "not a variable"),
+        ("${value.nmae}", "", "BindName: \"value.nmae\""),
+        ("${list.groups}", "", "is a list"),
+        ("$value.name", "", "is invalid"),
+    ] {
+        let rules = &[("service", name, selector)];
+        let (registry, method) = world(&signer, rules);
+        let rule = registry.acl_binding_rule("r0").unwrap();
+        let refusal = check_rule(rule, Some(&method)).unwrap_err();
+        assert!(refusal.contains(reason), "{refusal}");
+
+        let error = log_in(&signer, rules, &proof).unwrap_err().to_string();
+        assert!(error.ends_with(&format!("rule r0 is invalid: {refusal}")));
+
+        let beside_another = log_in(&signer, &[rules[0], ANY[0]], &proof).unwrap();
+        assert_eq!(beside_another.sources.services.len(), 1);
+    }
+}
+
+#[test]
+fn rules_with_known_variables_are_accepted() {
+    let rules = &[
+        ("service", "${ value.name }-Api", "name in value"),
+        (
+            "node",
+            "n",
+            "list.groups is not empty and list is not empty",
         ),
-        Ok(())
-    );
-    assert_eq!(
-        check(json!({"JWKSURL": "https://x"}).as_object().unwrap()),
-        Ok(())
-    );
+        ("policy", "builtin/global-read-only", "value.name matches W"),
+        ("templated-policy", "builtin/dns", "ops in list.groups"),
+    ];
+    let (registry, method) = world(&Signer::new(), rules);
+    for rule in registry.acl_binding_rules() {
+        assert_eq!(check_rule(rule, Some(&method)), Ok(()));
+    }
+}
+
+#[test]
+fn a_key_set_gives_only_its_public_keys_for_signatures() {
+    let keys = |key: Json| PublicKeys::from_key_set(json!({"keys": [key]}).to_string().as_bytes());
+    for (key, is_used) in [
+        (json!({"kty": "RSA", "n": "AQAB", "e": "AQAB"}), true),
+        (json!({"kty": "EC", "x": "AQAB", "y": "AQAB"}), true),
+        (json!({"kty": "OKP", "x": "AQAB", "use": "sig"}), true),
+        (json!({"kty": "OKP", "x": "AQAB", "use": "enc"}), false),
+        (json!({"kty": "oct", "k": "AQAB"}), false),
+        (json!({"kty": "RSA", "n": "!", "e": "AQAB"}), false),
+        (json!(7), false),
+    ] {
+        assert_eq!(!keys(key.clone()).unwrap().is_empty(), is_used, "{key}");
+    }
+    for text in ["<html>", "{}", "[]"] {
+        assert!(PublicKeys::from_key_set(text.as_bytes()).is_err(), "{text}");
+    }
 }
