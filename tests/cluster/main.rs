@@ -2,7 +2,7 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
-//! | `membership`, `default_ports` | forming, joining and leaving a cluster |
+//! | `membership`, `join_command`, `default_ports` | forming, joining and leaving a cluster |
 //! | `identity` | wrong clusters, copied and lost data directories, a lost majority |
 //! | `leader_failure` | leaders that hang, lose their disk or their quorum, or are stopped |
 //! | `durability`, `linear` | acknowledged writes are kept, in one order |
@@ -36,6 +36,7 @@ mod expensive_writes;
 mod full_host;
 mod history;
 mod identity;
+mod join_command;
 mod leader_failure;
 mod linear;
 mod local_state;

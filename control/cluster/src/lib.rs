@@ -20,6 +20,7 @@ mod gossip;
 mod handle;
 mod http2;
 pub mod identity;
+pub mod join_command;
 pub mod links;
 mod membership;
 mod options;

@@ -3,6 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
+use callboard_cluster::join_command::command_line;
 use callboard_proto::definition::OUTPUT_MAX;
 use callboard_proto::duration::GoDuration;
 
@@ -60,6 +61,10 @@ pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<Stri
     ];
     for (key, addresses) in lists {
         for text in std::mem::take(addresses) {
+            if key.contains("join") && command_line(&text).is_some() {
+                addresses.push(text);
+                continue;
+            }
             match template::expand(&text, host) {
                 Ok(expanded) => addresses.extend(expanded.split_whitespace().map(str::to_owned)),
                 Err(reason) => warnings.push(format!("{key}: {reason}; left out")),

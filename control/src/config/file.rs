@@ -155,12 +155,13 @@ keys! {
         pub(super) bootstrap_expect: Option<u64>,
         /// Addresses of members to join; the start fails if none responds.
         pub(super) start_join: Vec<String>,
-        /// Addresses or DNS names of members to join, tried until one responds.
+        /// Addresses or DNS names of members to join, tried until one responds. `exec=COMMAND`
+        /// stands for the addresses that a program prints.
         pub(super) retry_join: Vec<String>,
         /// The longest pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,
         /// Addresses or DNS names of servers in other datacenters, tried whenever their datacenter
-        /// has no link.
+        /// has no link. `exec=COMMAND` is accepted too.
         pub(super) retry_join_wan: Vec<String>,
         /// The same as `retry_join_wan`.
         pub(super) start_join_wan: Vec<String>,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use callboard_cluster::join_command::command_line;
 use callboard_proto::api::session::{TTL_MAX, TTL_MIN};
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::definition::OUTPUT_MAX;
@@ -72,6 +73,7 @@ pub(super) fn resolve(
         mut warnings,
     } = sources.finish()?;
     let watches = super::watches::resolve(&file.watches, &mut warnings);
+    check_join_commands(&file)?;
     warnings.extend(without_cloud_join(&mut file)?);
     warnings.extend(definitions.drop_replaced());
     adjust::adjust(&mut file, host, &mut warnings);
@@ -243,6 +245,25 @@ fn session_ttl_min(file: &FileConfig) -> Result<Duration, ConfigError> {
     }
 }
 
+/// Refuses entries `exec=…` that could never give an address.
+fn check_join_commands(file: &FileConfig) -> Result<(), ConfigError> {
+    let is_command = |entry: &String| command_line(entry).is_some();
+    if file.start_join.iter().any(is_command) {
+        return Err(invalid("start_join", "exec= is accepted in retry_join"));
+    }
+
+    for (key, entries) in [
+        ("retry_join", &file.retry_join),
+        ("retry_join_wan", &file.retry_join_wan),
+        ("start_join_wan", &file.start_join_wan),
+    ] {
+        if entries.iter().any(|entry| command_line(entry) == Some("")) {
+            return Err(invalid(key, "exec= needs a command"));
+        }
+    }
+    Ok(())
+}
+
 /// Removes the join addresses that a cloud provider would have to be asked for, and returns a
 /// warning for each.
 fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError> {
@@ -252,14 +273,19 @@ fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError>
         ("retry_join", &mut file.retry_join),
     ] {
         addresses.retain(|address| {
+            // A command may be a cloud's client, with the same words as its arguments.
+            if command_line(address).is_some() {
+                return true;
+            }
+
             // The other fields of the address may be secrets.
             let provider = address
                 .split_whitespace()
                 .find(|word| word.starts_with("provider="));
             if let Some(provider) = provider {
                 warnings.push(format!(
-                    "{key}: cloud auto-join ({provider}) is not available; use addresses or a DNS \
-                     name"
+                    "{key}: cloud auto-join ({provider}) is not available; use addresses, a DNS \
+                     name or exec=COMMAND"
                 ));
             }
             provider.is_none()

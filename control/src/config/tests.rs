@@ -567,8 +567,8 @@ fn cloud_join_is_passed_over_while_another_address_is_left() {
     )
     .unwrap();
     assert_eq!(config.cluster.retry_join, ["10.0.0.1"]);
-    let warning = "retry_join: cloud auto-join (provider=azure) is not available; use addresses \
-                   or a DNS name";
+    let warning = "retry_join: cloud auto-join (provider=azure) is not available; use addresses, \
+                   a DNS name or exec=COMMAND";
     assert_eq!(config.warnings, [warning]);
     let error = wrong(&format!("retry_join = [\"{cloud}\"]"));
     assert!(
@@ -582,6 +582,17 @@ fn cloud_join_is_passed_over_while_another_address_is_left() {
         )
         .is_ok()
     );
+}
+
+#[test]
+fn a_join_command_is_kept_whole_or_refused_by_name() {
+    let entry = "exec=discover -q addrs provider=aws {{.ID}}";
+    let config = settle(&dev(), &[&format!("retry_join = [\"{entry}\"]")]).unwrap();
+    assert_eq!(config.cluster.retry_join, [entry]);
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+
+    assert!(wrong(r#"retry_join = ["exec= "]"#).contains("needs a command"));
+    assert!(wrong(r#"start_join = ["exec=true"]"#).contains("accepted in retry_join"));
 }
 
 #[test]

@@ -14,6 +14,14 @@ pub enum JoinError {
         /// Why the address is invalid.
         reason: String,
     },
+    /// The command of an entry `exec=…` gave no addresses.
+    #[error("the join command {program:?} failed: {reason}")]
+    Command {
+        /// The command without its arguments.
+        program: String,
+        /// Why it failed.
+        reason: String,
+    },
     /// No usable response from the address.
     #[error("joining {address}: {source}")]
     Exchange {

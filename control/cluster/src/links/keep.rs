@@ -21,7 +21,7 @@ use super::greeting::Greeting;
 use super::handle::{Links, SILENCE_MAX};
 use crate::gossip::join::resolve;
 use crate::http2::{Cause, whole_body};
-use crate::private_files;
+use crate::{join_command, private_files};
 
 /// The port of an address that names none.
 const DEFAULT_PORT: u16 = 8302;
@@ -42,7 +42,7 @@ impl Links {
                         .options
                         .retry_join
                         .iter()
-                        .map(|address| self.keep_joined(address)),
+                        .map(|entry| self.keep_joined(entry)),
                 );
                 let all =
                     async { tokio::join!(self.follow_directory(), self.inform_siblings(), joins) };
@@ -68,13 +68,33 @@ impl Links {
         let names = results
             .into_iter()
             .map(|result| result.map(|(_, theirs)| theirs.datacenter));
-        let best = names.max_by_key(|name| name.as_ref().ok().map(|name| name != self.own()));
-        best.unwrap_or_else(|| Err(format!("{address} has no address")))
+        self.best_join(names)
+            .unwrap_or_else(|| Err(format!("{address} has no address")))
     }
 
-    /// The name is resolved again for each attempt, which also finds a datacenter whose servers
+    /// Joins the addresses that an entry of `retry_join_wan` stands for.
+    async fn join_entry(&self, entry: &str) -> Result<String, String> {
+        let addresses = join_command::addresses(entry)
+            .await
+            .map_err(|error| error.to_string())?;
+        let names = join_all(addresses.iter().map(|address| self.join(address))).await;
+        self.best_join(names)
+            .expect("an entry stands for at least one address")
+    }
+
+    /// Prefers another datacenter to this one, and any to a failure.
+    fn best_join(
+        &self,
+        names: impl IntoIterator<Item = Result<String, String>>,
+    ) -> Option<Result<String, String>> {
+        names
+            .into_iter()
+            .max_by_key(|name| name.as_ref().ok().map(|name| name != self.own()))
+    }
+
+    /// The entry is resolved again for each attempt, which also finds a datacenter whose servers
     /// have all moved.
-    async fn keep_joined(&self, address: &str) {
+    async fn keep_joined(&self, entry: &str) {
         let mut joined = None::<String>;
         for attempt in 1..=u32::MAX {
             let is_up = joined
@@ -82,7 +102,7 @@ impl Links {
                 .and_then(|name| self.status(name)?.connected)
                 .is_some();
             if !is_up {
-                match self.join(address).await {
+                match self.join_entry(entry).await {
                     Ok(name) => joined = Some(name),
                     Err(reason) if joined.is_none() => {
                         warn!(reason, "could not join another datacenter; retrying");

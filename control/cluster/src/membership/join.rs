@@ -11,6 +11,7 @@ use tracing::{debug, error, warn};
 
 use crate::gossip::{JoinError, Member};
 use crate::handle::Cluster;
+use crate::join_command;
 use crate::rpc::{Lane, decode, encode};
 
 /// How long another node may take to respond.
@@ -118,7 +119,7 @@ async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
 }
 
 /// Joins a cluster at one of several addresses, and retries until it succeeds. Returns false after
-/// `attempts_max` failed attempts.
+/// `attempts_max` failed attempts. An entry `exec=COMMAND` is run again for each attempt.
 ///
 /// Names and members often appear a moment after the start, so the pause grows with the time spent,
 /// up to `interval`. Only one attempt per `interval` counts, so that the early ones do not make the
@@ -134,7 +135,10 @@ pub async fn retry_join(
     let mut attempts = 0;
     let mut counted = None::<Instant>;
     loop {
-        let joined = join_any(&cluster, &addresses).await;
+        let attempt = join_any(&cluster, &addresses);
+        let Some(joined) = stop.run_until_cancelled(attempt).await else {
+            return true;
+        };
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
         match joined {
             Ok(())
@@ -174,17 +178,27 @@ pub async fn retry_join(
     }
 }
 
-async fn join_any(cluster: &Cluster, addresses: &[String]) -> Result<(), JoinError> {
+async fn join_any(cluster: &Cluster, entries: &[String]) -> Result<(), JoinError> {
     let mut last = None;
     let mut joined = false;
-    for address in addresses {
-        match cluster.gossip.join(address).await {
-            // A client agent follows the cluster that it finds first; the others may be of another
-            // one.
-            Ok(()) if cluster.is_client_agent() => return Ok(()),
-            Ok(()) => joined = true,
-            Err(error @ JoinError::Duplicate { .. }) => return Err(error),
-            Err(error) => last = Some(error),
+    for entry in entries {
+        let addresses = match join_command::addresses(entry).await {
+            Ok(addresses) => addresses,
+            Err(error) => {
+                last = Some(error);
+                continue;
+            }
+        };
+
+        for address in &addresses {
+            match cluster.gossip.join(address).await {
+                // A client agent follows the cluster that it finds first; the others may be of
+                // another one.
+                Ok(()) if cluster.is_client_agent() => return Ok(()),
+                Ok(()) => joined = true,
+                Err(error @ JoinError::Duplicate { .. }) => return Err(error),
+                Err(error) => last = Some(error),
+            }
         }
     }
     match last {
