@@ -273,3 +273,55 @@ fn init_adds_a_datacenter_with_a_name_and_hosts_of_its_own() {
     assert_eq!(read("two/t1/ca.pem"), read("cluster/s1/ca.pem"));
     assert!(!read("two/t1/callboard.hcl").contains(read("cluster/management.token").trim()));
 }
+
+#[test]
+fn promote_names_fresher_and_unreachable_secondaries_and_why_it_was_forced() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut one, mut two, three, mut four] =
+        ["dc1", "dc2", "dc3", "dc4"].map(|name| server(name, folder.path(), "dc1"));
+    let write = |name: &str, seen_at: &WanServer| {
+        let entry = json!({"Kind": "service-defaults", "Name": name});
+        one.member.http.put_json("/v1/config", &entry);
+        let path = format!("/v1/config/service-defaults/{name}");
+        wait::until("the entry", START_LIMIT, || seen_at.member.get(&path));
+    };
+    for secondary in [&three, &four, &two] {
+        secondary.link(&one);
+    }
+    write("first", &two);
+    two.until_reached("dc3");
+    two.until_reached("dc4");
+    // The list of datacenters is saved in the background.
+    wait::until_true("dc2 to remember the others", START_LIMIT, || {
+        let saved = std::fs::read_to_string(folder.path().join("dc2/s1/datacenters.json"));
+        saved.is_ok_and(|saved| saved.contains("dc3") && saved.contains("dc4"))
+    });
+
+    two.member.process.kill();
+    write("second", &three);
+    one.member.process.kill();
+    four.member.process.kill();
+    two.member.restart();
+    member::wait_for_leader(&two.member);
+
+    let fresher = "dc3 has newer entries of the primary";
+    let unreachable = "dc4 cannot be reached";
+    let reason = "dc1 did not hand over: ";
+    until_printed(
+        &two.member,
+        "operator datacenter promote",
+        &[fresher, unreachable, reason],
+    );
+    check(&two.member, "operator datacenter list", 0, "dc2 secondary");
+
+    let forced = at(&two.member, "operator datacenter promote -force");
+    let places = [fresher, unreachable, reason].map(|part| forced.stderr.find(part));
+    assert!(
+        forced.code == 0 && places[0].is_some() && places.is_sorted(),
+        "{forced:?}"
+    );
+    wait::until_true("the reason in the log", START_LIMIT, || {
+        two.member.process.stderr().contains(reason)
+    });
+    assert_eq!(at(&two.member, "operator datacenter promote").stderr, "");
+}

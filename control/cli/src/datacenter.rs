@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use callboard_node::datacenter_report::{DatacenterReport, LinkState};
+use callboard_node::replication::Promotion;
 use callboard_node::text::timestamp::age;
 use clap::{Args, Subcommand};
 use http::Method;
 
-use crate::client::{Api, ClientFlags, Target, success};
+use crate::client::{Api, ClientFlags, Target, decode, success};
+use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure};
 use crate::flags::ListFlag;
-use crate::output::{cells, print_line, table, write};
+use crate::output::{cells, print_line, print_note, table, write};
 
 const ROUTE: &str = "/v1/operator/datacenters";
 /// The titles of [`columns`].
@@ -68,6 +70,8 @@ struct Promote {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     client: ClientFlags,
 }
 
@@ -88,15 +92,7 @@ struct Follow {
 pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
     let (client, target, doing, done) = match datacenter.command {
         DatacenterCommand::List(flags) => return list(flags).await,
-        DatacenterCommand::Promote(Promote { force, client }) => {
-            let target = Target::new("/v1/operator/datacenters/promote").flag("force", force);
-            (
-                client,
-                target,
-                "promoting the datacenter",
-                "The datacenter is the primary",
-            )
-        }
+        DatacenterCommand::Promote(flags) => return promote(flags).await,
         DatacenterCommand::Follow(Follow {
             discard,
             primary,
@@ -135,6 +131,74 @@ pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
     )?;
     print_line(done)?;
     Ok(0)
+}
+
+async fn promote(flags: Promote) -> CommandResult {
+    let api = flags.client.api()?;
+    let datacenters: Vec<DatacenterReport> = api
+        .json("listing the datacenters", Target::new(ROUTE))
+        .await?;
+    let warnings = promotion_warnings(&datacenters, flags.force);
+    for warning in &warnings {
+        print_note(format!("warning: {warning}"));
+    }
+    if flags.force && !warnings.is_empty() {
+        flags.consent.on_terminal("Promote this datacenter?")?;
+    }
+
+    let doing = "promoting the datacenter";
+    let target = Target::new("/v1/operator/datacenters/promote").flag("force", flags.force);
+    let response = success(doing, api.ask(Method::PUT, target, "", PATIENCE).await?)?;
+
+    // Servers of earlier releases respond without a body.
+    if !response.body.is_empty() {
+        let promotion: Promotion = decode(doing, &response)?;
+        if let Some(reason) = promotion.handover_error {
+            print_note(format!("warning: promoted by force, because {reason}"));
+        }
+    }
+    print_line("The datacenter is the primary")?;
+    Ok(0)
+}
+
+/// What a promotion of the local datacenter means for the other secondaries.
+fn promotion_warnings(datacenters: &[DatacenterReport], force: bool) -> Vec<String> {
+    let is_up = |row: &DatacenterReport| {
+        row.link
+            .as_ref()
+            .is_some_and(|link| link.state == LinkState::Up)
+    };
+    let primary = datacenters.iter().find(|row| row.primary);
+    if primary.is_some_and(|primary| primary.local) {
+        return Vec::new();
+    }
+    // A primary that hands over brings this datacenter up to date first.
+    let may_lose_entries = force || !primary.is_some_and(is_up);
+
+    let mut warnings = Vec::new();
+    for row in datacenters {
+        if row.local || row.primary || row.expelled {
+            continue;
+        }
+        let name = &row.name;
+        let is_ahead = row.following.as_ref().is_some_and(|state| state.ahead);
+        if is_ahead && may_lose_entries {
+            warnings.push(format!(
+                "{name} has newer entries of the primary, which are lost unless the primary hands \
+                 over; promote {name} instead to keep them"
+            ));
+        } else if !is_up(row) {
+            let consequence = if may_lose_entries {
+                "if it has newer entries of the primary, they are lost"
+            } else {
+                "it follows the new primary when it is back"
+            };
+            warnings.push(format!(
+                "{name} cannot be reached or has no leader; {consequence}"
+            ));
+        }
+    }
+    warnings
 }
 
 async fn list(List { shape, client }: List) -> CommandResult {

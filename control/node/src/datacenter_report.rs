@@ -44,6 +44,9 @@ pub struct DatacenterReport {
 pub struct FollowingReport {
     /// Why it fails; null while it is current.
     pub error: Option<String>,
+    /// Whether it has newer entries of the primary than the local secondary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ahead: bool,
 }
 
 /// Whether a link works.
@@ -168,6 +171,7 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
     let servers = status.servers.len();
     let following = status.following.map(|result| FollowingReport {
         error: result.err(),
+        ahead: status.is_ahead && *copies.links().primary() != *copies.links().own(),
     });
     DatacenterReport {
         name,

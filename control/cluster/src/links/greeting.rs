@@ -4,7 +4,7 @@ use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
 use super::directory::{Directory, Record, is_name};
-use super::primary::Claim;
+use super::primary::{Claim, Progress};
 
 /// The route of greetings.
 pub(super) const PATH: &str = "/link/greeting";
@@ -28,6 +28,9 @@ pub(super) struct Greeting {
     /// Whether the sender replicates the primary, or why not; none from the primary.
     #[serde(default)]
     pub(super) following: Option<Result<(), String>>,
+    /// How far the sender has replicated; none from earlier releases.
+    #[serde(default)]
+    pub(super) progress: Option<Progress>,
 }
 
 impl Greeting {

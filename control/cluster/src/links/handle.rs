@@ -20,7 +20,7 @@ use tracing::warn;
 
 use super::directory::{Directory, Record, WanServer};
 use super::greeting::Greeting;
-use super::primary::Claim;
+use super::primary::{Claim, Progress};
 use crate::acl::digest;
 use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
@@ -101,6 +101,9 @@ pub struct LinkStatus {
     pub error: Option<String>,
     /// Whether it replicates the primary, or why not, if the link is up and it tells.
     pub following: Option<Result<(), String>>,
+    /// Whether it has replicated more of the primary's entries than this datacenter, as far as it
+    /// has told.
+    pub is_ahead: bool,
 }
 
 /// The state of one link. Without a sender and an error, it is being connected.
@@ -111,6 +114,7 @@ pub(super) struct Link {
     pub(super) heard: Option<Instant>,
     pub(super) leaderless_since: Option<Instant>,
     pub(super) following: Option<Result<(), String>>,
+    pub(super) progress: Option<Progress>,
     requests: Arc<Semaphore>,
 }
 
@@ -124,6 +128,7 @@ impl Default for Link {
             heard: None,
             leaderless_since: None,
             following: None,
+            progress: None,
             requests,
         }
     }
@@ -279,6 +284,7 @@ impl Links {
             .get(datacenter)
             .filter(|_| !self.is_expelled(datacenter))?
             .clone();
+        let own_progress = Progress::of(&self.0.cluster.registry());
         Some(self.with_link(datacenter, |link| LinkStatus {
             datacenter: datacenter.to_owned(),
             cluster,
@@ -289,6 +295,7 @@ impl Links {
             leaderless: link.leaderless_since.map(|at| at.elapsed()),
             error: link.error.clone(),
             following: link.sender.as_ref().and(link.following.clone()),
+            is_ahead: link.progress > own_progress,
         }))
     }
 
@@ -389,6 +396,7 @@ impl Links {
             },
             key_proofs: self.key_proofs(self.own(), &cluster.local_member().name),
             following: self.0.following.lock().clone(),
+            progress: Progress::of(&cluster.registry()),
             has_leader: !cluster.leader_address().is_empty(),
             access_control: self.0.options.access_control,
             primary: self.primary_row().map_or_else(

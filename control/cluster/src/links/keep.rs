@@ -358,6 +358,7 @@ impl Links {
                     Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
                 link.heard = Some(Instant::now());
                 link.following = theirs.following;
+                link.progress = theirs.progress;
                 link.leaderless_since = link
                     .leaderless_since
                     .or(link.heard)

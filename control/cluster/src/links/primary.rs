@@ -3,7 +3,7 @@
 
 use callboard_proto::Index;
 use callboard_proto::text::Text;
-use callboard_registry::PrimaryRow;
+use callboard_registry::{PrimaryRow, Registry};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::digest;
@@ -49,5 +49,23 @@ impl Claim {
             ..own.clone()
         };
         (Claim::of(&row).proof == self.proof).then_some(row)
+    }
+}
+
+/// How far a secondary has replicated. Of two in one federation, the greater has newer entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Progress {
+    /// Comes first, because each primary has indexes of its own.
+    epoch: u64,
+    replicated: Index,
+}
+
+impl Progress {
+    /// `None` until a datacenter has replicated.
+    pub(super) fn of(registry: &Registry) -> Option<Progress> {
+        registry.primary().map(|row| Progress {
+            epoch: row.epoch,
+            replicated: row.replicated,
+        })
     }
 }

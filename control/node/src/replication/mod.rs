@@ -14,3 +14,4 @@ mod secondary;
 
 pub use facts::RestoreEffect;
 pub use handle::{Replication, ReplicationStatus};
+pub use promotion::Promotion;

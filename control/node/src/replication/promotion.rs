@@ -4,7 +4,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{FactKey, PrimaryRow, Replicate};
-use tracing::info;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tracing::{info, warn};
 
 use super::handle::{Replication, new_federation};
 use super::message::Purpose;
@@ -13,6 +15,14 @@ use crate::text::timestamp::rfc3339;
 
 /// How long a link that was refused may take to come up.
 const LINK_WAIT: Duration = Duration::from_secs(5);
+
+/// How a promotion went.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Promotion {
+    /// Why the former primary did not hand over; null unless the promotion had to be forced.
+    pub handover_error: Option<String>,
+}
 
 impl Replication {
     /// Leaves the present federation for that of another primary. No entry changes yet.
@@ -71,32 +81,34 @@ impl Replication {
     ///
     /// # Errors
     /// Says why not.
-    pub async fn promote(&self, force: bool) -> Result<(), String> {
+    pub async fn promote(&self, force: bool) -> Result<Promotion, String> {
         self.cluster
             .query(Consistency::Leader)
             .await
             .map_err(|error| error.to_string())?;
         if !self.is_secondary() {
-            return Ok(());
+            return Ok(Promotion::default());
         }
         let Some(present) = self.links.primary_row() else {
+            let reason = "this datacenter has never replicated the primary's entries";
             if !force {
-                return Err(
-                    "this datacenter has never replicated the primary's entries; -force begins \
-                     without them"
-                        .to_owned(),
-                );
+                return Err(format!("{reason}; -force begins without them"));
             }
-            return self
-                .set_primary(None, new_federation(self.links.own()))
-                .await;
+            self.set_primary(None, new_federation(self.links.own()))
+                .await?;
+            return Ok(promoted(Some(reason.to_owned())));
         };
+
         let former = FactKey::WasPrimary(present.datacenter.clone());
         let handed_over = async {
             self.check().await?;
             self.plan(Purpose::Succeed, OwnEntries::Keep).await
         };
-        let writes = match handed_over.await {
+        let handed_over = handed_over
+            .await
+            .map_err(|reason| format!("{} did not hand over: {reason}", present.datacenter));
+        let handover_error = handed_over.as_ref().err().cloned();
+        let writes = match handed_over {
             Ok(plan) => plan.writes,
             Err(_) if force => {
                 let primary = PrimaryRow {
@@ -113,12 +125,12 @@ impl Replication {
             }
             Err(reason) => {
                 return Err(format!(
-                    "{} did not hand over: {reason}; {}",
-                    present.datacenter,
+                    "{reason}; {}",
                     self.loss_by_force(&present.datacenter)
                 ));
             }
         };
+
         self.note([former, FactKey::WasPrimary(self.links.own().into())])
             .await?;
         for write in writes {
@@ -137,7 +149,15 @@ impl Replication {
                 }
             }
         }
-        info!("this datacenter is the primary now");
-        Ok(())
+        Ok(promoted(handover_error))
     }
+}
+
+/// Logs a finished promotion.
+fn promoted(handover_error: Option<String>) -> Promotion {
+    match &handover_error {
+        Some(reason) => warn!(reason, "this datacenter is the primary now, by force"),
+        None => info!("this datacenter is the primary now"),
+    }
+    Promotion { handover_error }
 }

@@ -1,6 +1,7 @@
 //! `/v1/operator/datacenters…`: the state of links, and the choice of the primary.
 
 use callboard_node::datacenter_report::{DatacenterReport, report};
+use callboard_node::replication::Promotion;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::parse_bool;
 
@@ -29,6 +30,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Also if the present primary does not hand over",
         Value::Bool,
     )]])
+    .returns(schema_of::<Promotion>())
     .marked(Mark::Extension)
     .on(Host::Server)
     .needs(Right::Global(Resource::Operator, Level::Write)),
@@ -89,10 +91,10 @@ async fn promote(call: &Call<'_>) -> Result<Response, Failure> {
     // A client that leaves must not interrupt the handover.
     let promoted = tokio::spawn(async move { replication.promote(force).await }).await;
     // The task ends early only with the runtime, or by a panic, which is reported by itself.
-    promoted
+    let promotion = promoted
         .map_err(|_task_ended| callboard_cluster::Error::Stopping)?
         .map_err(Failure::Refused)?;
-    Ok(reply::empty())
+    Ok(reply::json(&promotion, call.pretty()))
 }
 
 async fn follow(call: &Call<'_>) -> Result<Response, Failure> {
