@@ -13,7 +13,10 @@ pub(crate) fn read(path: &str, context: &str) -> Result<Value, Failure> {
     let parsed = hcl::parse_file(&file_text(path)?);
     let (value, repeated) =
         parsed.map_err(|error| Failure::usage(format!("{context}: {error}")))?;
-    for warning in repeated.into_iter().chain(loose::mistaken_duration(&value)) {
+    for warning in repeated
+        .into_iter()
+        .chain(loose::mistaken_durations(&value))
+    {
         print_note(format!("warning: {path}: {warning}"));
     }
     Ok(value)

@@ -225,8 +225,9 @@ impl Sources {
                 });
             }
         };
-        self.warnings
-            .extend(loose::mistaken_duration(&tree).map(|warning| format!("{origin}: {warning}")));
+        for warning in loose::mistaken_durations(&tree) {
+            self.warnings.push(format!("{origin}: {warning}"));
+        }
         if let Err(reason) = self.definitions.take(&mut tree) {
             return Err(ConfigError::Parse { origin, reason });
         }

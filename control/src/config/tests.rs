@@ -682,3 +682,12 @@ fn a_file_may_begin_with_a_byte_order_mark_and_define_a_sidecar() {
         Some("web-sidecar-proxy")
     );
 }
+
+#[test]
+fn every_duration_that_is_a_small_number_has_a_warning() {
+    let check = r#"check { name = "a" ttl = 60 deregister_critical_service_after = 90 }"#;
+    let seconds = "dns_config { soa { min_ttl = 60 } }";
+    let warnings = settle(&dev(), &[check, seconds]).unwrap().warnings;
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings.concat().contains("ttl is 60 nanoseconds"));
+}

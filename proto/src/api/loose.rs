@@ -159,39 +159,77 @@ pub fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// A warning about the first duration below a millisecond, at any depth. A number without a unit
-/// means nanoseconds, which is rarely what its author wants.
+/// The first of [`mistaken_durations`].
 #[must_use]
 pub fn mistaken_duration(value: &Value) -> Option<String> {
+    mistaken_durations(value).into_iter().next()
+}
+
+/// A warning for each duration that is given as a number below a millisecond, at any depth. A
+/// number means nanoseconds, which is rarely what its author wants.
+#[must_use]
+pub fn mistaken_durations(value: &Value) -> Vec<String> {
+    mistaken_durations_in(value, "")
+}
+
+/// `parent` is the normalized name of the field that has this value.
+fn mistaken_durations_in(value: &Value, parent: &str) -> Vec<String> {
     match value {
-        Value::Array(items) => items.iter().find_map(mistaken_duration),
+        Value::Array(items) => items
+            .iter()
+            .flat_map(|item| mistaken_durations_in(item, parent))
+            .collect(),
         Value::Object(fields) => fields
             .iter()
-            .find_map(|(name, value)| mistaken_duration_in_field(name, value)),
-        _ => None,
+            .flat_map(|(name, value)| mistaken_durations_in_field(parent, name, value))
+            .collect(),
+        _ => Vec::new(),
     }
 }
 
-fn mistaken_duration_in_field(name: &str, value: &Value) -> Option<String> {
-    // The keys inside these fields are free, so they say nothing about types.
-    let normal_name = normalize(name);
-    if matches!(form("", &normal_name), Some(Form::Free | Form::Map(_))) {
-        return None;
+fn mistaken_durations_in_field(parent: &str, name: &str, value: &Value) -> Vec<String> {
+    if value.is_array() || value.is_object() {
+        // The keys inside a proxy's settings and inside a map are free, so they say nothing about
+        // types. The `Config` of an auth method or of the CA is at the top, and has fixed keys.
+        let normal_name = normalize(name);
+        let has_free_keys = match form("", &normal_name) {
+            Some(Form::Free) => !parent.is_empty(),
+            Some(Form::Map(_)) => true,
+            _ => false,
+        };
+        if has_free_keys {
+            return Vec::new();
+        }
+
+        return mistaken_durations_in(value, &normal_name)
+            .iter()
+            .map(|warning| format!("{name:.64}.{warning}"))
+            .collect();
     }
 
-    let is_duration = ["ttl", "interval", "timeout", "after", "time"]
-        .iter()
-        .any(|suffix| normal_name.ends_with(suffix));
-    if !is_duration {
-        return mistaken_duration(value).map(|warning| format!("{name:.64}.{warning}"));
+    if value.is_number()
+        && let Ok(GoDuration(nanos @ 1..1_000_000)) = GoDuration::deserialize(value)
+        && is_duration(parent, &normalize(name))
+    {
+        return vec![format!(
+            "{name:.64} is {nanos} nanoseconds; write a duration with its unit, such as \
+             \"{nanos}s\""
+        )];
     }
+    Vec::new()
+}
 
-    let Ok(GoDuration(nanos @ 1..1_000_000)) = GoDuration::deserialize(value) else {
-        return None;
+/// Whether a number in this field means nanoseconds. Both names are normalized.
+fn is_duration(parent: &str, name: &str) -> bool {
+    let endings = match parent {
+        // Its times are seconds.
+        "soa" => return false,
+        "maxlatency" => "warning critical",
+        // That of `proxy-defaults` is at the top too, and has free keys.
+        "config" => "leeway certttl rotationperiod",
+        _ => "ttl interval timeout after time duration contactthreshold",
     };
-    Some(format!(
-        "{name:.64} is {nanos} nanoseconds; write a duration with its unit, such as \"{nanos}s\""
-    ))
+    endings.split(' ').any(|ending| name.ends_with(ending))
 }
 
 /// Removes what clients write for an absent value from a field of a request: null in tags and

@@ -304,3 +304,64 @@ fn rows_are_accepted_as_clients_read_and_send_them() {
         assert_eq!(http.put_json(path, &body).header(IGNORED), None, "{path}");
     }
 }
+
+#[test]
+fn every_duration_that_is_a_small_number_is_named() {
+    let (node, http) = world();
+    let definition = json!({"TCP": "127.0.0.1:1", "Interval": 10});
+    let keys = json!({"JWKSURL": "http://127.0.0.1:1", "ClockSkewLeeway": 5});
+    let cases = [
+        (
+            "/v1/agent/check/register",
+            json!({"Name": "beat", "TTL": 60, "DeregisterCriticalServiceAfter": 90}),
+            &["DeregisterCriticalServiceAfter is 90", "TTL is 60"][..],
+        ),
+        (
+            "/v1/agent/check/register",
+            json!({"Name": "slow", "TCP": "127.0.0.1:1", "Interval": "1h", "MaxLatency": {"Warning": 200}}),
+            &["MaxLatency.Warning is 200"],
+        ),
+        (
+            "/v1/catalog/register",
+            json!({"Node": "n", "Address": "n", "Check": {"Name": "c", "Definition": definition}}),
+            &["Check.Definition.Interval is 10"],
+        ),
+        (
+            "/v1/config",
+            json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": 15}),
+            &["ConnectTimeout is 15"],
+        ),
+        (
+            "/v1/acl/auth-method",
+            json!({"Name": "m", "Type": "jwt", "MaxTokenTTL": 3600, "Config": keys}),
+            &["Config.ClockSkewLeeway is 5", "MaxTokenTTL is 3600"],
+        ),
+        (
+            "/v1/operator/autopilot/configuration",
+            json!({"LastContactThreshold": 200, "ServerStabilizationTime": "10s"}),
+            &["LastContactThreshold is 200"],
+        ),
+        // These are no mistakes: seconds, a number of a Go client, a unit, and a value.
+        ("/v1/session/create", json!({"LockDelay": 15}), &[]),
+        (
+            "/v1/agent/check/register",
+            json!({"Name": "go", "TTL": 60_000_000_000_u64, "Timeout": "500us"}),
+            &[],
+        ),
+        ("/v1/kv/settings", json!({"TTL": 60}), &[]),
+    ];
+
+    for (path, body, warnings) in cases {
+        let reply = http.put_json(path, &body);
+        let header = reply.header("X-Callboard-Warning");
+        assert_eq!(header.is_some(), !warnings.is_empty(), "{body}");
+        for warning in warnings {
+            let text = format!("{warning} nanoseconds");
+            assert!(
+                header.is_some_and(|header| header.contains(&text)),
+                "{header:?}"
+            );
+            wait::until_true(&text, LONG, || node.process.stderr().contains(&text));
+        }
+    }
+}

@@ -7,6 +7,7 @@ pub(crate) mod for_agents;
 pub(crate) mod for_links;
 pub(crate) mod header_timer;
 pub(crate) mod listener;
+mod mistaken_durations;
 pub(crate) mod openapi;
 pub(crate) mod route_table;
 pub(crate) mod run;

@@ -4,6 +4,7 @@ use callboard_cluster::Role;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::NODE_PARAM;
 
+use super::mistaken_durations;
 use crate::placement::catch_up::catch_up;
 use crate::placement::copy_read;
 use crate::placement::destination::{Destination, NodeState, RequestScope, destination};
@@ -136,6 +137,7 @@ async fn here(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<R
         response => response.unwrap_or_else(Failure::into_response),
     };
     call.report_unknown(&mut response);
+    mistaken_durations::report(call, route, &mut response);
     Ok(match unconfirmed {
         Some(unconfirmed) => unconfirmed.apply(call, route, response),
         None => response,

@@ -122,7 +122,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
-    let request: CheckRequest = decoding(&body, super::definition::decode)?;
+    let request: CheckRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
         text => InstanceId::parse(text)

@@ -2,7 +2,6 @@
 
 pub(crate) mod checks;
 pub(crate) mod connect;
-mod definition;
 pub(crate) mod dns;
 pub(crate) mod health;
 pub(crate) mod instances;

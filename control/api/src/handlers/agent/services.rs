@@ -8,6 +8,7 @@ use std::hash::Hasher as _;
 use callboard_node::local_state::Written;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{AgentService, ServiceRequest};
+use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::{ReadOptions, parse_bool};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::instance::STARTED_META;
@@ -165,7 +166,7 @@ fn content_hash(service: &AgentService) -> String {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
-    let mut request: ServiceRequest = decoding(&body, super::definition::decode)?;
+    let mut request: ServiceRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
     let along = sidecar::ready(call, &mut request, &scope.node.name).await?;
     let (instance, checks) = request.validate(&scope.node.name)?;
     for new in &checks {
