@@ -13,7 +13,7 @@
 //! | `disclosure` | gossip keys and xDS addresses, which only permitted callers get |
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
-//! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
+//! | `node_port`, `node_tls`, `readable_secrets` | the RPC port, and turning on its TLS; the secrets of tokens |
 //! | `expensive_writes` | the largest bodies of all routes, which must not depose the leader |
 //! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `datacenters` | several linked clusters |
@@ -42,6 +42,7 @@ mod linear;
 mod local_state;
 mod membership;
 mod node_port;
+mod node_tls;
 mod open_files;
 mod owners;
 mod planned_changes;

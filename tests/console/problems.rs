@@ -5,11 +5,11 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use callboard_tests::datacenter::WanServer;
-use callboard_tests::member::{Member, bootstrapped, wait_for_leader, wait_for_voters};
+use callboard_tests::datacenter::{self, WanServer};
+use callboard_tests::member::{Member, wait_for_leader, wait_for_voters};
+use callboard_tests::needs;
 use callboard_tests::problems::find_everywhere;
 use callboard_tests::process::succeed;
-use callboard_tests::{needs, tls};
 use serde_json::json;
 
 #[test]
@@ -87,7 +87,7 @@ fn of_servers_that_fail() {
 #[ignore = "needs Chromium: cargo verify"]
 fn of_a_server_that_only_gossip_reaches_and_whose_certificate_has_expired() {
     let dir = tempfile::tempdir().unwrap();
-    tls::certificates(dir.path());
+    let valid = json!({"tls": datacenter::tls(dir.path(), "dc1", "server")}).to_string();
     let sign = "x509 -in dc1-server-consul-0.pem -signkey dc1-server-consul-0-key.pem -days 0 \
                 -out expired.pem";
     succeed(
@@ -111,12 +111,15 @@ fn of_a_server_that_only_gossip_reaches_and_whose_certificate_has_expired() {
             },
         },
     });
-    let leader = bootstrapped("s1", dir.path());
+    let leader = Member::configured("s1", dir.path(), &["-server", "-bootstrap"], &valid);
+    wait_for_leader(&leader);
+    let without_tls = Member::start("c1", dir.path(), &[]);
+    without_tls.join(&leader);
     let expired = Member::configured("s2", dir.path(), &["-server"], &settings.to_string());
     expired.join(&leader);
     find_everywhere(
         &[leader.http],
-        &["certificate", "server_behind", "unreadable"],
+        &["certificate", "cut_off", "server_behind", "unreadable"],
     );
 }
 

@@ -169,6 +169,7 @@ impl Cluster {
                 gossip.set_cluster(&id).await;
             }
             client.state_identity(raft.subscribe(), gossip.clone());
+            gossip.state_rpc_tls(network.tls.is_some());
             if feed.is_some() {
                 gossip.state_observer();
             }

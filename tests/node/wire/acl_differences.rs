@@ -214,6 +214,11 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     (
         "GET /v1/agent/members",
+        "Tags.rpc_tls",
+        "addition: the tag rpc_tls",
+    ),
+    (
+        "GET /v1/agent/members",
         "Tags.grpc_port",
         "the node's own id, ports and version",
     ),

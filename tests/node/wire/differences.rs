@@ -88,6 +88,11 @@ const TABLE: &[(&str, &str, &str)] = &[
         "Tags.release",
         "addition: the tags cluster and release",
     ),
+    (
+        "GET /v1/agent/members",
+        "Tags.rpc_tls",
+        "addition: the tag rpc_tls",
+    ),
     ("*", "PeerName", "PeerName is an empty string"),
     (
         "GET /v1/agent/service",

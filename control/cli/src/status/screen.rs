@@ -193,7 +193,11 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let clients = counted(&[(clients.alive, "alive"), (clients.failed, "failed")]);
+    let clients = counted(&[
+        (clients.alive, "alive"),
+        (clients.cut_off, "cut off"),
+        (clients.failed, "failed"),
+    ]);
     let services = counted(&[
         (services.passing, "passing"),
         (services.warning, "warning"),

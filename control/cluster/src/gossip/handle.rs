@@ -100,6 +100,14 @@ impl Gossip {
         let _ = self.request(TaskRequest::SendStatement).await;
     }
 
+    /// States whether this node uses TLS between nodes. Called before it joins.
+    pub(crate) fn state_rpc_tls(&self, is_on: bool) {
+        self.statements.update(|before| Statement {
+            rpc_tls: Some(is_on),
+            ..before
+        });
+    }
+
     /// States that this node keeps no copy of the registry. Called before it joins.
     pub(crate) fn state_observer(&self) {
         self.statements.update(|before| Statement {

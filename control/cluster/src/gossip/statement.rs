@@ -41,6 +41,10 @@ pub struct Statement {
     pub quota_percent: u8,
     /// The beginning and the end of its certificate that expires first, in seconds since 1970.
     pub certificate: Option<(i64, i64)>,
+    /// Whether it uses TLS between nodes; `None` from earlier releases.
+    pub rpc_tls: Option<bool>,
+    /// Whether it is a client agent to which no server responds, although gossip finds some up.
+    pub cut_off: bool,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later
@@ -230,7 +234,18 @@ mod tests {
     fn statements_of_later_releases_are_passed_on_and_read_as_far_as_they_are_known() {
         let statements = Statements::new(1, 1);
         let later = postcard::to_allocvec(&(
-            "c", "9.1.0", 5u64, true, 7u32, false, false, 0u8, None::<u8>, 8u32,
+            "c",
+            "9.1.0",
+            5u64,
+            true,
+            7u32,
+            false,
+            false,
+            0u8,
+            None::<u8>,
+            None::<bool>,
+            false,
+            8u32,
         ))
         .unwrap();
         let row = Row {

@@ -7,6 +7,7 @@ use callboard_proto::check::{
     AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE, TTL_EXPIRED,
 };
 
+use super::cut_off::Servers;
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
@@ -47,9 +48,11 @@ fn leader(report: &mut Report, facts: &Facts) {
             .find(|member| member.server_address().as_deref() == Some(address))
     };
     let voters = facts.voters.value().map(Vec::as_slice).unwrap_or_default();
+    let servers = Servers::of(facts);
+    let can_vote = |member: &Member| member.status == ALIVE && servers.cut_off(member).is_none();
     let alive = voters
         .iter()
-        .filter(|voter| at(voter).is_some_and(|member| member.status == ALIVE))
+        .filter(|voter| at(voter).is_some_and(can_vote))
         .count();
     let alive = matches!(
         facts.members,
@@ -131,8 +134,17 @@ fn members(report: &mut Report, facts: &Facts) {
         .iter()
         .find(|server| server.leader)
         .map(|leader| leader.last_index);
+    let servers = Servers::of(facts);
     for member in members {
         let kind = if member.is_server() { "server" } else { "node" };
+        let cut_off = servers.cut_off(member);
+        if let Some(cut_off) = &cut_off {
+            let subject = format!("{kind} {}", member.name);
+            let critical = (Severity::Critical, Kind::CutOff);
+            report
+                .add(critical, subject, cut_off.text, cut_off.remedy)
+                .on_node(&member.name);
+        }
         let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
         if is_diverged {
             report
@@ -160,9 +172,8 @@ fn members(report: &mut Report, facts: &Facts) {
         }
         if member.is_server() {
             let known = health.iter().find(|server| *server.name == *member.name);
-            if let Some(server) =
-                known.filter(|server| !server.healthy && member.status == ALIVE && !is_diverged)
-            {
+            let is_reported = member.status != ALIVE || is_diverged || cut_off.is_some();
+            if let Some(server) = known.filter(|server| !server.healthy && !is_reported) {
                 let text = match last.map(|last| last.saturating_sub(server.last_index)) {
                     Some(behind) if behind > 0 => {
                         format!("too slow: {behind} log entries behind the leader")
@@ -179,7 +190,13 @@ fn members(report: &mut Report, facts: &Facts) {
                     )
                     .on_node(&member.name);
             }
-            report.servers.push(server(member, known, last));
+            let mut row = server(member, known, last);
+            if cut_off.is_some() {
+                row.status = "cut off";
+            }
+            report.servers.push(row);
+        } else if cut_off.is_some() {
+            report.clients.cut_off += 1;
         } else {
             report.clients.alive += usize::from(member.status == ALIVE);
             report.clients.failed += usize::from(member.status == FAILED);

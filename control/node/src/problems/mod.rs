@@ -7,6 +7,7 @@
 
 mod cache;
 mod calls;
+mod cut_off;
 mod datacenters;
 mod facts;
 mod judge;

@@ -40,6 +40,8 @@ pub enum Kind {
     Quorum,
     /// A member does not respond.
     NodeDown,
+    /// A member takes part in gossip, but cannot reach the servers.
+    CutOff,
     /// A server does not keep up with the leader.
     ServerBehind,
     /// The registry of a server differs from the leader's.
@@ -72,10 +74,11 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 17] = [
+    pub const ALL: [Kind; 18] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
+        Kind::CutOff,
         Kind::ServerBehind,
         Kind::Diverged,
         Kind::Releases,

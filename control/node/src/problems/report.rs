@@ -67,6 +67,8 @@ pub struct Server {
 pub struct Clients {
     pub alive: usize,
     pub failed: usize,
+    /// Those that take part in gossip, but reach no server. They do not count as alive.
+    pub cut_off: usize,
 }
 
 /// The services by their worst instance.

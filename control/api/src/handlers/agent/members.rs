@@ -79,6 +79,12 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
     if stated.diverged {
         tags["diverged"] = json!("1");
     }
+    if let Some(is_on) = stated.rpc_tls {
+        tags["rpc_tls"] = json!(u8::from(is_on).to_string());
+    }
+    if stated.cut_off {
+        tags["cut_off"] = json!("1");
+    }
     if stated.quota_percent > 0 {
         tags["quota_percent"] = json!(stated.quota_percent.to_string());
     }

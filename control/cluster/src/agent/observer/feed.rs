@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::message::{ExcerptRequest, ExcerptResponse, Seen};
+use super::reach::Reach;
 use super::state::{Feed, Latest, TOKENS_MAX};
 use super::stored::Stored;
 use crate::acl::Secret;
@@ -61,6 +62,7 @@ impl Feed {
         let mut contact = Instant::now();
         let mut left = false;
         let mut cut_off = BTreeSet::new();
+        let mut reach = Reach::default();
         loop {
             let up = cluster.servers_up();
             let server = self.servers.choose(&up, Instant::now());
@@ -68,6 +70,9 @@ impl Feed {
                 Some(server) => self.ask(cluster, server, WAIT, 0).await,
                 None => Err("no server is known".to_owned()),
             };
+            let failure = asked.as_ref().err().filter(|_| !up.is_empty());
+            reach.record(failure, &cluster.gossip).await;
+
             match (asked, server) {
                 (Ok(ServerContact::CutOff), Some(server)) => {
                     failures = 0;

@@ -10,6 +10,7 @@ mod answer;
 mod ask;
 mod feed;
 mod message;
+mod reach;
 mod servers;
 mod state;
 mod stored;

@@ -1,0 +1,78 @@
+//! Finds the members that gossip shows as alive, but that cannot reach the servers on the port
+//! between nodes. Pure.
+
+use super::facts::{ALIVE, Facts, Member};
+
+const FINISH_TLS: &str = "give every node the same tls.internal_rpc, and restart those that \
+                          differ; node-tls.md has the order";
+
+/// Why a member is cut off, and what to do.
+pub(super) struct CutOff {
+    pub(super) text: &'static str,
+    pub(super) remedy: &'static str,
+}
+
+/// What a member needs to reach the servers.
+pub(super) struct Servers {
+    /// Whether the leader uses TLS between nodes or, without a leader, most servers do. `None` if
+    /// they do not tell.
+    use_tls: Option<bool>,
+}
+
+impl Servers {
+    pub(super) fn of(facts: &Facts) -> Servers {
+        let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
+        let servers: Vec<&Member> = members
+            .iter()
+            .filter(|member| member.is_server() && member.status == ALIVE)
+            .collect();
+
+        let leader = servers
+            .iter()
+            .find(|server| server.server_address().as_ref() == facts.leader.value());
+        if let Some(leader) = leader {
+            return Servers {
+                use_tls: uses_tls(leader),
+            };
+        }
+
+        let count = |is_on| {
+            servers
+                .iter()
+                .filter(|server| uses_tls(server) == Some(is_on))
+                .count()
+        };
+        Servers {
+            use_tls: [true, false]
+                .into_iter()
+                .find(|is_on| count(*is_on) > servers.len() / 2),
+        }
+    }
+
+    /// `None` if the member reaches the servers, or is not alive.
+    pub(super) fn cut_off(&self, member: &Member) -> Option<CutOff> {
+        if member.status != ALIVE {
+            return None;
+        }
+        match (self.use_tls, uses_tls(member)) {
+            (Some(true), Some(false)) => Some(CutOff {
+                text: "cut off: the servers use TLS between nodes, and it does not yet",
+                remedy: FINISH_TLS,
+            }),
+            (Some(false), Some(true)) => Some(CutOff {
+                text: "cut off: it uses TLS between nodes, and the leader does not yet",
+                remedy: FINISH_TLS,
+            }),
+            _ if member.tags.contains_key("cut_off") => Some(CutOff {
+                text: "cut off: it takes part in gossip, but no server responds to it",
+                remedy: "its log has the reason; check its certificate, and port 8300 (TCP) of \
+                         the servers",
+            }),
+            _ => None,
+        }
+    }
+}
+
+fn uses_tls(member: &Member) -> Option<bool> {
+    member.tags.get("rpc_tls").map(|value| value == "1")
+}
