@@ -35,6 +35,8 @@ pub fn example(name: &str) -> PathBuf {
 
 /// The commits that count as released, oldest first.
 pub const RELEASES: [&str; 4] = ["6f27ba6", "5d1e73a", "ed799add", "a75944dd"];
+/// The newest of them.
+pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 
 /// The control node and the sidecar of a released commit, which `cargo verify long upgrade` builds.
 #[must_use]

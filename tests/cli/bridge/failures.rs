@@ -4,12 +4,15 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use callboard_tests::http::Http;
-use callboard_tests::node::Node;
+use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use serde_json::json;
 
-use super::pair::{LIMIT, Pair, THEIRS, external, get, port, says, session, set, stop, token};
+use super::pair::{
+    LIMIT, Pair, THEIRS, access_control, external, get, port, says, session, set, stop, token,
+};
 use super::relay::Relay;
 use crate::run::{finish, run};
 
@@ -250,20 +253,58 @@ fn a_mirror_that_consul_removes_between_two_writes_is_completed() {
     assert_eq!(address(old), address(pair.new));
 }
 
+/// The same command with the program of a released commit.
+fn of_release(commit: &str, present: &Command) -> Command {
+    let mut command = Command::new(binaries::released(commit));
+    command.args(present.get_args()).envs(
+        present
+            .get_envs()
+            .map(|(name, value)| (name, value.unwrap())),
+    );
+    command
+}
+
 #[test]
 #[ignore = "cargo verify long bridge"]
-fn long_a_move_that_the_last_release_began_goes_on() {
+fn long_a_move_goes_on_after_an_upgrade_of_server_and_bridge() {
+    for command in ["status", "cutover"] {
+        let released = |present| of_release("a75944dd", &present);
+        let data = tempfile::tempdir().unwrap();
+        // Consul calls the server at the address that it had.
+        let http_port = free_port().to_string();
+        let flags = [&access_control(MANAGEMENT), "-http-port", &http_port];
+        let mut pair = Pair::start();
+        let mut server = released(Node::command(Some(data.path()), &flags.map(str::to_owned)));
+        pair.node = Node::from_command(&mut server, Some(data.path()));
+        external(pair.old, "db", 9);
+        set(pair.old, "a", "1");
+        let bridge = Process::start(&mut released(pair.copying("bridge")));
+        says(&bridge, "bridge is active");
+        let done = finish(&mut released(pair.command(&format!("bridge {command}"))));
+        assert_eq!(done.code, 0, "{done:?}");
+        stop(bridge);
+
+        pair.node.process.kill();
+        pair.node = Node::durable_with(data.path(), &flags);
+        pair.new = pair.node.http.with_token(MANAGEMENT);
+        let _bridge = pair.bridge();
+        let leads = pair.ask("status", 0).contains("Callboard leads");
+        assert_eq!(leads, command == "cutover");
+
+        set(pair.new, "a", "2");
+        pair.ask("cutover", 0);
+        pair.ask("finish", 0);
+        assert_eq!(get(pair.old, "a"), "2");
+        assert_eq!(port(pair.new, "db"), Some(9));
+    }
+}
+
+#[test]
+#[ignore = "cargo verify long bridge"]
+fn long_a_move_that_release_0_3_1_began_goes_on() {
     for command in ["status", "cutover"] {
         let pair = Pair::start();
-        let released = |present: Command| {
-            let mut command = Command::new(binaries::released("ed799add"));
-            command.args(present.get_args()).envs(
-                present
-                    .get_envs()
-                    .map(|(name, value)| (name, value.unwrap())),
-            );
-            command
-        };
+        let released = |present| of_release("ed799add", &present);
         external(pair.old, "db", 9);
         set(pair.old, "a", "1");
         let holder = session(pair.old);

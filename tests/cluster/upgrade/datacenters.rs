@@ -79,7 +79,7 @@ pub(super) fn links_and_copies_survive_while_the_other_datacenter_is_away(releas
     until_copied(&upgraded, 81);
 }
 
-/// Each has a gossip key of its own, and no TLS.
+/// They have no TLS. Release 0.3.1 links them although each has a gossip key of its own.
 pub(super) fn two_datacenters_replicate_while_either_is_upgraded_first(release: &str) {
     for order in [[0, 1], [1, 0]] {
         let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
@@ -94,9 +94,9 @@ pub(super) fn two_datacenters_replicate_while_either_is_upgraded_first(release: 
                 "-serf-wan-port",
                 &ports[at],
             ];
-            let settings =
-                json!({"primary_datacenter": "dc1", "encrypt": format!("{}A=", name.repeat(14))})
-                    .to_string();
+            let key = if release == "ed799add" { name } else { "dc1" };
+            let key = format!("{}A=", key.repeat(14));
+            let settings = json!({"primary_datacenter": "dc1", "encrypt": key}).to_string();
             let member = Member::at(
                 "127.0.0.1",
                 Command::new(program),
@@ -138,4 +138,63 @@ pub(super) fn two_datacenters_replicate_while_either_is_upgraded_first(release: 
             .ok();
         replicate(&servers[1], &servers[0], "promoted");
     }
+}
+
+/// Facts make a checkpoint one of format 10.
+pub(super) fn facts_survive_in_the_data_directory_and_in_a_snapshot(release: &str) {
+    const ROUTE: &str = "/v1/operator/datacenters";
+    let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let start = |program: &Path, name: &str| {
+        let flags = ["-server", "-bootstrap"];
+        let command = Command::new(program);
+        let settings = r#"{"primary_datacenter": "dc1"}"#;
+        let member = Member::at(
+            "127.0.0.1",
+            command,
+            name,
+            directory.path(),
+            &flags,
+            settings,
+        );
+        wait_for_leader(&member);
+        member
+    };
+    let until_expelled = |server: &Member| {
+        wait::until_true("dc2 to be listed as expelled", LONG, || {
+            let rows = server.get(ROUTE).unwrap_or_default();
+            rows[1]["Name"] == "dc2" && rows[1]["Expelled"] == true
+        });
+    };
+
+    let old = start(&binaries::released(release), "s1");
+    let settings = json!({"primary_datacenter": "dc1"});
+    let remote = WanServer::alone("dc2", directory.path(), &settings);
+    old.put(&format!("/v1/agent/join/{}?wan=1", remote.wan), b"");
+    old.http.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": "a"}),
+    );
+    wait::until("the entry", LONG, || {
+        remote.member.get("/v1/config/service-defaults/a")
+    });
+    old.put(&format!("{ROUTE}/expel/dc2"), b"");
+    let snapshot = old.http.get("/v1/snapshot").ok().body;
+    drop(old);
+
+    let upgraded = start(&binaries::control(), "s1");
+    until_expelled(&upgraded);
+    let refusal = upgraded
+        .http
+        .put(&format!("/v1/agent/join/{}?wan=1", remote.wan), "");
+    assert!(refusal.text().contains("expelled"), "{}", refusal.text());
+
+    let restored = start(&binaries::control(), "restored");
+    restored.put("/v1/snapshot", &snapshot);
+    until_expelled(&restored);
+
+    // The way back stays open.
+    let snapshot = upgraded.http.get("/v1/snapshot").ok().body;
+    let back = start(&binaries::released(release), "back");
+    back.put("/v1/snapshot", &snapshot);
+    until_expelled(&back);
 }

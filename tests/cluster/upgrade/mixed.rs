@@ -82,9 +82,10 @@ pub(super) fn a_released_client_agent_goes_on_beside_decisions(release: &str) {
         .get("/v1/agent/service/web")
         .expect("the agent has the service");
     // An agent that knows no decisions must get the registered weight, or it would register again.
+    let knows_decisions = binaries::RELEASES[2..].contains(&release);
     assert_eq!(
         compared["Weights"]["Passing"],
-        if release == "ed799add" { 5 } else { 1 }
+        if knows_decisions { 5 } else { 1 }
     );
 }
 

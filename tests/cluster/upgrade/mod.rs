@@ -6,6 +6,7 @@
 mod cache;
 mod data;
 mod datacenters;
+mod logins;
 mod mixed;
 mod problems;
 mod rolling;
@@ -24,6 +25,7 @@ macro_rules! release {
             release!(@tests $commit,
                 cache::cached_instances_are_called,
                 data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
+                logins::stored_mistakes_open_and_admit_nobody,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
                 mixed::rollback_and_restore_work_beside_a_released_server,
                 rolling::servers_are_upgraded_under_load,
@@ -59,6 +61,16 @@ release!(
     super::RELEASES[2],
     cache::cached_rules_are_followed,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
+    datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
+);
+release!(
+    from_a75944dd,
+    super::RELEASES[3],
+    cache::cached_rules_are_followed,
+    data::a_release_survives_in_the_data_directory_and_in_a_snapshot,
+    data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::facts_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
     datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
 );

@@ -46,20 +46,12 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
     }
     let mut week = Week::begin(&format!(
         "mount --bind '{}' /run/bin/callboard",
-        binaries::released("ed799add").display()
+        binaries::released(binaries::LAST_RELEASE).display()
     ));
     for host in SERVERS.into_iter().chain(APPS) {
-        // As the page about upgrades says, a client agent of that release must not get SIGTERM.
-        let stop = if APPS.contains(&host) {
-            "systemctl kill --signal=KILL callboard; systemctl stop callboard"
-        } else {
-            "systemctl stop callboard"
-        };
-        week.site.check(
-            host,
-            &format!("umount -l /run/bin/callboard; {stop}; systemctl start callboard"),
-            "",
-        );
+        let replace =
+            "umount -l /run/bin/callboard; systemctl stop callboard; systemctl start callboard";
+        week.site.check(host, replace, "");
         week.site.check(host, READY, "");
     }
     week.expect_no_failure("the upgrade");

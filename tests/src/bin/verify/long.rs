@@ -3,7 +3,7 @@
 
 use std::process::Stdio;
 
-use callboard_tests::binaries::{RELEASES, release};
+use callboard_tests::binaries::{LAST_RELEASE, RELEASES, release};
 use callboard_tests::cargo::cargo;
 use callboard_tests::seed;
 use callboard_tests::sources::sources;
@@ -49,7 +49,7 @@ pub(crate) const STEPS: &[Step] = &[
         "planned changes under calls, with long reboots and an upgrade from the last release",
         || {
             prepare((INSTALL.run)())?;
-            install::tool(&release("ed799add"))?;
+            install::tool(&release(LAST_RELEASE))?;
             tests("binary(=install) and test(week::long_)")
         },
     ),
@@ -57,7 +57,10 @@ pub(crate) const STEPS: &[Step] = &[
         "bridge",
         "100,000 keys, 1,500 tokens, an import of 500 MB, and an upgrade in a move",
         || {
-            install::all(&[], &[tools::CONSUL, release("ed799add")])?;
+            install::all(
+                &[],
+                &[tools::CONSUL, release("ed799add"), release("a75944dd")],
+            )?;
             tests("binary(=cli) and test(/^bridge::.*::long_/)")
         },
     ),
