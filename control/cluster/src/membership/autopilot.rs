@@ -49,7 +49,9 @@ pub(crate) fn next_action(
             continue;
         };
         let matched = status.matched.get(&learner.id).copied().unwrap_or(0);
-        let caught_up = matched.saturating_add(settings.trailing_max) >= status.last_log;
+        // In a short log, even a server that the leader has never reached is close to the end.
+        let caught_up =
+            matched > 0 && matched.saturating_add(settings.trailing_max) >= status.last_log;
         let eligible = member.status == MemberStatus::Alive && member.info.is_server();
         if eligible && caught_up && stable(member.since) {
             return Some(Action::Promote(learner.id));
@@ -146,6 +148,20 @@ mod tests {
         );
         assert_eq!(next_action(749, later), None, "too far behind");
         assert_eq!(next_action(750, later), Some(Action::Promote(2)));
+    }
+
+    #[test]
+    fn a_learner_that_has_stored_nothing_does_not_become_a_voter() {
+        let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true)]);
+        let settings = AutopilotSettings::default();
+        let later = Instant::now() + settings.stabilization;
+        for (matched, action) in [(0, None), (1, Some(Action::Promote(2)))] {
+            let young = Status {
+                last_log: 5,
+                ..status(&[1], &[2], matched)
+            };
+            assert_eq!(next_action(&young, &members, &settings, &[], later), action);
+        }
     }
 
     #[test]
