@@ -170,7 +170,6 @@ impl Shop {
         self.site.check(OWN, "curl -sS http://10.0.0.1/", &totals);
         let charges = format!("{count} pay.example.com/charges");
         self.site.check("pay", "uniq -c charges", &charges);
-        println!("{count} orders, none failed");
     }
 }
 

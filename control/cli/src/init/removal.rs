@@ -198,7 +198,7 @@ async fn forget(api: &Api, host: &Node) -> Result<bool, Failure> {
         }
         // The leader removes only the vote of a server that gossip knows.
         (None, Some(peer)) => {
-            let target = Target::new("/v1/operator/raft/peer").parameter("id", &text(peer, "ID"));
+            let target = Target::new("/v1/operator/raft/peer").parameter("id", text(peer, "ID"));
             api.delete(doing, target).await?;
         }
         // Instances that keep themselves registered outlast the agent of their node.
