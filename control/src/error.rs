@@ -72,6 +72,12 @@ pub enum Error {
         /// The cause and the remedy.
         reason: String,
     },
+    /// A background task has failed, and the node has stopped. Every acknowledged write is on disk.
+    #[error("the node cannot go on; start it again")]
+    Task(#[from] callboard_cluster::tasks::TaskFailure),
+    /// The thread for consensus cannot be started. Nothing was started.
+    #[error("starting the thread for consensus")]
+    Runtime(#[source] io::Error),
     /// The variable `CALLBOARD_LOG` is malformed. Nothing was started.
     #[error(
         "CALLBOARD_LOG={text:?} is invalid: {reason}; accepted: levels by target, such as \

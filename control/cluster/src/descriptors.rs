@@ -23,7 +23,7 @@ static TAKEN: AtomicU64 = AtomicU64::new(0);
 static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// What a descriptor is for. The value is the number of shares that must stay free.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     /// A client of HTTP, gRPC or DNS, or a query to a recursor.
     Client = 6,

@@ -23,9 +23,11 @@ use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
 use crate::read::barrier::ReadBarriers;
 use crate::rpc::ReadGuarantee;
+use crate::tasks::Tasks;
 use crate::timings::Timings;
 use crate::watch::Hub;
 use crate::write::batch::Proposal;
+use crate::write::forwarded::ForwardedWrites;
 use crate::write::leader_forwarding::{Forwarder, Leader};
 use crate::write::lock_delay::LockDelays;
 use crate::write::log_entry;
@@ -61,6 +63,8 @@ pub(crate) struct Shared {
     pub(crate) events: Mutex<Option<mpsc::Receiver<TimedBroadcast>>>,
     pub(crate) quota: Quota,
     pub(crate) commit_timings: Timings,
+    pub(crate) forwarded_writes: ForwardedWrites,
+    pub(crate) tasks: Tasks,
     pub(crate) stop: CancellationToken,
 }
 
@@ -242,6 +246,13 @@ impl Cluster {
                 .admit(&self.registry.load(), || self.members(), commands)?;
         }
         Ok(())
+    }
+
+    /// The owner of the tasks that run until [`Self::shutdown`]. The node must end when one of them
+    /// fails.
+    #[must_use]
+    pub fn tasks(&self) -> &Tasks {
+        &self.shared.tasks
     }
 
     /// Where readers wait for changes.

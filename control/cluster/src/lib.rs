@@ -4,8 +4,8 @@
 //! [`Cluster`] is the only handle; no type of the consensus engine or of the gossip library is
 //! visible outside. A write returns when it is on disk at a quorum and visible on this node.
 //!
-//! [`acl`] decides what a token may do, [`tls`] holds the certificates of a node, and [`watch`]
-//! wakes blocked readers.
+//! [`acl`] decides what a token may do, [`tls`] holds the certificates of a node, [`watch`] wakes
+//! blocked readers, and [`tasks`] owns background tasks.
 
 pub mod acl;
 mod agent;
@@ -30,6 +30,7 @@ mod role;
 mod rpc;
 pub mod sockets;
 mod start;
+pub mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod timings;

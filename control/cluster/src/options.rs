@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use callboard_proto::NodeName;
 use callboard_registry::AutopilotSettings;
+use tokio::runtime::Handle;
 
 use crate::acl::SharedTokens;
 use crate::gossip::{GossipOptions, GossipSockets, Keyring};
@@ -61,6 +62,9 @@ pub struct ClusterOptions {
     pub data_dir: Option<PathBuf>,
     /// The settings of the Raft log, as far as the other fields do not decide them.
     pub consensus: callboard_consensus::Options,
+    /// Where Raft and gossip run. With a runtime of their own, no request can delay them. The
+    /// sockets in `network` must be registered with it.
+    pub consensus_runtime: Handle,
     /// How the node becomes part of a cluster.
     pub bootstrap: BootstrapMode,
     /// Sockets and identity.
@@ -112,6 +116,7 @@ impl ClusterOptions {
         ClusterOptions {
             data_dir: None,
             consensus: callboard_consensus::Options::default(),
+            consensus_runtime: Handle::current(),
             bootstrap: BootstrapMode::Alone,
             network,
             leader_wait,

@@ -1,16 +1,23 @@
 //! Starting a node: opens the Raft log and the registry, then starts gossip and the background
 //! tasks.
+//!
+//! Raft and gossip run in the consensus runtime. Everything else stays in the caller's runtime,
+//! also the batching of writes: a batch then changes threads once in each direction, however many
+//! commands it has.
 
 use std::net::SocketAddr;
+use std::panic::resume_unwind;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use callboard_consensus::{Bootstrap, Options, Raft, Status};
-use callboard_registry::Registry;
+use callboard_registry::{AutopilotSettings, Registry};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +32,9 @@ use crate::membership::recovery;
 use crate::membership::{bootstrap, cluster_id, coordinates, join, known_members, reconcile};
 use crate::options::{BootstrapMode, ClusterOptions};
 use crate::read::barrier::ReadBarriers;
+use crate::read::cut_off;
 use crate::rpc::{RpcClient, RpcServer};
+use crate::tasks::Tasks;
 use crate::timings::Timings;
 use crate::upkeep::hanging_log;
 use crate::upkeep::operator_log;
@@ -33,6 +42,7 @@ use crate::upkeep::outdated;
 use crate::upkeep::size_monitor;
 use crate::watch::Hub;
 use crate::write::batch;
+use crate::write::forwarded::ForwardedWrites;
 use crate::write::leader_forwarding::Forwarder;
 use crate::write::lock_delay::LockDelays;
 use crate::write::machine::RegistryMachine;
@@ -57,6 +67,7 @@ impl Cluster {
             let ClusterOptions {
                 data_dir,
                 consensus,
+                consensus_runtime,
                 bootstrap,
                 network,
                 leader_wait,
@@ -64,8 +75,10 @@ impl Cluster {
                 autopilot,
                 tokens,
             } = options;
+            let tasks = Tasks::default();
+            let consensus_tasks = tasks.on(&consensus_runtime);
             let (hub, waker) = Hub::new();
-            tokio::spawn(waker);
+            tasks.duty("waking readers", waker);
             let registry = Arc::new(ArcSwap::from_pointee(Registry::default()));
             let lock_delays = LockDelays::default();
             let outcomes = WriteOutcomes::default();
@@ -116,7 +129,8 @@ impl Cluster {
                 WriteOutcomes::default(),
             );
             let raft = if feed.is_some() {
-                let raft = Box::pin(Raft::observe(options, machine)).await?;
+                let start = Raft::observe(options, machine);
+                let raft = run_in(&consensus_runtime, Box::pin(start)).await?;
                 if let Some(stored) = stored.filter(|_| raft.status().voters.is_empty()) {
                     raft.observed(Status {
                         voters: stored.peers(),
@@ -126,7 +140,8 @@ impl Cluster {
                 raft
             } else {
                 recovery::recover(&options, recovering).await?;
-                Raft::start(options, machine, Some(Arc::new(client.clone()))).await?
+                let start = Raft::start(options, machine, Some(Arc::new(client.clone())));
+                run_in(&consensus_runtime, Box::pin(start)).await?
             };
             let since_1970 = SystemTime::now()
                 .duration_since(UNIX_EPOCH)
@@ -159,6 +174,7 @@ impl Cluster {
                 network.gossip,
                 keyring,
                 network.gossip_options,
+                &consensus_tasks,
                 stop.clone(),
             );
             if let Some(id) = id_file
@@ -175,7 +191,7 @@ impl Cluster {
             }
             let forwarder = Forwarder::new(raft.clone(), client, outcomes, leader_wait, feed);
             let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
-            tokio::spawn(batch::run(forwarder.clone(), received));
+            tasks.duty("writes", batch::run(forwarder.clone(), received));
             let status = raft.subscribe_changes();
             lock_delays.record_while_leading(status.clone());
             let shared = Arc::new(Shared {
@@ -190,9 +206,11 @@ impl Cluster {
                 events: Mutex::new(Some(events)),
                 quota: Quota::default(),
                 commit_timings: Timings::default(),
-                stop: stop.clone(),
+                forwarded_writes: ForwardedWrites::default(),
+                tasks,
+                stop,
             });
-            let read_barriers = ReadBarriers::start(&forwarder);
+            let read_barriers = ReadBarriers::start(&forwarder, &shared.tasks);
             let cluster = Cluster {
                 forwarder,
                 read_barriers,
@@ -204,47 +222,92 @@ impl Cluster {
                 gossip,
                 shared,
             };
-            tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
+            let id = cluster_id::run(cluster.clone(), id_file, cluster.shared.stop.clone());
+            cluster.tasks().duty("cluster id", id);
             if !cluster.is_client_agent() {
-                tokio::spawn(crate::read::cut_off::run(cluster.clone(), stop.clone()));
-                tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
-                tokio::spawn(cluster.shared.hashes.clone().run(stop.clone()));
-                tokio::spawn(comparison::leader::run(cluster.clone(), stop.clone()));
-                tokio::spawn(comparison::member::run(cluster.clone(), stop.clone()));
-                tokio::spawn(hanging_log::run(cluster.clone(), stop.clone()));
+                cluster.start_log_upkeep(&consensus_tasks);
             }
-            if cluster.is_server() {
-                tokio::spawn(size_monitor::run(cluster.clone(), stop.clone()));
-            }
-            tokio::spawn(reconcile::run(cluster.clone(), autopilot, stop.clone()));
+            cluster.start_membership(folder, bootstrap, autopilot);
             if network.gossip_options.coordinates {
-                tokio::spawn(coordinates::run(cluster.clone(), stop.clone()));
-            }
-            let known = known_members::stored(folder.as_deref());
-            tokio::spawn(join::rejoin_known_peers(
-                cluster.clone(),
-                known,
-                stop.clone(),
-            ));
-            if let Some(folder) = folder {
-                tokio::spawn(known_members::run(cluster.clone(), folder, stop.clone()));
-            }
-            let expect = if let BootstrapMode::Expect(expect) = bootstrap {
-                Some(expect)
-            } else {
-                None
-            };
-            tokio::spawn(operator_log::run(cluster.clone(), expect, stop.clone()));
-            if let Some(expect) = expect {
-                tokio::spawn(bootstrap::run(cluster.clone(), expect, stop));
+                let measure = coordinates::run(cluster.clone(), cluster.shared.stop.clone());
+                cluster.tasks().duty("coordinates", measure);
             }
             let server = RpcServer {
                 cluster: cluster.clone(),
                 listener: network.rpc,
                 tls: network.tls,
+                consensus_runtime,
                 per_address: network.connections_per_address,
             };
             Ok((cluster, server))
         })
     }
+
+    /// Starts the tasks of a node that keeps the log.
+    fn start_log_upkeep(&self, consensus_tasks: &Tasks) {
+        let tasks = self.tasks();
+        let stop = || self.shared.stop.clone();
+        consensus_tasks.duty("hanging log", hanging_log::run(self.clone(), stop()));
+        tasks.duty(
+            "contact with the leader",
+            cut_off::run(self.clone(), stop()),
+        );
+        tasks.duty("kept log index", outdated::run(self.clone(), stop()));
+        tasks.duty("registry hash", self.shared.hashes.clone().run(stop()));
+        tasks.duty(
+            "registry comparison",
+            comparison::leader::run(self.clone(), stop()),
+        );
+        tasks.duty("divergence", comparison::member::run(self.clone(), stop()));
+        if self.is_server() {
+            tasks.duty("registry size", size_monitor::run(self.clone(), stop()));
+        }
+    }
+
+    /// Starts the tasks that find members, and keep the voters and the catalog in step with them.
+    fn start_membership(
+        &self,
+        data_dir: Option<PathBuf>,
+        mode: BootstrapMode,
+        autopilot: AutopilotSettings,
+    ) {
+        let tasks = self.tasks();
+        let stop = || self.shared.stop.clone();
+        tasks.duty(
+            "reconcile members",
+            reconcile::run(self.clone(), autopilot, stop()),
+        );
+
+        let known = known_members::stored(data_dir.as_deref());
+        tasks.duty(
+            "rejoin",
+            join::rejoin_known_peers(self.clone(), known, stop()),
+        );
+        if let Some(data_dir) = data_dir {
+            tasks.duty(
+                "known members",
+                known_members::run(self.clone(), data_dir, stop()),
+            );
+        }
+
+        let expect = if let BootstrapMode::Expect(expect) = mode {
+            Some(expect)
+        } else {
+            None
+        };
+        tasks.duty(
+            "leadership log",
+            operator_log::run(self.clone(), expect, stop()),
+        );
+        if let Some(expect) = expect {
+            tasks.job("bootstrap", bootstrap::run(self.clone(), expect, stop()));
+        }
+    }
+}
+
+/// Runs a future in a runtime, so that the tasks that it starts run there too.
+async fn run_in<T: Send + 'static>(runtime: &Handle, future: BoxFuture<'static, T>) -> T {
+    // The task is never aborted, so an error is a panic.
+    let ended = runtime.spawn(future).await;
+    ended.unwrap_or_else(|error| resume_unwind(error.into_panic()))
 }

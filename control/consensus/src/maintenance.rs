@@ -114,9 +114,15 @@ impl Maintenance {
                 self.quiet.clone(),
                 may_lead,
             );
-            let timers = tokio::spawn(timers);
+            let mut timers = tokio::spawn(timers);
             let discards = tokio::select! {
                 () = self.follow_engine() => false,
+                // Without timers the node would neither send heartbeats nor call an election. The
+                // end of this task closes the status channel, which its owner notices.
+                Err(panicked) = &mut timers => {
+                    error!(reason = %panicked, "the timers of consensus failed");
+                    false
+                }
                 _ = discarding.wait_for(|discarding| *discarding) => true,
             };
             // The timer task's handle would keep the engine running.

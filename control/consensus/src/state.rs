@@ -31,7 +31,7 @@ pub(crate) type Engine = openraft::Raft<Types, State>;
 /// waits.
 const APPLY_MAX: usize = 4096;
 /// Applying more bytes of entries than this may take many milliseconds.
-const LONG_WORK_BYTES: u64 = 128 << 10;
+const LONG_WORK_BYTES: u64 = 32 << 10;
 
 /// What other tasks know about the applied entries.
 #[derive(Debug, Default)]
@@ -231,6 +231,10 @@ impl RaftStateMachine<Types> for State {
                     }
                 }
                 batch.clear();
+                if !ended {
+                    // A node that catches up has many batches, and heartbeats share its thread.
+                    tokio::task::yield_now().await;
+                }
             }
             if ended {
                 return Ok(());

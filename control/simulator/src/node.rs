@@ -302,6 +302,8 @@ impl Node {
                 folder: Some(Arc::new(mount)),
                 ..setup.consensus.clone()
             },
+            // One thread for everything keeps a run reproducible.
+            consensus_runtime: tokio::runtime::Handle::current(),
             bootstrap: if setup.size == 1 {
                 BootstrapMode::Alone
             } else {

@@ -232,11 +232,17 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
         signal(SignalKind::interrupt()),
     );
     service_manager::ready();
-    tokio::spawn(reload_on_signal(hangup, server.reloader.clone(), stop));
-    tokio::spawn(stop_on_signal(
-        stops,
-        [on_terminate, on_interrupt].map(|how| (how, server.stopper(how))),
-    ));
+    server.tasks().job(
+        "reload at SIGHUP",
+        reload_on_signal(hangup, server.reloader.clone(), stop),
+    );
+    server.tasks().job(
+        "stop at a signal",
+        stop_on_signal(
+            stops,
+            [on_terminate, on_interrupt].map(|how| (how, server.stopper(how))),
+        ),
+    );
     if server.expects_leader() && server.registered(LEADER_WAIT).await.is_err() {
         tracing::warn!(
             within = ?LEADER_WAIT,

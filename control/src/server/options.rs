@@ -17,10 +17,10 @@ use callboard_proto::config_entry::Action;
 use callboard_proto::dns::Zone;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
-use tokio::net::{TcpListener, UdpSocket};
 
 use crate::config::{Config, TlsInterface};
 use crate::error::Error;
+use crate::server::consensus_runtime::{ConsensusRuntime, NodeSockets};
 use crate::server::settings;
 
 pub(super) fn identity(
@@ -96,11 +96,15 @@ fn bootstrap_mode(config: &Config) -> BootstrapMode {
 pub(super) fn cluster_options(
     config: &Config,
     adopted_id: Option<String>,
-    rpc: TcpListener,
-    gossip: (UdpSocket, TcpListener),
+    runtime: &ConsensusRuntime,
+    sockets: NodeSockets,
     tls: Option<RpcTls>,
     tokens: SharedTokens,
 ) -> Result<ClusterOptions, Error> {
+    let NodeSockets { rpc, gossip } = runtime.adopt(sockets).map_err(|source| Error::Socket {
+        what: "server or gossip",
+        source,
+    })?;
     let cluster = &config.cluster;
     let data_dir = config.data_dir.clone().filter(|_| !config.dev);
     let keyring = Keyring::open(KeyringOptions {
@@ -141,6 +145,7 @@ pub(super) fn cluster_options(
     Ok(ClusterOptions {
         data_dir,
         consensus,
+        consensus_runtime: runtime.handle().clone(),
         bootstrap: bootstrap_mode(config),
         network,
         leader_wait,

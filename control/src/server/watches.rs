@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use callboard::check::Context;
 use callboard_api::{Api, read_locally};
+use callboard_cluster::tasks::Tasks;
 use callboard_node::text::printable::one_line;
 use callboard_node::watch_handler::{Found, Progress, ROUND_MIN, WatchDefinition};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 /// The pause after a failed query. It does not grow, so that a watch goes on soon after a leader or
@@ -23,12 +23,12 @@ pub(crate) struct Watches {
     /// Weak, because the API holds the reloader, which holds this.
     api: OnceLock<Weak<Api>>,
     running: Mutex<Vec<(WatchDefinition, DropGuard)>>,
-    tasks: TaskTracker,
+    tasks: Tasks,
     stop: CancellationToken,
 }
 
 impl Watches {
-    pub(crate) fn new(tasks: TaskTracker, stop: CancellationToken) -> Watches {
+    pub(crate) fn new(tasks: Tasks, stop: CancellationToken) -> Watches {
         Watches {
             api: OnceLock::new(),
             running: Mutex::default(),
@@ -57,9 +57,11 @@ impl Watches {
                 continue;
             }
             let stop = self.stop.child_token();
-            self.tasks
-                .spawn(follow(api.clone(), definition.clone(), stop.clone()));
-            running.push((definition.clone(), stop.drop_guard()));
+            running.push((definition.clone(), stop.clone().drop_guard()));
+            let api = api.clone();
+            let definition = definition.clone();
+            let start = move || follow(api.clone(), definition.clone(), stop.clone());
+            self.tasks.restarting("watch", start);
         }
     }
 }

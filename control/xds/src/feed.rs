@@ -469,7 +469,7 @@ impl Feed {
             .iter()
             .map(|backend| SocketAddr::new(backend.address, backend.port))
             .collect();
-        tokio::spawn(async move {
+        cluster.tasks().job("removal of instances", async move {
             removal::gone(addresses).await;
             let mut removals = removals.lock();
             removals.checked.remove(&id);

@@ -113,13 +113,16 @@ impl Triggers {
             is_over: is_over.clone(),
             _task: end.clone().drop_guard(),
         };
-        tokio::spawn(end.run_until_cancelled_owned(async move {
-            select_all(self.0).await;
-            is_over.store(true, Ordering::Release);
-            let mut changed = ChangedTopics::default();
-            changed.add(topic);
-            hub.publish(&changed);
-        }));
+        cluster.tasks().job(
+            "expiry of remote instances",
+            end.run_until_cancelled_owned(async move {
+                select_all(self.0).await;
+                is_over.store(true, Ordering::Release);
+                let mut changed = ChangedTopics::default();
+                changed.add(topic);
+                hub.publish(&changed);
+            }),
+        );
         Some(expiry)
     }
 }

@@ -11,6 +11,7 @@ use crate::acl::{AccessRules, Secret, TokenUse};
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::rpc::{LOG_INDEX, Lane, RpcError, decode, encode};
+use crate::write::leader_forwarding::LostResponse;
 
 /// How long the leader may take for a request. A request for a certificate may wait for a newer
 /// one.
@@ -83,7 +84,8 @@ impl Cluster {
                 let client = &self.forwarder.client;
                 let call =
                     client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
-                match self.forwarder.while_leading(leader, call).await {
+                let loss = LostResponse::harmless_if(request.method().is_safe());
+                match self.forwarder.while_leading(leader, loss, call).await {
                     Ok(mut response) => {
                         // Without the index, the other node was not ready to respond, and nothing
                         // happened.

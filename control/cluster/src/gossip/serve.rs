@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_consensus::long_work;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -136,7 +137,8 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             }
         }
         Request::Keys { operation, key } => {
-            keyring_operation::apply(&gossip.keyring, operation, &key)
+            // A change is synced to disk, which must not hold up the heartbeats on this thread.
+            long_work(|| keyring_operation::apply(&gossip.keyring, operation, &key))
                 .map_or_else(Response::Refused, Response::Keys)
         }
     }

@@ -15,6 +15,7 @@ use super::options::{GossipOptions, GossipSockets};
 use super::statement::Statements;
 use super::task::{GossipTask, TaskOutputs};
 use super::{rejoin, serve};
+use crate::tasks::Tasks;
 
 /// How many requests to the task may wait; further senders wait for room.
 const REQUESTS_MAX: usize = 256;
@@ -30,6 +31,7 @@ impl Gossip {
         sockets: GossipSockets,
         keyring: Arc<Keyring>,
         options: GossipOptions,
+        tasks: &Tasks,
         stop: CancellationToken,
     ) -> (Gossip, mpsc::Receiver<TimedBroadcast>) {
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
@@ -53,9 +55,12 @@ impl Gossip {
             port: local.gossip.port(),
         };
         let task = GossipTask::new(local, sockets.udp, keyring, statements, outputs, options);
-        tokio::spawn(task.run(received, stop.clone()));
-        tokio::spawn(serve::run(gossip.clone(), sockets.tcp, stop.clone()));
-        tokio::spawn(rejoin::run(gossip.clone(), stop));
+        tasks.duty("gossip", task.run(received, stop.clone()));
+        tasks.duty(
+            "gossip port",
+            serve::run(gossip.clone(), sockets.tcp, stop.clone()),
+        );
+        tasks.duty("member list exchange", rejoin::run(gossip.clone(), stop));
         (gossip, events)
     }
 }

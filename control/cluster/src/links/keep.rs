@@ -138,7 +138,8 @@ impl Links {
             for &name in &linked {
                 tasks.entry(name.clone()).or_insert_with(|| {
                     let removed = CancellationToken::new();
-                    tokio::spawn(
+                    self.0.cluster.tasks().job(
+                        "link to a datacenter",
                         removed
                             .clone()
                             .run_until_cancelled_owned(self.clone().keep(name.clone())),

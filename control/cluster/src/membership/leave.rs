@@ -53,7 +53,7 @@ impl Cluster {
                  failed"
             );
         }
-        if self.is_leader() && !self.transfer_leadership(None).await {
+        if self.is_leader() && !self.resign().await {
             warn!(
                 "no other voter took over leadership; this node remains a member of the Raft \
                  cluster"
@@ -96,11 +96,25 @@ impl Cluster {
         if !self.is_leader() || self.status.borrow().voters.len() <= 1 {
             return;
         }
-        if self.transfer_leadership(None).await {
+        if self.resign().await {
             info!("handed leadership over to another server");
         } else {
             warn!("no other voter took over leadership; the other servers will elect a leader");
         }
+    }
+
+    /// Transfers leadership, and completes the writes that other nodes send here until they know of
+    /// it. Returns whether another node leads afterwards.
+    async fn resign(&self) -> bool {
+        if !self.transfer_leadership(None).await {
+            return false;
+        }
+
+        let drained = self.shared.forwarded_writes.drained();
+        if tokio::time::timeout(STEP_MAX, drained).await.is_err() {
+            warn!("stopping before all writes of other nodes completed");
+        }
+        true
     }
 
     /// Transfers leadership to a voter that is up: the given one, or else the one with the most log

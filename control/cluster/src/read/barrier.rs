@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::error::Error;
 use crate::rpc::ReadGuarantee;
+use crate::tasks::Tasks;
 use crate::write::leader_forwarding::{Forwarder, Leader};
 
 /// How many reads may wait for the next request; further ones wait for room.
@@ -28,10 +29,13 @@ pub(crate) struct ReadBarriers {
 
 impl ReadBarriers {
     /// Starts one task per guarantee, which runs until the last handle is dropped.
-    pub(crate) fn start(forwarder: &Forwarder) -> ReadBarriers {
+    pub(crate) fn start(forwarder: &Forwarder, tasks: &Tasks) -> ReadBarriers {
         let queue = |guarantee| {
             let (queue, waiting) = mpsc::channel(READS_MAX);
-            tokio::spawn(ask_for_all(forwarder.clone(), guarantee, waiting));
+            tasks.duty(
+                "read barriers",
+                ask_for_all(forwarder.clone(), guarantee, waiting),
+            );
             (guarantee, queue)
         };
         let queues = [ReadGuarantee::Lease, ReadGuarantee::Quorum]

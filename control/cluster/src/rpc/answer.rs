@@ -88,10 +88,9 @@ pub(super) async fn handle(
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
     *response.status_mut() = status;
     if shown.is_some() {
-        response.headers_mut().insert(
-            LOG_INDEX,
-            HeaderValue::from(cluster.status.borrow().applied),
-        );
+        response
+            .headers_mut()
+            .insert(LOG_INDEX, HeaderValue::from(cluster.log_index()));
     }
     response
 }
@@ -116,16 +115,12 @@ async fn answer_http(
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response.map(Either::Left);
     }
+    let writes = !request.method().is_safe();
+    let _in_progress = writes.then(|| cluster.shared.forwarded_writes.begin());
     let mut response = access.answer(agent, request).await;
-    // The leader's own log index is newer than its status; a follower has waited for its effect.
-    let index = cluster
-        .log_index()
-        .await
-        .unwrap_or(0)
-        .max(cluster.status().applied);
     response
         .headers_mut()
-        .insert(LOG_INDEX, HeaderValue::from(index));
+        .insert(LOG_INDEX, HeaderValue::from(cluster.log_index()));
     response.map(|body| Either::Right(tonic::body::Body::new(body)))
 }
 
@@ -233,6 +228,7 @@ async fn answer_by_path(
             if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
                 return Ok(encode(&Err::<LeaderResponse, _>(error)));
             }
+            let _in_progress = cluster.shared.forwarded_writes.begin();
             Ok(encode(&cluster.execute(handlers.memory(), request).await))
         }
         member::PATH => Ok(encode(
@@ -360,6 +356,7 @@ async fn write(
     } else {
         entry.to_vec()
     };
+    let _in_progress = cluster.shared.forwarded_writes.begin();
     let written = match cluster.forwarder.leader() {
         Leader::Local(now) if term.is_none_or(|term| term == now) => cluster
             .forwarder

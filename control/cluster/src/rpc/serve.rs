@@ -1,5 +1,8 @@
 //! The server for internal requests of other control nodes: accepts connections, limits them, and
 //! finds out by the certificate what the caller may ask for.
+//!
+//! A connection carries either Raft messages or other requests, so its first request decides where
+//! it is served: in the consensus runtime, or in the general one with the requests of clients.
 
 use std::convert::Infallible;
 use std::io;
@@ -11,7 +14,9 @@ use std::time::Duration;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use tokio::sync::Semaphore;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{debug, warn};
 
 use super::answer::handle;
@@ -21,7 +26,7 @@ use super::handlers::RpcHandlers;
 use super::refusals::Refusals;
 use super::tls::{Admitted, RpcTls, accept};
 use super::wire::AGENT;
-use crate::client_connections::ClientConnections;
+use crate::client_connections::{ClientConnections, ConnectionPermit};
 use crate::descriptors::{Descriptor, Purpose};
 use crate::handle::Cluster;
 use crate::sockets::{Listener, Stream};
@@ -35,6 +40,9 @@ const IDLE_MAX: Duration = Duration::from_secs(120);
 /// included.
 const REQUESTS_MAX: u32 = 8192;
 
+/// How the first request on a connection for Raft messages begins.
+const RAFT_REQUEST: &[u8] = b"POST /internal/raft/";
+
 /// The RPC server of a node before it serves. Connections of other nodes wait until
 /// [`Self::serve`].
 #[must_use = "other nodes cannot reach this node until it serves"]
@@ -42,14 +50,17 @@ pub struct RpcServer {
     pub(crate) cluster: Cluster,
     pub(crate) listener: Box<dyn Listener>,
     pub(crate) tls: Option<RpcTls>,
+    pub(crate) consensus_runtime: Handle,
     /// The maximum number of connections from one address; further ones are closed.
     pub(crate) per_address: usize,
 }
 
 impl RpcServer {
-    /// Serves in a task of its own until [`Cluster::shutdown`].
+    /// Serves until [`Cluster::shutdown`]. The handlers run in the caller's runtime.
     pub fn serve(self, handlers: RpcHandlers) {
-        tokio::spawn(accept_connections(self, handlers));
+        let tasks = self.cluster.tasks().on(&self.consensus_runtime);
+        let accept = accept_connections(self, handlers, Handle::current());
+        tasks.duty("server port", accept);
     }
 }
 
@@ -59,13 +70,28 @@ struct Service {
     tls: Option<RpcTls>,
     handlers: RpcHandlers,
     refusals: Refusals,
+    consensus_runtime: Handle,
+    general_runtime: Handle,
 }
 
-async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
+impl Service {
+    /// Runs a step of a connection until the node stops.
+    fn spawn(&self, runtime: &Handle, step: impl Future<Output = ()> + Send + 'static) {
+        // Each poll of a token takes its lock, so connections do not share one.
+        let stop = self.cluster.shared.stop.child_token();
+        runtime.spawn(stop.run_until_cancelled_owned(Box::pin(step)));
+    }
+}
+
+/// What a connection counts against, until it is dropped.
+type Limits = (ConnectionPermit, OwnedSemaphorePermit, Descriptor);
+
+async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_runtime: Handle) {
     let RpcServer {
         cluster,
         listener,
         tls,
+        consensus_runtime,
         per_address,
     } = server;
     let stop = cluster.shared.stop.clone();
@@ -76,6 +102,8 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
         tls,
         handlers,
         refusals: Refusals::default(),
+        consensus_runtime,
+        general_runtime,
     });
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else {
@@ -94,18 +122,18 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
                     service.refusals.log(from.ip(), "connections", &reason);
                     continue;
                 };
-                let Ok(descriptor) = Descriptor::take(purpose(&service.cluster, from)) else {
+                let purpose = purpose(&service.cluster, from);
+                let Ok(descriptor) = Descriptor::take(purpose) else {
                     continue;
                 };
-                let service = service.clone();
-                let stop = stop.clone();
-                tokio::spawn(async move {
-                    tokio::select! {
-                        () = connection(&service, stream, from) => {}
-                        () = stop.cancelled() => {}
-                    }
-                    drop((place, permit, descriptor));
-                });
+                // Thousands of client agents may begin a TLS handshake at the same moment.
+                let runtime = if service.tls.is_some() && purpose != Purpose::FromServer {
+                    &service.general_runtime
+                } else {
+                    &service.consensus_runtime
+                };
+                let limits = (place, permit, descriptor);
+                service.spawn(runtime, open(service.clone(), stream, from, limits));
             }
             Err(error) => {
                 warn!(
@@ -133,7 +161,8 @@ fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
     }
 }
 
-async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
+/// Completes the handshake, and passes the connection to the runtime that serves it.
+async fn open(service: Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr, limits: Limits) {
     let tls = service.tls.as_ref();
     let issuer = service.handlers.issuer.as_deref();
     let (stream, admitted) = match accept(tls, issuer, stream).await {
@@ -147,11 +176,33 @@ async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: Socke
                 .log(from.ip(), "TLS", &format!("TLS handshake: {error}"));
         }
     };
+
+    let mut stream = BufReader::with_capacity(RAFT_REQUEST.len(), stream);
+    let runtime = match tokio::time::timeout(IDLE_MAX, stream.fill_buf()).await {
+        Ok(Ok(RAFT_REQUEST)) => &service.consensus_runtime,
+        Ok(Ok(_)) => &service.general_runtime,
+        // The caller went away, or stayed silent, before its first request.
+        Ok(Err(_)) | Err(_) => return,
+    };
+    let shared = service.clone();
+    service.spawn(runtime, async move {
+        connection(&shared, Box::new(stream), admitted, from).await;
+        drop(limits);
+    });
+}
+
+async fn connection(
+    service: &Arc<Service>,
+    stream: Box<dyn Stream>,
+    admitted: Admitted,
+    from: SocketAddr,
+) {
     let (role, node) = match admitted {
         Admitted::As(role) => (role, None),
         Admitted::Agent(node) => (Role::Agent, Some(node)),
         Admitted::Applicant => {
-            let Some((tls, issuer)) = tls.zip(issuer) else {
+            let issuer = service.handlers.issuer.as_deref();
+            let Some((tls, issuer)) = service.tls.as_ref().zip(issuer) else {
                 return;
             };
             let applicant = Applicant {
@@ -201,7 +252,7 @@ async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: Socke
         .timer(TokioTimer::new())
         .keep_alive_interval(IDLE_MAX)
         .max_concurrent_streams(REQUESTS_MAX);
-    // The time limit for headers begins with the first byte.
+    // No time limit for headers covers a caller that stops within the preface of HTTP/2.
     let silent = async {
         tokio::time::sleep(IDLE_MAX).await;
         if is_used.load(Ordering::Relaxed) {

@@ -11,6 +11,7 @@ use crate::gossip::{
     Gossip, GossipOptions, GossipSockets, Keyring, KeyringOptions, MemberInfo, MemberRole,
     MemberStatus,
 };
+use crate::tasks::Tasks;
 
 /// An hour in milliseconds.
 const HOUR: u64 = 3_600_000;
@@ -46,6 +47,7 @@ async fn start(
         GossipSockets::new(udp, tcp),
         keyring,
         options,
+        &Tasks::default(),
         stop.clone(),
     );
     (started, gossip)

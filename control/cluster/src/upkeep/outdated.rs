@@ -82,7 +82,9 @@ impl Cluster {
         );
         let raft = self.forwarder.raft.clone();
         raft.discard_at_shutdown();
-        tokio::spawn(async move { raft.shutdown().await });
+        self.tasks().job("stop of an outdated server", async move {
+            raft.shutdown().await;
+        });
     }
 }
 

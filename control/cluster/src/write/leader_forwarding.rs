@@ -33,6 +33,8 @@ const RETRY: Duration = Duration::from_millis(50);
 const FORWARD_MAX: Duration = Duration::from_secs(10);
 /// How long the leader may take to confirm that it leads.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
+/// How long a leader that was replaced may take to respond to a write that it had received.
+const REPLACED_RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// How long a leader waits for a quorum that stopped responding.
 const QUORUM_RETURN_MAX: Duration = Duration::from_secs(2);
 /// How long this node waits until it has applied the entries of a forwarded request.
@@ -87,8 +89,31 @@ pub(crate) enum Leader {
     Unknown,
 }
 
+/// What it means for a request if its response never arrives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LostResponse {
+    /// The request can be repeated, or the log shows its outcome.
+    Harmless,
+    /// The request fails with an unknown outcome. So it waits a little for a leader that has been
+    /// replaced: one that handed over is alive, and completes it.
+    Fails,
+}
+
+impl LostResponse {
+    pub(crate) fn harmless_if(is_harmless: bool) -> LostResponse {
+        if is_harmless {
+            LostResponse::Harmless
+        } else {
+            LostResponse::Fails
+        }
+    }
+}
+
 /// The result of one attempt to write.
 enum Attempt {
+    /// This node has applied the write.
+    Applied(CommittedWrite),
+    /// The leader has, and this node may not have yet.
     Written(CommittedWrite),
     /// Nothing happened; another attempt may succeed.
     NotWritten,
@@ -112,7 +137,7 @@ pub(crate) struct Forwarder {
     pub(crate) contact: LeaderContact,
     status: watch::Receiver<Status>,
     leadership: watch::Receiver<Leadership>,
-    outcomes: WriteOutcomes,
+    pub(crate) outcomes: WriteOutcomes,
     /// How long a request waits for a leader before it fails.
     leader_wait: Duration,
     /// Set on a client agent without a copy of the registry.
@@ -238,12 +263,19 @@ impl Forwarder {
     pub(crate) async fn while_leading<T>(
         &self,
         leader: RemoteLeader,
+        loss: LostResponse,
         response: impl Future<Output = Result<T, RpcError>>,
     ) -> Result<T, RpcError> {
+        let replaced = async {
+            self.until_replaced(leader.term).await;
+            if loss == LostResponse::Fails {
+                tokio::time::sleep(REPLACED_RESPONSE_MAX).await;
+            }
+        };
         tokio::select! {
             biased;
             response = response => response,
-            () = self.until_replaced(leader.term) => {
+            () = replaced => {
                 let reason = "another node leads now".to_owned();
                 Err(RpcError::NoResponse { to: leader.address, reason })
             }
@@ -268,6 +300,7 @@ impl Forwarder {
                 Leader::Unknown => Attempt::NotWritten,
             };
             match attempt {
+                Attempt::Applied(write) => return Ok(write),
                 Attempt::Written(write) => {
                     self.wait_applied(write.log_index).await?;
                     return Ok(write);
@@ -334,7 +367,7 @@ impl Forwarder {
 
     async fn attempt_here(&self, entry: Vec<u8>, term: u64) -> Attempt {
         match self.propose(entry, term).await {
-            Ok(write) => Attempt::Written(write),
+            Ok(write) => Attempt::Applied(write),
             #[cfg(feature = "bugs")]
             Err(callboard_consensus::Error::OutcomeUnknown { .. })
                 if callboard_consensus::bugs::Bug::DeposedAcknowledgement.is_on() =>
@@ -387,7 +420,8 @@ impl Forwarder {
                 response => response,
             }
         };
-        let response = self.while_leading(leader, response).await;
+        let loss = LostResponse::harmless_if(self.feed.is_none());
+        let response = self.while_leading(leader, loss, response).await;
         let bound = bound.into_inner();
         match interpret::<CommittedWrite>(response) {
             Ok(write) => Attempt::Written(write),
@@ -446,7 +480,8 @@ impl Forwarder {
                     request,
                     CONFIRM_MAX,
                 );
-                decode::<Result<u64, RequestError>>(&self.while_leading(leader, call).await.ok()?)
+                let response = self.while_leading(leader, LostResponse::Harmless, call);
+                decode::<Result<u64, RequestError>>(&response.await.ok()?)
                     .ok()?
                     .ok()
             }
@@ -469,7 +504,8 @@ impl Forwarder {
             encode(request),
             FORWARD_MAX,
         );
-        match interpret::<LeaderResponse>(self.while_leading(to, call).await) {
+        let loss = LostResponse::harmless_if(request.is_repeatable());
+        match interpret::<LeaderResponse>(self.while_leading(to, loss, call).await) {
             Ok(response) => {
                 self.wait_applied(response.log_index).await?;
                 Ok(Some(response))

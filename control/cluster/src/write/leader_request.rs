@@ -272,12 +272,12 @@ impl Cluster {
                 let acquired = self
                     .acquire_on_leader(author, key, value, flags, session)
                     .await?;
-                log_index = self.log_index().await?;
+                log_index = self.log_index();
                 LeaderResult::Confirmed(acquired)
             }
             LeaderRequest::Transact { ops, author } => {
                 let outcome = self.transact_on_leader(author, ops).await?;
-                log_index = self.log_index().await?;
+                log_index = self.log_index();
                 LeaderResult::Txn(outcome)
             }
             LeaderRequest::Health => LeaderResult::Health(self.local_health()?),
@@ -337,14 +337,11 @@ impl Cluster {
         }
     }
 
-    /// The log index up to which a node must apply entries to show everything done so far.
-    pub(crate) async fn log_index(&self) -> Result<u64, RequestError> {
-        let index = self
-            .forwarder
-            .raft
-            .read_barrier(ReadGuarantee::Lease.into())
-            .await;
-        index.map_err(|error| RequestError::OutcomeUnknown(error.to_string()))
+    /// The log index up to which a node must apply entries to show everything that this one shows.
+    pub(crate) fn log_index(&self) -> u64 {
+        // The status follows the registry a moment later.
+        let in_status = self.status.borrow().applied;
+        in_status.max(self.forwarder.outcomes.last_applied())
     }
 
     async fn transact_on_leader(

@@ -194,6 +194,7 @@ impl Machine for RegistryMachine {
             apply,
         )?;
         self.spool.check()?;
+        self.outcomes.note_applied(entries);
         if !changed.is_empty()
             || self.registry.restore_progress() != self.published.load().restore_progress()
         {

@@ -1,6 +1,7 @@
 //! The way of a write: from its proposal at any node, through the log, to the registry.
 
 pub(crate) mod batch;
+pub(crate) mod forwarded;
 pub(crate) mod leader_forwarding;
 pub(crate) mod leader_memory;
 pub(crate) mod leader_request;

@@ -53,6 +53,8 @@ pub(crate) struct WriteOutcomes {
     /// call.
     first: u128,
     count: Arc<AtomicU64>,
+    /// The last log entry with commands that this node has applied.
+    last_applied: Arc<AtomicU64>,
 }
 
 impl Default for WriteOutcomes {
@@ -61,6 +63,7 @@ impl Default for WriteOutcomes {
             awaited: Arc::default(),
             first: uuid::Uuid::new_v4().as_u128(),
             count: Arc::default(),
+            last_applied: Arc::default(),
         }
     }
 }
@@ -106,6 +109,18 @@ impl WriteOutcomes {
             .take()
     }
 
+    /// Records that entries are applied, before readers can see their effect.
+    pub(crate) fn note_applied(&self, entries: &[Committed<'_>]) {
+        if let Some(last) = entries.last() {
+            self.last_applied.store(last.log_index, Ordering::Release);
+        }
+    }
+
+    /// The index of the last such entry; 0 if there was none since the state was replaced.
+    pub(crate) fn last_applied(&self) -> u64 {
+        self.last_applied.load(Ordering::Acquire)
+    }
+
     /// Delivers the outcomes of applied entries, after readers can see their effect.
     pub(crate) fn deliver(&self, entries: &[Committed<'_>], answers: &[Vec<u8>]) {
         let mut awaited = self.awaited.lock();
@@ -129,6 +144,7 @@ impl WriteOutcomes {
     /// Gives up all awaited outcomes, because a whole state replaces the one that the log led to.
     pub(crate) fn give_up(&self) {
         self.awaited.lock().clear();
+        self.last_applied.store(0, Ordering::Release);
     }
 }
 

@@ -217,14 +217,17 @@ impl Copies {
         let own = copy.clone();
         let links = self.0.links.clone();
         let folder = self.0.folder.clone();
-        tokio::spawn(end.clone().run_until_cancelled_owned(async move {
-            let saving = futures_util::future::OptionFuture::from(
-                folder
-                    .as_deref()
-                    .map(|folder| stored::keep_saved(&own, folder)),
-            );
-            tokio::join!(follow(&own, &links), saving);
-        }));
+        self.0.cluster.tasks().job(
+            "copy of a service",
+            end.clone().run_until_cancelled_owned(async move {
+                let saving = futures_util::future::OptionFuture::from(
+                    folder
+                        .as_deref()
+                        .map(|folder| stored::keep_saved(&own, folder)),
+                );
+                tokio::join!(follow(&own, &links), saving);
+            }),
+        );
         entries.insert(
             (copy.datacenter.clone(), copy.service.clone()),
             Entry {

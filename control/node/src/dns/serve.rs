@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::tasks::Tasks;
 use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Semaphore;
@@ -71,23 +72,28 @@ pub(super) async fn serve_from(
     let readers = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(READERS_MAX);
+    let ports = Tasks::default();
     for socket in udp {
         // Several tasks read one socket. With SO_REUSEPORT and a socket each, a second process
         // could bind the same port unnoticed.
         let socket = Arc::new(socket);
         for _ in 0..readers {
-            shared
-                .tasks
-                .spawn(udp::read(shared.clone(), socket.clone()));
+            let shared = shared.clone();
+            let socket = socket.clone();
+            let read = move || udp::read(shared.clone(), socket.clone());
+            ports.restarting("DNS over UDP", read);
         }
     }
     let slots = Arc::new(Semaphore::new(shared.options.connections_max));
     for listener in tcp {
-        shared
-            .tasks
-            .spawn(tcp::accept(shared.clone(), listener, slots.clone()));
+        let shared = shared.clone();
+        let listener = Arc::new(listener);
+        let slots = slots.clone();
+        let accept = move || tcp::accept(shared.clone(), listener.clone(), slots.clone());
+        ports.restarting("DNS over TCP", accept);
     }
     stop.cancelled().await;
+    ports.ended().await;
     shared.tasks.close();
     if tokio::time::timeout(DRAIN_MAX, shared.tasks.wait())
         .await

@@ -25,7 +25,7 @@ use super::respond::{Carrier, Responder, Step};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Accepts connections until the node stops.
-pub(super) async fn accept(shared: Shared, listener: TcpListener, slots: Arc<Semaphore>) {
+pub(super) async fn accept(shared: Shared, listener: Arc<TcpListener>, slots: Arc<Semaphore>) {
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,

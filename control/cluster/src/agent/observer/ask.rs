@@ -46,7 +46,8 @@ impl Cluster {
                  secrets"
             );
         }
-        tokio::spawn(run(self.clone(), feed.clone(), self.shared.stop.clone()));
+        let follow = run(self.clone(), feed.clone(), self.shared.stop.clone());
+        self.tasks().duty("excerpt of the registry", follow);
     }
 
     /// The addresses of the servers that are up, or of all known ones before gossip has found any.
