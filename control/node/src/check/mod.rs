@@ -13,6 +13,7 @@ mod key;
 mod last_heartbeat;
 mod outputs;
 mod owner;
+mod probing;
 mod scripts;
 mod watcher;
 

@@ -10,26 +10,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::check::schedule::Reap;
-use callboard::check::{CheckResult, Context, Runner, ttl};
-use callboard_cluster::Error;
+use callboard::check::{CheckResult, Context, ttl};
 use callboard_cluster::ttl_timers::sleep_until;
+use callboard_cluster::{Cluster, Error};
+use callboard_consensus::{Peer, Status};
+use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::definition::Probe;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
 use callboard_registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
 use futures_util::future::BoxFuture;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{info, warn};
 
 use super::alias::alias_status;
 use super::checks::Checks;
 use super::key::{Key, key_of, ttl_of};
-use super::{last_heartbeat, owner};
+use super::last_heartbeat;
+use super::owner::Owners;
+use super::probing::{Probing, VERDICTS_MAX};
 use crate::host::child_process::TOKEN_VARIABLES;
 
-/// The maximum number of results that wait to be written. A result beyond this is dropped; the next
-/// run of the check repeats it.
-const VERDICTS_MAX: usize = 4096;
 /// The output of a check whose presence has ended.
 const PROCESS_ENDED: &str =
     "Process ended: its connection to the registry closed, and no heartbeat followed";
@@ -48,19 +49,25 @@ pub fn watch_with(
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
+        let cluster = checks.shared.cluster.clone();
         let mut silence = file.as_deref().map(last_heartbeat::silence);
         if let Some(file) = file {
             let shared = checks.shared.clone();
             let keep =
                 async move { last_heartbeat::keep(file, &shared.cluster, &shared.renewed).await };
-            tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
+            let keep = stop.clone().run_until_cancelled_owned(keep);
+            cluster.tasks().job("time of the last heartbeat", keep);
         }
         let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
-        tokio::spawn(write_verdicts(checks.clone(), found));
-        let cluster = checks.shared.cluster.clone();
+        let write = write_verdicts(checks.clone(), found);
+        cluster.tasks().job("check results", write);
+        let mut members = cluster.gossip().subscribe();
+        let mut status = cluster.subscribe();
+        let mut voters = status.borrow().voters.clone();
         let mut watcher = Watcher {
             checks,
             seen: Arc::default(),
+            owners: owners(&cluster),
             runners: HashMap::new(),
             reaps: HashMap::new(),
             aliases: HashSet::new(),
@@ -71,7 +78,6 @@ pub fn watch_with(
         // its token.
         let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
         let mut subscription = cluster.hub().subscribe(&topics);
-        let mut members = cluster.gossip().subscribe();
         let mut leads = false;
         let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
         reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -98,15 +104,33 @@ pub fn watch_with(
                     Ok(()) => watcher.reassign(&stop),
                     Err(_) => return,
                 },
+                true = other_voters(&mut status, &mut voters) => watcher.reassign(&stop),
             }
         }
     })
+}
+
+/// Waits until the voters differ from the `known` ones, and updates those. Returns false when the
+/// consensus engine has stopped.
+async fn other_voters(status: &mut watch::Receiver<Status>, known: &mut Vec<Peer>) -> bool {
+    let Ok(status) = status.wait_for(|status| status.voters != *known).await else {
+        return false;
+    };
+    known.clone_from(&status.voters);
+    true
+}
+
+fn owners(cluster: &Cluster) -> Owners {
+    let local = cluster.local_member();
+    let voters: Vec<u64> = cluster.status().voters.iter().map(|peer| peer.id).collect();
+    Owners::new(&local.name, local.raft_id, cluster.members(), &voters)
 }
 
 struct Watcher {
     checks: Checks,
     /// The last processed state of the registry.
     seen: Arc<Registry>,
+    owners: Owners,
     /// Dropping a guard stops the probe.
     runners: HashMap<Key, DropGuard>,
     reaps: HashMap<Key, Reap>,
@@ -121,7 +145,11 @@ impl Watcher {
     async fn apply_changes(&mut self, stop: &CancellationToken) {
         let now = self.checks.shared.cluster.registry();
         let seen = std::mem::replace(&mut self.seen, now.clone());
+        let mut has_other_agents = false;
         for change in now.checks_since(&seen) {
+            if let CheckChange::Added(check) | CheckChange::Removed(check) = &change {
+                has_other_agents |= check.id.as_str() == SERF_HEALTH;
+            }
             match change {
                 CheckChange::Added(check) => self.start_check(check, stop),
                 CheckChange::Updated { before, after } => {
@@ -135,6 +163,9 @@ impl Watcher {
                 }
                 CheckChange::Removed(check) => self.end(check),
             }
+        }
+        if has_other_agents {
+            self.reassign(stop);
         }
         if !self.aliases.is_empty() {
             self.follow_aliases().await;
@@ -159,13 +190,12 @@ impl Watcher {
 
     /// Whether this node runs a check.
     fn runs_here(&self, key: &Key) -> bool {
-        let cluster = &self.checks.shared.cluster;
-        let local = cluster.local_member();
-        owner::runs_here(key, &local.name, local.raft_id, &cluster.members())
+        self.owners.runs_here(key, &self.seen)
     }
 
     /// Starts the probes of checks that moved to this node, and stops those that moved away.
     fn reassign(&mut self, stop: &CancellationToken) {
+        self.owners = owners(&self.checks.shared.cluster);
         let seen = self.seen.clone();
         for change in seen.checks_since(&Registry::default()) {
             let CheckChange::Added(check) = change else {
@@ -242,7 +272,9 @@ impl Watcher {
             status,
             output: output.into(),
         };
-        tokio::spawn(async move { report(cluster.propose(command).await.map(|_| ())) });
+        let write = async move { report(cluster.propose(command).await.map(|_| ())) };
+        let tasks = self.checks.shared.cluster.tasks();
+        tasks.job("refusal of a script", write);
     }
 
     fn run(
@@ -257,37 +289,25 @@ impl Watcher {
         } else {
             self.context.clone().without_variables(TOKEN_VARIABLES)
         };
-        let mut runner = match Runner::new(definition, context, check.status) {
-            Ok(runner) => runner.with_output(check.output.clone()),
-            Err(error) => {
-                warn!(
-                    error = &error as &dyn std::error::Error,
-                    "could not start a check"
-                );
-                return;
-            }
-        };
-        let registry = self.checks.shared.cluster.registry();
-        if let Some(instance) = registry
-            .instance(&check.node, check.instance.as_str())
-            .filter(|instance| instance.port > 0)
-        {
-            runner = runner.with_port(instance.port);
-        }
+        let cluster = &self.checks.shared.cluster;
+        let registry = cluster.registry();
+        let instance = registry.instance(&check.node, check.instance.as_str());
         let end = stop.child_token();
-        let verdicts = self.verdicts.clone();
-        let place = key.clone();
-        let sink = move |verdict| {
-            if verdicts.try_send((place.clone(), verdict)).is_err() {
-                warn!(
-                    node = %place.0,
-                    check = %place.1,
-                    bound = VERDICTS_MAX,
-                    "too many check results are waiting; result dropped until the next run"
-                );
-            }
+        let probing = Probing {
+            key: key.clone(),
+            definition,
+            context,
+            status: check.status,
+            output: check.output.clone(),
+            port: instance
+                .map(|instance| instance.port)
+                .filter(|port| *port > 0),
+            verdicts: self.verdicts.clone(),
+            end: end.clone(),
         };
-        tokio::spawn(runner.run(sink, end.clone()));
+        cluster
+            .tasks()
+            .restarting("health check", move || probing.clone().run());
         self.runners.insert(key, end.drop_guard());
     }
 

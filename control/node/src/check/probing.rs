@@ -1,0 +1,58 @@
+//! The task that probes one check, and passes its results to the watcher.
+
+use callboard::check::{CheckResult, Context, Runner};
+use callboard_proto::text::Text;
+use callboard_proto::{CheckDefinition, CheckStatus};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::key::Key;
+
+/// The maximum number of results that wait to be written. A result beyond this is dropped; the next
+/// run of the check repeats it.
+pub(super) const VERDICTS_MAX: usize = 4096;
+
+/// All that the task starts from, also after a panic.
+#[derive(Clone)]
+pub(super) struct Probing {
+    pub(super) key: Key,
+    pub(super) definition: CheckDefinition,
+    pub(super) context: Context,
+    pub(super) status: CheckStatus,
+    pub(super) output: Text,
+    /// The port of the check's instance.
+    pub(super) port: Option<u16>,
+    pub(super) verdicts: mpsc::Sender<(Key, CheckResult)>,
+    pub(super) end: CancellationToken,
+}
+
+impl Probing {
+    /// Probes until `end` is cancelled.
+    pub(super) async fn run(self) {
+        let mut runner = match Runner::new(self.definition, self.context, self.status) {
+            Ok(runner) => runner.with_output(self.output),
+            Err(error) => {
+                let error = &error as &dyn std::error::Error;
+                return warn!(error, "could not start a check");
+            }
+        };
+        if let Some(port) = self.port {
+            runner = runner.with_port(port);
+        }
+
+        let sink = |verdict| pass_on(&self.verdicts, &self.key, verdict);
+        runner.run(sink, self.end).await;
+    }
+}
+
+fn pass_on(verdicts: &mpsc::Sender<(Key, CheckResult)>, key: &Key, verdict: CheckResult) {
+    if verdicts.try_send((key.clone(), verdict)).is_err() {
+        warn!(
+            node = %key.0,
+            check = %key.1,
+            bound = VERDICTS_MAX,
+            "too many check results are waiting; result dropped until the next run"
+        );
+    }
+}
