@@ -22,10 +22,11 @@ fn a_stopped_client_agent_ends_its_waits_and_leaves_only_when_it_stays_away() {
     let is_listed = || server.http.get("/v1/catalog/service/web").json() != json!([]);
     wait::until_true("the service", LIMIT, is_listed);
     let waits = ["/v1/kv/a", "/v1/discovery-chain/web"].map(|path| {
+        let index = agent.http.get(path).index();
         std::thread::spawn(move || {
             agent
                 .http
-                .request("GET", &format!("{path}?index=999999"), b"")
+                .request("GET", &format!("{path}?index={index}"), b"")
                 .unwrap()
                 .status
         })

@@ -41,8 +41,8 @@ use crate::query::feed::ChangeFeeds;
 use crate::response::cache::ResponseCache;
 use crate::response::gzip::GzipCache;
 use crate::response::last_answers::LastAnswers;
+use crate::response::long_work::LongWork;
 use crate::response::reply::Failure;
-use crate::response::turns::Turns;
 
 /// Reloads the configuration; returns why it was rejected.
 pub type Reload =
@@ -122,9 +122,8 @@ pub struct Api {
     pub(crate) lineage: RandomState,
     /// Held while a sidecar port is chosen.
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
-    heavy_turn: tokio::sync::Mutex<()>,
+    pub(crate) long_work: LongWork,
     pub(crate) answers: ResponseCache,
-    pub(crate) turns: Turns,
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
     pub(crate) releases: Releases,
@@ -153,9 +152,8 @@ impl Api {
             key_sets: KeySets::default(),
             lineage: RandomState::new(),
             sidecar_turn: tokio::sync::Mutex::default(),
-            heavy_turn: tokio::sync::Mutex::default(),
+            long_work: LongWork::default(),
             answers: ResponseCache::default(),
-            turns: Turns::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
             timelines: parking_lot::Mutex::default(),
@@ -163,11 +161,9 @@ impl Api {
         })
     }
 
-    /// Runs work that may take long, for one request at a time and without holding up the tasks of
-    /// Raft.
+    /// Runs work that may take long, while another thread serves the other requests.
     pub(crate) async fn heavy<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _turn = self.heavy_turn.lock().await;
-        callboard_cluster::long_work(work)
+        self.long_work.run(work).await
     }
 
     /// An owned reference to this API, for a response that outlives its request.

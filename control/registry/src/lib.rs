@@ -41,6 +41,7 @@ mod state;
 mod table;
 mod topic;
 mod topic_index;
+mod topic_size;
 mod txn;
 
 #[cfg(test)]
@@ -70,3 +71,4 @@ pub use table::{
     StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};
+pub use topic_size::is_many;

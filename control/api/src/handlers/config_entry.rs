@@ -20,7 +20,6 @@ use crate::guard::input::index;
 use crate::guard::pattern_budget;
 use crate::query::{Answer, Query};
 use crate::read::row_filter::filter;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route;
@@ -76,8 +75,8 @@ pub(super) async fn write(
     body: &[u8],
     cas: Option<Index>,
 ) -> Result<bool, Failure> {
-    let entry = decoding(body, ConfigEntry::decode)
-        .map_err(|error| Failure::BadRequest(error.to_string()))?;
+    let entry =
+        ConfigEntry::decode(body).map_err(|error| Failure::BadRequest(error.to_string()))?;
     let (resource, guard) = guard(entry.kind(), entry.name());
     let access = call.access()?;
     access.permit(resource, guard, Level::Write)?;

@@ -253,6 +253,11 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
     } else {
         vec![Topic::Checks, Topic::Nodes]
     };
+    let read = match &which {
+        Which::Node(name) => Topic::Node(name.folded()),
+        Which::Service(name) => Topic::Service(name.folded()),
+        Which::State(_) | Which::Nothing => Topic::Checks,
+    };
     let list = Arc::new(CheckList {
         which,
         filter: filter(&options)?,
@@ -267,6 +272,7 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
         sort_near(registry, &list.options, &mut checks, |check| &check.node);
         checks
     });
+    let query = query.large_if(move |registry| registry.is_large(&read));
     Ok(query.with_rows(move |registry, access, since, see| {
         if rows.options.near.is_some() || since.is_some() {
             return false;

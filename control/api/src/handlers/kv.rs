@@ -85,6 +85,7 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let key = call.argument("Missing key name").map(Text::from)?;
     let is_raw = call.params.has("raw");
     let probed = key.clone();
+    let needed = key.clone();
     let query = Query::new(
         vec![Topic::Key(key.clone())],
         move |registry, _, pretty| match registry.kv_get(&key) {
@@ -99,7 +100,7 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
         query.shared()
     };
     Ok(query
-        .needs(Resource::Key, call.rest, Level::Read)
+        .needs(Resource::Key, needed, Level::Read)
         .absent_if(move |registry| registry.kv_get(&probed).is_none()))
 }
 
@@ -156,7 +157,7 @@ impl Tree {
         Query::new(topics, move |registry, access, pretty| {
             tree.answer(registry, access, pretty)
         })
-        .needs(Resource::Key, &prefix, Level::List)
+        .needs(Resource::Key, prefix.clone(), Level::List)
         // As in Consul, a wait for a prefix without keys ends with a change below the part of it
         // that other keys share. Applications rely on it: they wait for a prefix that does
         // not exist, beside one that does.

@@ -123,13 +123,15 @@ fn nodes(registry: &Registry, access: &Access) -> Vec<Value> {
 
 fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name = node_name(call.argument("Missing node name")?)?;
+    let rows = Topic::Node(name.folded());
     let find = move |registry: &Registry, access: &Access| {
         registry
             .node(&name)
             .filter(|node| can_read_node(access, node))
             .map(|node| show_node(registry, access, node))
     };
-    Ok(Query::one(catalog(), find, || Answer::Absent))
+    let query = Query::one(catalog(), find, || Answer::Absent);
+    Ok(query.large_if(move |registry| registry.is_large(&rows)))
 }
 
 fn all_services(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {

@@ -130,7 +130,7 @@ pub(crate) async fn read(
         Some((view, _)) => view.is_live &= prefers_copy,
         None => return to_datacenter(call, route, datacenter, target).await,
     }
-    Ok(read.answer(call, &parts, index))
+    Ok(read.answer(call, &parts, index).await)
 }
 
 impl Read {
@@ -144,16 +144,10 @@ impl Read {
         self.settle(call).await;
         let (mut parts, index) = self.wait(call).await?;
         // As in DNS, instances whose health is unknown are only the last resort.
-        let has_rows =
-            |view: &CopyView, query: &Query| rows(call, view, query).body.trim_ascii() != b"[]";
-        if passing(&call.params)?
-            && parts
-                .iter()
-                .any(|(view, query)| view.is_live && has_rows(view, query))
-        {
+        if passing(&call.params)? && has_live_rows(call, &parts).await {
             parts.retain(|(view, _)| view.is_live || *view.datacenter == **call.api.datacenter());
         }
-        let mut response = self.answer(call, &parts, index);
+        let mut response = self.answer(call, &parts, index).await;
         others.retain(|name| parts.iter().all(|(view, _)| view.datacenter != *name));
         if let Some(names) = HeaderValue::from_str(&others.join(","))
             .ok()
@@ -266,11 +260,11 @@ impl Read {
         }
     }
 
-    fn answer(&self, call: &Call<'_>, parts: &Parts, index: Index) -> Response {
-        let answers: Vec<SharedAnswer> = parts
-            .iter()
-            .map(|(view, query)| rows(call, view, query))
-            .collect();
+    async fn answer(&self, call: &Call<'_>, parts: &Parts, index: Index) -> Response {
+        let mut answers = Vec::with_capacity(parts.len());
+        for (view, query) in parts {
+            answers.push(rows(call, view, query).await);
+        }
         let body = match &*answers {
             [only] => only.body.clone(),
             _ => {
@@ -317,7 +311,17 @@ impl Read {
     }
 }
 
-fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
+/// Whether a datacenter whose link works has an instance to show.
+async fn has_live_rows(call: &Call<'_>, parts: &Parts) -> bool {
+    for (view, query) in parts.iter().filter(|(view, _)| view.is_live) {
+        if rows(call, view, query).await.body.trim_ascii() != b"[]" {
+            return true;
+        }
+    }
+    false
+}
+
+async fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
     let age = AnswerAge {
         restore_generation: view.version,
         index: query.index(&view.registry),
@@ -329,7 +333,8 @@ fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
         age,
         &view.registry,
         &view.access,
-    );
+    )
+    .await;
     SharedAnswer {
         body: if let Answer::Json(body) = answer {
             body

@@ -21,7 +21,6 @@ use tokio::time::timeout;
 use crate::api::Api;
 use crate::placement::consul;
 use crate::placement::consul_link::{ConsulLink, PATIENCE};
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response};
 use crate::route::{Bridged, Mark, Route};
@@ -149,15 +148,13 @@ async fn subject(
     };
     if route.bridged == Bridged::ByNode {
         let body = call.body(BODY_MAX).await?;
-        let named: TxnNode =
-            decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
+        let named: TxnNode = from_slice(&body, Unknown::Ignore).unwrap_or_default();
         call.stay_in(&named.datacenter)?;
         subject.has_node[home(&named.node)] = true;
     } else if route.is(Mark::Transaction) {
         let max = api.limits.load().txn_body_max;
         let body = call.body(max).await?;
-        let ops: Vec<TxnOpRequest> =
-            decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
+        let ops: Vec<TxnOpRequest> = from_slice(&body, Unknown::Ignore).unwrap_or_default();
         subject.writes = ops.iter().any(TxnOpRequest::is_write);
         for (position, op) in ops.into_iter().enumerate() {
             subject.is_shared |= op.kv.is_some() || op.session.is_some();

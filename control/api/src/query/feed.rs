@@ -6,6 +6,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -13,10 +14,12 @@ use callboard_cluster::acl::Access;
 use callboard_proto::Index;
 use callboard_registry::Registry;
 use parking_lot::Mutex;
+use tokio::sync::RwLock;
 use twox_hash::XxHash3_64;
 
 use crate::query::{Answer, Query};
 use crate::response::cache::{AnswerAge, ResponseCache, SharedAnswer};
+use crate::response::long_work::LongWork;
 
 /// The maximum number of lines that wait for slow readers, and their size in bytes. A reader that
 /// is further behind gets the whole response.
@@ -40,7 +43,7 @@ impl ChangeFeeds {
         let feed = Arc::new(Feed {
             name: name.into(),
             feeds: Arc::downgrade(&self.feeds),
-            shared: Mutex::default(),
+            shared: RwLock::default(),
         });
         feeds.insert(name.into(), Arc::downgrade(&feed));
         feed
@@ -51,7 +54,8 @@ impl ChangeFeeds {
 pub(crate) struct Feed {
     name: Box<str>,
     feeds: Weak<Mutex<ByText<Weak<Feed>>>>,
-    shared: Mutex<Changes>,
+    /// Streams that wait for a long comparison occupy no thread.
+    shared: RwLock<Changes>,
 }
 
 impl Drop for Feed {
@@ -79,7 +83,7 @@ struct Changes {
     /// The state that the lines lead to.
     age: Option<AnswerAge>,
     /// The index of the whole registry when the rows were last known to be current.
-    checked: Index,
+    checked: AtomicU64,
     rows: ByText<Row>,
     /// Increases with each comparison; rows that were not seen in the last one are gone.
     round: u64,
@@ -103,56 +107,88 @@ impl Feed {
         &self.name
     }
 
-    /// Returns the lines after a position and the new position. `registry` returns the present
-    /// state. Whole responses are shared through `answers`, which is bounded: all feeds
-    /// together would hold the catalog once more, as JSON.
-    pub(crate) fn read(
+    /// Returns the lines after a position and the new position, if another stream has made them all.
+    /// `registry` returns the present state.
+    pub(crate) async fn read_made(
+        &self,
+        position: Position,
+        registry: impl FnOnce() -> Arc<Registry>,
+        question: &Query,
+    ) -> Option<(Vec<Bytes>, Position)> {
+        let changes = self.shared.read().await;
+        let registry = registry();
+        if changes.age != Some(age_of(question, &registry)) {
+            return None;
+        }
+
+        changes.checked.store(registry.index().0, Ordering::Relaxed);
+        Some((changes.lines_after(position)?, changes.end()))
+    }
+
+    /// As [`Self::read_made`], but makes what is missing. Whole responses are shared through
+    /// `answers`, which is bounded: all feeds together would hold the catalog once more, as JSON.
+    pub(crate) async fn read(
         &self,
         position: Position,
         registry: impl FnOnce() -> Arc<Registry>,
         question: &Query,
         access: &Access,
         answers: &ResponseCache,
+        long_work: &LongWork,
     ) -> (Vec<Bytes>, Position) {
-        let mut changes = self.shared.lock();
+        let mut changes = self.shared.write().await;
         // Read within the lock, so that the states follow one another.
         let registry = registry();
-        let age = AnswerAge {
-            restore_generation: registry.restore_generation(),
-            index: question.index(&registry),
-        };
+        let age = age_of(question, &registry);
+        let is_large = question.is_large(&registry);
         let encoded = if changes.age == Some(age) {
             None
         } else {
-            changes.advance(age, &registry, question, access)
+            let advance = || changes.advance(age, &registry, question, access);
+            long_work.run_if(is_large, advance).await
         };
-        changes.checked = registry.index();
-        let whole = || {
+        changes.checked.store(registry.index().0, Ordering::Relaxed);
+        if let Some(lines) = changes.lines_after(position) {
+            return (lines, changes.end());
+        }
+
+        let whole = long_work.run_if(is_large, || {
             let body = encoded.or_else(|| changes.last.clone());
-            let body = whole_line(
-                age,
-                &body.unwrap_or_else(|| whole_answer(question, &registry, access)),
-            );
+            let body = body.unwrap_or_else(|| whole_answer(question, &registry, access));
             SharedAnswer {
-                body,
+                body: whole_line(age, &body),
                 left_out: false,
             }
+        });
+        // A response without rows may have changed without its index since it was shared.
+        let whole = if changes.last.is_some() {
+            whole.await
+        } else {
+            answers.get(&self.name, age, whole).await
         };
-        let end = changes.dropped + changes.lines.len() as u64;
-        let due = match position
-            .0
-            .and_then(|read| read.checked_sub(changes.dropped))
-        {
-            Some(read) => changes.lines.range(read as usize..).cloned().collect(),
-            // A response without rows may have changed without its index since it was shared.
-            None if changes.last.is_some() => vec![whole().body],
-            None => vec![answers.get(&self.name, age, whole).body],
-        };
-        (due, Position(Some(end)))
+        (vec![whole.body], changes.end())
+    }
+}
+
+fn age_of(question: &Query, registry: &Registry) -> AnswerAge {
+    AnswerAge {
+        restore_generation: registry.restore_generation(),
+        index: question.index(registry),
     }
 }
 
 impl Changes {
+    /// The position after the last line.
+    fn end(&self) -> Position {
+        Position(Some(self.dropped + self.lines.len() as u64))
+    }
+
+    /// `None` if the reader needs the whole response.
+    fn lines_after(&self, position: Position) -> Option<Vec<Bytes>> {
+        let read = position.0?.checked_sub(self.dropped)?;
+        Some(self.lines.range(read as usize..).cloned().collect())
+    }
+
     /// Adds the line that leads to a state. Returns the whole response if all its rows had to be
     /// encoded.
     fn advance(
@@ -211,7 +247,7 @@ impl Changes {
             && question.rows(
                 registry,
                 access,
-                Some(self.checked),
+                Some(Index(self.checked.load(Ordering::Relaxed))),
                 &mut |id, version, row| compare(id, version, row, true),
             );
         if !is_partial

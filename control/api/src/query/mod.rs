@@ -56,6 +56,7 @@ pub(crate) struct Query {
     needs: Vec<(Resource, Text, Level)>,
     index: OfState<Option<Index>>,
     is_absent: OfState<bool>,
+    is_large: OfState<bool>,
     wait_topics: OfState<Vec<Topic>>,
     rows: Option<Rows>,
 }
@@ -74,6 +75,7 @@ impl Query {
             needs: Vec::new(),
             index: None,
             is_absent: None,
+            is_large: None,
             wait_topics: None,
             rows: None,
         }
@@ -101,11 +103,18 @@ impl Query {
             find(registry, access)
                 .map_or_else(&missing, |found| Answer::Json(encode(&found, pretty)))
         });
-        query.absent_if(move |registry| probe(registry, &Access::unrestricted()).is_none())
+        query
+            .absent_if(move |registry| probe(registry, &Access::unrestricted()).is_none())
+            .large_if(|_| false)
     }
 
     /// Adds a permission that every response needs.
-    pub(crate) fn needs(mut self, resource: Resource, name: &str, level: Level) -> Query {
+    pub(crate) fn needs(
+        mut self,
+        resource: Resource,
+        name: impl Into<Text>,
+        level: Level,
+    ) -> Query {
         self.needs.push((resource, name.into(), level));
         self
     }
@@ -122,6 +131,14 @@ impl Query {
     pub(crate) fn absent_if(self, is_absent: impl Fn(&Registry) -> bool + Kept) -> Query {
         Query {
             is_absent: Some(Box::new(is_absent)),
+            ..self
+        }
+    }
+
+    /// Tells when the response takes long to make, for a query that reads only a part of its topics.
+    pub(crate) fn large_if(self, is_large: impl Fn(&Registry) -> bool + Kept) -> Query {
+        Query {
+            is_large: Some(Box::new(is_large)),
             ..self
         }
     }
@@ -186,6 +203,14 @@ impl Query {
         self.is_absent
             .as_ref()
             .is_some_and(|is_absent| is_absent(registry))
+    }
+
+    /// Whether the response may take so long to make that other requests must not wait for it.
+    pub(crate) fn is_large(&self, registry: &Registry) -> bool {
+        match &self.is_large {
+            Some(is_large) => is_large(registry),
+            None => self.topics.iter().any(|topic| registry.is_large(topic)),
+        }
     }
 
     pub(crate) fn wait_topics(&self, registry: &Registry) -> Vec<Topic> {

@@ -5,16 +5,17 @@
 //! returns once when its table has changed, and then waits until the object exists: changes of
 //! other objects do not wake it. Permissions are checked in the state that the response comes from,
 //! again after every wake-up. A server that is cut off ends the wait early and reports that it has
-//! no leader.
+//! no leader. An index that this cluster has never issued ends no wait, so none begins.
 
 use bytes::Bytes;
-use callboard_cluster::View;
 use callboard_cluster::acl::Access;
+use callboard_cluster::{Error, View};
 use callboard_proto::Index;
 use callboard_proto::api::query::{Consistency, ReadOptions};
 use callboard_registry::Registry;
 use http::StatusCode;
 
+use crate::api::Api;
 use crate::guard::limits::CUT_OFF_WAIT_MAX;
 use crate::query::{Answer, Query};
 use crate::read::change_stream;
@@ -30,11 +31,29 @@ pub(crate) async fn read(
     options: &ReadOptions,
     question: Query,
 ) -> Result<Response, Failure> {
+    if options.consistency == Consistency::Stale && is_blank(call.api) {
+        Box::pin(first_state(call.api)).await?;
+    }
     if call.accept_changes && question.has_stream {
         return Box::pin(change_stream::open(call, options, question)).await;
     }
     let view = current(call, options, &question).await?;
-    answer(call, options, &question, &view)
+    answer(call, options, &question, &view).await
+}
+
+/// Whether this node should have a registry, and has not received any of it yet.
+fn is_blank(api: &Api) -> bool {
+    api.cluster.registry().index() == Index::ZERO && !api.cluster.is_client_agent()
+}
+
+/// Waits for the state of the leader, if there is one. An empty registry is not an old one: a client
+/// would take it for the end of all its instances.
+async fn first_state(api: &Api) -> Result<(), Error> {
+    if api.cluster.leader_address().is_empty() {
+        return Err(Error::NoLeader);
+    }
+    api.cluster.query(Consistency::Leader).await?;
+    Ok(())
 }
 
 /// Builds the query of a request. The regular expressions of a filter take long to compile.
@@ -43,15 +62,14 @@ pub(crate) async fn prepare<T>(
     options: &ReadOptions,
     build: impl FnOnce(ReadOptions) -> T,
 ) -> T {
-    let build = || build(options.clone());
     let has_patterns = options
         .filter
         .as_ref()
         .is_some_and(|filter| filter.contains("matches"));
     if has_patterns {
-        Box::pin(call.api.heavy(build)).await
+        Box::pin(call.api.heavy(|| build(options.clone()))).await
     } else {
-        build()
+        build(options.clone())
     }
 }
 
@@ -89,6 +107,9 @@ async fn after_index(
     } else {
         wait
     };
+    if seen > question.index(&view.registry).on_wire() && is_foreign(api, seen, &wait).await {
+        return call.view(options).await;
+    }
     // After a restore, the caller's index has no meaning.
     let restore_generation = view.registry.restore_generation();
     while view.registry.restore_generation() == restore_generation
@@ -133,7 +154,6 @@ async fn after_index(
         last_contact,
     } = view;
     drop(registry);
-    api.turns.wait().await;
     // The newest state, whose encoding other readers share.
     Ok(View {
         registry: api.cluster.registry(),
@@ -142,8 +162,22 @@ async fn after_index(
     })
 }
 
+/// Whether this cluster has never issued an index, which then comes from Consul or from a cluster
+/// that was replaced. False if no leader says so within the wait: this server may merely lag.
+pub(crate) async fn is_foreign(api: &Api, index: Index, wait: &Wait<'_>) -> bool {
+    let is_ahead = || index > api.cluster.registry().index().on_wire();
+    if !is_ahead() || api.cluster.is_cut_off() {
+        return false;
+    }
+
+    let mut is_current = false;
+    let catch_up = async { is_current = api.cluster.query(Consistency::Leader).await.is_ok() };
+    Box::pin(wait.until(catch_up)).await;
+    is_current && is_ahead()
+}
+
 /// Responds to a query from a state.
-fn answer(
+async fn answer(
     call: &Call<'_>,
     options: &ReadOptions,
     question: &Query,
@@ -157,7 +191,7 @@ fn answer(
         restore_generation: registry.restore_generation(),
         index,
     };
-    let (encoded, left_out) = encode(call, question, "", age, registry, &access);
+    let (encoded, left_out) = encode(call, question, "", age, registry, &access).await;
     let mut response = match encoded {
         Answer::Json(body) => reply::json_bytes(body),
         Answer::Absent => {
@@ -179,7 +213,7 @@ fn answer(
 }
 
 /// Encodes the response from the state of a datacenter, and tells whether rows were left out.
-pub(crate) fn encode(
+pub(crate) async fn encode(
     call: &Call<'_>,
     question: &Query,
     datacenter: &str,
@@ -188,13 +222,18 @@ pub(crate) fn encode(
     access: &Access,
 ) -> (Answer, bool) {
     let encode = || (question.answer)(registry, access, call.pretty());
+    let encoded = async {
+        let is_large = question.is_large(registry);
+        call.api.long_work.run_if(is_large, encode).await
+    };
     // The order by distance can change without the index.
     if !question.is_shared || call.params.has("near") {
-        return (encode(), access.left_out());
+        return (encoded.await, access.left_out());
     }
-    let key = call.read_key(&[datacenter, " ", access.fingerprint().unwrap_or_default()].concat());
-    let shared = call.api.answers.get(&key, age, || {
-        let body = if let Answer::Json(body) = encode() {
+
+    let key = call.read_key(&[datacenter, " ", access.fingerprint().unwrap_or_default()]);
+    let for_all = async {
+        let body = if let Answer::Json(body) = encoded.await {
             body
         } else {
             Bytes::new()
@@ -203,7 +242,8 @@ pub(crate) fn encode(
             body,
             left_out: access.left_out(),
         }
-    });
+    };
+    let shared = call.api.answers.get(&key, age, for_all).await;
     // JSON is never empty.
     (
         if shared.body.is_empty() {

@@ -78,7 +78,7 @@ pub(crate) async fn open(
         .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     // Boxed, because it moves with every line.
     let lines = Box::new(Lines {
-        name: call.read_key("stream"),
+        name: call.read_key(&["stream"]),
         token: call.token.clone(),
         question,
         subscription,
@@ -153,7 +153,7 @@ impl Lines {
         let mut is_first = self.feed.is_none();
         loop {
             let is_silent = !std::mem::take(&mut is_first) && self.wait().await? == Wake::Silence;
-            let mut due = self.due()?;
+            let mut due = self.due().await?;
             if due.is_empty() && is_silent {
                 due.push(self.idle_line().await?);
             }
@@ -194,7 +194,7 @@ impl Lines {
     }
 
     /// The lines that the client does not have yet. `None` if it may not read any longer.
-    fn due(&mut self) -> Option<Vec<Bytes>> {
+    async fn due(&mut self) -> Option<Vec<Bytes>> {
         let registry = self.api.cluster.registry();
         let access = self.api.access(&registry, self.token.as_ref()).ok()?;
         self.question.permit(&access).ok()?;
@@ -210,14 +210,19 @@ impl Lines {
         // The registry may be replaced while another stream reads it: the feed takes the present
         // one.
         drop(registry);
-        let registry = || self.api.cluster.registry();
-        let (due, position) = feed.read(
-            position,
-            registry,
-            &self.question,
-            &access,
-            &self.api.answers,
-        );
+        let Api {
+            answers, long_work, ..
+        } = &*self.api;
+        let cluster = &self.api.cluster;
+        let question = &self.question;
+        let registry = || cluster.registry();
+        let (due, position) = match feed.read_made(position, registry, question).await {
+            Some(made) => made,
+            // Boxed, so that a stream that waits has a small state.
+            None => {
+                Box::pin(feed.read(position, registry, question, &access, answers, long_work)).await
+            }
+        };
         self.feed = Some((feed, position));
         Some(due)
     }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
-use callboard_proto::acl::{Level, Resource};
+pub(crate) use callboard_node::catalog::visible::{
+    can_read_check, can_read_instance, can_read_node,
+};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::{Fields, Filter};
 use callboard_proto::text::Text;
-use callboard_proto::{Check, Instance, Node, NodeName, ServiceName};
-use callboard_registry::{Registry, Topic};
+use callboard_proto::{Instance, Node, NodeName, ServiceName};
+use callboard_registry::{Registry, Topic, is_many};
 use serde::Serialize;
 
 use crate::query::{Kept, Query};
@@ -21,24 +23,6 @@ pub(crate) fn has_meta(node: &Node, pairs: &[(String, String)]) -> bool {
     pairs
         .iter()
         .all(|(key, value)| node.meta.get(key).is_some_and(|found| **found == **value))
-}
-
-/// Whether the caller may see a node.
-pub(crate) fn can_read_node(access: &Access, node: &Node) -> bool {
-    access.allows(Resource::Node, node.name.as_str(), Level::Read)
-}
-
-/// Whether the caller may see an instance and its node.
-pub(crate) fn can_read_instance(access: &Access, node: &Node, instance: &Instance) -> bool {
-    can_read_node(access, node)
-        && access.allows(Resource::Service, instance.service.as_str(), Level::Read)
-}
-
-/// Whether the caller may see a check: its node, and its service if it has one.
-pub(crate) fn can_read_check(access: &Access, check: &Check) -> bool {
-    access.allows(Resource::Node, check.node.as_str(), Level::Read)
-        && (check.instance.is_none()
-            || access.allows(Resource::Service, check.service.as_str(), Level::Read))
 }
 
 /// Sorts rows by distance from the node in `?near=`, if its coordinates are known.
@@ -136,12 +120,20 @@ impl ServiceSelection {
         registry: &'a Registry,
         access: &'a Access,
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
-        let all: Box<dyn Iterator<Item = _>> = if self.connect {
+        self.instances(registry)
+            .filter(|(node, instance)| self.selects(access, node, instance))
+    }
+
+    /// The instances before tags, metadata and permissions select among them.
+    fn instances<'a>(
+        &'a self,
+        registry: &'a Registry,
+    ) -> Box<dyn Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + 'a> {
+        if self.connect {
             Box::new(registry.mesh_service(&self.name))
         } else {
             Box::new(registry.service(&self.name))
-        };
-        all.filter(|(node, instance)| self.selects(access, node, instance))
+        }
     }
 
     /// The query whose response `show` makes from these rows.
@@ -154,7 +146,9 @@ impl ServiceSelection {
             // Proxies of a service are instances of other services.
             topics.extend([Topic::Services, Topic::Checks]);
         }
+        let selection = self.clone();
         let query = Query::json(self.central.topics(topics), show)
+            .large_if(move |registry| is_many(selection.instances(registry)))
             .shared()
             .cacheable();
         query.indexed(move |registry| {

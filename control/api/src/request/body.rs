@@ -86,16 +86,6 @@ impl RequestBody {
     }
 }
 
-/// Decodes a body. A large one does not hold up the tasks of Raft.
-pub(crate) fn decoding<T>(body: &[u8], decode: impl FnOnce(&[u8]) -> T) -> T {
-    const SMALL: usize = 16 << 10;
-    if body.len() <= SMALL {
-        decode(body)
-    } else {
-        callboard_cluster::long_work(|| decode(body))
-    }
-}
-
 /// Discards the input of a rejected connection until the client closes it. Beyond [`REFUSED`]
 /// connections it is closed at once.
 pub(crate) async fn refused<S: AsyncRead + Unpin>(mut stream: S) {

@@ -182,12 +182,14 @@ impl<'a> Call<'a> {
             .filter(|pair| !OTHERS.contains(&pair.split('=').next().unwrap_or_default()))
     }
 
-    /// A text that is equal for reads of one `kind` that select the same.
-    pub(crate) fn read_key(&self, kind: &str) -> String {
+    /// A text that is equal for reads of one `kind`, given in parts, that select the same.
+    pub(crate) fn read_key(&self, kind: &[&str]) -> String {
+        let kind_length: usize = kind.iter().map(|part| part.len()).sum();
         let mut key = String::with_capacity(
-            kind.len() + self.route.len() + self.query.len() + self.rest.len() + 4,
+            kind_length + self.route.len() + self.query.len() + self.rest.len() + 4,
         );
-        key.extend([kind, "\n", self.route, "\n"]);
+        key.extend(kind.iter().copied());
+        key.extend(["\n", self.route, "\n"]);
         key.extend(self.selecting_pairs().flat_map(|pair| [pair, "&"]));
         key.extend(["\n", self.rest]);
         key

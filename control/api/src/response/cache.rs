@@ -39,11 +39,21 @@ impl Default for ResponseCache {
     }
 }
 
-/// The latest response to one query. The lock is held while it is encoded, so that it is encoded
-/// once.
+/// The latest response to one query.
 #[derive(Default)]
 struct Entry {
     latest: Mutex<Option<(AnswerAge, SharedAnswer)>>,
+    /// Held while a response is encoded, so that it is encoded once. The other readers wait for it
+    /// without occupying a thread.
+    encoding: tokio::sync::Mutex<()>,
+}
+
+impl Entry {
+    fn at(&self, age: AnswerAge) -> Option<SharedAnswer> {
+        let latest = self.latest.lock();
+        let (at, answer) = latest.as_ref()?;
+        (*at == age).then(|| answer.clone())
+    }
 }
 
 /// A response for all callers with the same permissions, which are part of the key.
@@ -78,58 +88,76 @@ impl ResponseCache {
         self.responses.clear();
     }
 
-    /// The response to a query at an age; encodes it if it is not in the cache.
-    pub(crate) fn get(
+    /// The response to a query at an age; awaits `encode` if it is not in the cache.
+    pub(crate) async fn get(
         &self,
         question: &str,
         age: AnswerAge,
-        encode: impl FnOnce() -> SharedAnswer,
+        encode: impl Future<Output = SharedAnswer>,
     ) -> SharedAnswer {
         let Ok((entry, _)) = self
             .responses
             .get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
-        let mut latest = entry.latest.lock();
-        match &*latest {
-            Some((at, body)) if *at == age => return body.clone(),
-            // A reader of an older state must not replace a newer response.
-            Some((at, _)) if *at > age => return encode(),
-            _ => {}
+        if let Some(answer) = entry.at(age) {
+            return answer;
         }
-        let body = encode();
-        *latest = Some((age, body.clone()));
-        // A huge response counts as half of the cache, so that it is stored: a copy for each reader
-        // would take more memory.
-        let size = (question.len() + body.body.len()).min(BYTES_MAX / 2);
-        store(&self.responses, question.to_owned(), entry.clone(), size);
-        body
+
+        let _encoding = entry.encoding.lock().await;
+        if let Some(answer) = entry.at(age) {
+            return answer;
+        }
+        let answer = encode.await;
+
+        let mut latest = entry.latest.lock();
+        // A reader of an older state must not replace a newer response.
+        if latest.as_ref().is_none_or(|(at, _)| *at < age) {
+            *latest = Some((age, answer.clone()));
+            // A huge response counts as half of the cache, so that it is stored: a copy for each
+            // reader would take more memory.
+            let size = (question.len() + answer.body.len()).min(BYTES_MAX / 2);
+            store(&self.responses, question.to_owned(), entry.clone(), size);
+        }
+        answer
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
+
+    fn get(
+        cache: &ResponseCache,
+        question: &str,
+        age: AnswerAge,
+        encode: impl FnOnce() -> SharedAnswer,
+    ) -> SharedAnswer {
+        let answer = cache.get(question, age, async { encode() });
+        answer.now_or_never().expect("no other reader encodes")
+    }
 
     #[test]
     fn an_answer_is_encoded_once_per_index() {
         let answers = ResponseCache::default();
         let mut encoded = 0;
         let mut ask = |index: u64| {
-            answers
-                .get(
-                    "q",
-                    AnswerAge {
-                        restore_generation: 0,
-                        index: Index(index),
-                    },
-                    || {
-                        encoded += 1;
-                        SharedAnswer {
-                            body: Bytes::from(index.to_string()),
-                            left_out: false,
-                        }
-                    },
-                )
-                .body
+            get(
+                &answers,
+                "q",
+                AnswerAge {
+                    restore_generation: 0,
+                    index: Index(index),
+                },
+                || {
+                    encoded += 1;
+                    SharedAnswer {
+                        body: Bytes::from(index.to_string()),
+                        left_out: false,
+                    }
+                },
+            )
+            .body
         };
         assert_eq!(ask(1), "1");
         assert_eq!(ask(1), "1");
@@ -149,11 +177,11 @@ mod tests {
             let cache = ResponseCache::default();
             let body = Bytes::from(vec![0; size]);
             for query in 0..2 * QUERIES_MAX {
-                cache.get(&query.to_string(), age, || SharedAnswer {
+                get(&cache, &query.to_string(), age, || SharedAnswer {
                     body: body.clone(),
                     left_out: false,
                 });
-                cache.get(&query.to_string(), age, || {
+                get(&cache, &query.to_string(), age, || {
                     panic!("query {query} of {size} bytes is encoded twice")
                 });
             }

@@ -5,6 +5,6 @@ pub(crate) mod byte_cache;
 pub(crate) mod cache;
 pub(crate) mod gzip;
 pub(crate) mod last_answers;
+pub(crate) mod long_work;
 pub(crate) mod reply;
 pub(crate) mod timestamp;
-pub(crate) mod turns;

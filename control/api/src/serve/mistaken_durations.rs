@@ -12,7 +12,6 @@ use quick_cache::sync::Cache;
 use tracing::warn;
 
 use crate::guard::input::clip;
-use crate::request::body::decoding;
 use crate::request::call::Call;
 use crate::response::reply::Response;
 use crate::route::schema::Body;
@@ -37,7 +36,7 @@ pub(super) fn report(call: &Call<'_>, route: &Route, response: &mut Response) {
         return;
     }
 
-    let (name, mut warnings) = decoding(&call.received, name_and_warnings).unwrap_or_default();
+    let (name, mut warnings) = name_and_warnings(&call.received).unwrap_or_default();
     if warnings.is_empty() {
         return;
     }

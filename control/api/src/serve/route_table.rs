@@ -78,10 +78,10 @@ static FAMILIES: &[&[Route]] = &[
 const OPENAPI: &[Route] = &[route::get(
     "/v1/openapi.json",
     "The OpenAPI document of this API",
-    |call| {
+    |_| {
         static DOCUMENT: LazyLock<Bytes> =
             LazyLock::new(|| reply::encode(&openapi::describe(all()), true));
-        Box::pin(async { Ok(reply::json_bytes(call.api.heavy(|| DOCUMENT.clone()).await)) })
+        Box::pin(async { Ok(reply::json_bytes(DOCUMENT.clone())) })
     },
 )
 .local()

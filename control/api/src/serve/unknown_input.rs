@@ -15,7 +15,6 @@ use serde_json::Value;
 use tracing::warn;
 
 use crate::guard::input::clip;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response};
 use crate::route::Route;
@@ -43,9 +42,7 @@ static LOGGED: LazyLock<Cache<(&str, String), ()>> = LazyLock::new(|| Cache::new
 impl Call<'_> {
     /// Decodes a body, and notes its unknown fields.
     pub(crate) fn decode<T: DeserializeOwned>(&mut self, body: &[u8]) -> Result<T, DecodeError> {
-        let (decoded, unknown) = decoding(body, |body| {
-            decode::with_unknown_fields(decode::parse(body)?)
-        })?;
+        let (decoded, unknown) = decode::with_unknown_fields(decode::parse(body)?)?;
         self.unknown.extend(unknown);
         Ok(decoded)
     }
@@ -94,11 +91,10 @@ impl Call<'_> {
                 .as_ref()
                 .is_some_and(|body| !body.is_longer_than(BODY_MAX as u64))
         {
-            decoding(&self.body(BODY_MAX).await?, |body| {
-                if let Ok(Value::Object(fields)) = decode::parse(body) {
-                    self.unknown.extend(fields.keys().map(|name| clip(name)));
-                }
-            });
+            let body = self.body(BODY_MAX).await?;
+            if let Ok(Value::Object(fields)) = decode::parse(&body) {
+                self.unknown.extend(fields.keys().map(|name| clip(name)));
+            }
         }
         Ok(())
     }

@@ -8,5 +8,6 @@ pub mod gateway;
 pub mod grpc_rules;
 pub mod header_value;
 mod service_entry;
+pub mod visible;
 
 pub use service_entry::{instance_checks, service_entry};

@@ -13,7 +13,6 @@ use tracing::warn;
 use super::input::uuid;
 use super::show::shown;
 use crate::guard::input::clip;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::*;
@@ -51,7 +50,7 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: BootstrapRequest = if body.is_empty() {
         BootstrapRequest::default()
     } else {
-        decoding(&body, |body| from_slice(body, Unknown::Refuse))?
+        from_slice(&body, Unknown::Refuse)?
     };
     let secret = match request.bootstrap_secret.as_str() {
         "" => uuid::Uuid::new_v4().to_string(),

@@ -15,7 +15,6 @@ use callboard_registry::Registry;
 use serde::de::DeserializeOwned;
 
 use crate::guard::input::clip;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::Failure;
 
@@ -29,7 +28,7 @@ impl Call<'_> {
     /// Parses the request body.
     pub(crate) async fn acl_body<T: DeserializeOwned>(&mut self, what: &str) -> Result<T, Failure> {
         let body = self.body(BODY_MAX).await?;
-        decoding(&body, |body| from_slice(body, Unknown::Refuse)).map_err(|error| {
+        from_slice(&body, Unknown::Refuse).map_err(|error| {
             Failure::BadRequest(format!("{what} decoding failed: {}", error.detail()))
         })
     }

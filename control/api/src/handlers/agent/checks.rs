@@ -20,7 +20,6 @@ use callboard_registry::{Command, Missing, Registration};
 use super::presence::{self, PRESENCE};
 use crate::Api;
 use crate::read::row_filter::filter;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call, Owner};
 use crate::response::reply;
 use crate::response::reply::{Failure, Response};
@@ -122,7 +121,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
-    let request: CheckRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
+    let request: CheckRequest = from_slice(&body, Unknown::Refuse)?;
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
         text => InstanceId::parse(text)
@@ -186,7 +185,7 @@ async fn update_ttl(call: &Call<'_>, status: CheckStatus) -> Result<Response, Fa
 /// `update`: the body contains status and output.
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let update: CheckUpdate = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
+    let update: CheckUpdate = from_slice(&body, Unknown::Refuse)?;
     let status = update.status.parse().map_err(|_unknown_status| {
         let status: String = update.status.chars().take(64).collect();
         Failure::BadRequest(format!(

@@ -9,9 +9,9 @@ use callboard_proto::intention::ServiceId;
 use http::{HeaderName, HeaderValue};
 
 use crate::handlers::connect::ca::{Shape, roots};
+use crate::read::blocking::is_foreign;
 use crate::read::headers::stamp_cache;
 use crate::read::wait::Wait;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::response::timestamp::rfc3339;
@@ -68,12 +68,12 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, service, Level::Write)?;
     // Counted as a blocked read, like every read with an index.
     let _waits = options.index.map(|_| call.api.telemetry.waiter());
-    let wait = Wait::begin(call.api, options.wait).left();
-    let leaf = call
-        .api
-        .authority
-        .leaf(service, options.index, wait)
-        .await?;
+    let wait = Wait::begin(call.api, options.wait);
+    let seen = match options.index {
+        Some(index) if is_foreign(call.api, index, &wait).await => None,
+        seen => seen,
+    };
+    let leaf = call.api.authority.leaf(service, seen, wait.left()).await?;
     // The permission may have been removed during the wait.
     call.permit(Resource::Service, service, Level::Write)?;
     let view = call
@@ -99,7 +99,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let body = call.body(BODY_MAX).await?;
-    let asked: AuthorizeRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
+    let asked: AuthorizeRequest = from_slice(&body, Unknown::Refuse)?;
     if asked.target.is_empty() {
         return Err(Failure::BadRequest(
             "Target service must be specified".to_owned(),

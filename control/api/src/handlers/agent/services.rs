@@ -23,7 +23,6 @@ use super::instances::{local, unknown_instance};
 use super::sidecar;
 use crate::read::row_filter::filter;
 use crate::read::wait::Wait;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call, Owner};
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::*;
@@ -166,7 +165,7 @@ fn content_hash(service: &AgentService) -> String {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
-    let mut request: ServiceRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
+    let mut request: ServiceRequest = from_slice(&body, Unknown::Refuse)?;
     let along = sidecar::ready(call, &mut request, &scope.node.name).await?;
     let (instance, checks) = request.validate(&scope.node.name)?;
     for new in &checks {

@@ -191,7 +191,8 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
     let filter = filter(options)?;
     let datacenter = call.api.datacenter().clone();
     let is_local = options.peer.is_none();
-    Ok(Query::new(
+    let rows = Topic::Node(name.folded());
+    let query = Query::new(
         central.topics(vec![Topic::Nodes, Topic::Services]),
         move |registry, access, pretty| {
             let node = registry
@@ -228,5 +229,6 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
                 encode(&node.map(|node| CatalogNode { node, services }), pretty)
             })
         },
-    ))
+    );
+    Ok(query.large_if(move |registry| registry.is_large(&rows)))
 }

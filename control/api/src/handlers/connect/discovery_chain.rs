@@ -10,7 +10,6 @@ use http::StatusCode;
 
 use crate::query::{Answer, Query};
 use crate::read::blocking::read;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode};
 use crate::route;
@@ -50,7 +49,7 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: ChainRequest = if body.is_empty() {
         ChainRequest::default()
     } else {
-        decoding(&body, |body| from_slice(body, Unknown::Refuse)).map_err(|error| {
+        from_slice(&body, Unknown::Refuse).map_err(|error| {
             Failure::BadRequest(format!("Request decoding failed: {}", error.detail()))
         })?
     };

@@ -16,7 +16,6 @@ use callboard_registry::{Command, Outcome};
 
 use super::intention_input::{ends, rows, service_in};
 use crate::guard::pattern_budget;
-use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::response::timestamp::{now, rfc3339};
@@ -88,10 +87,9 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
 
 async fn body(call: &mut Call<'_>) -> Result<IntentionBody, Failure> {
     let bytes = call.body(BODY_MAX).await?;
-    let body: IntentionBody = decoding(&bytes, |bytes| from_slice(bytes, Unknown::Refuse))
-        .map_err(|error| {
-            Failure::BadRequest(format!("Request decode failed: {}", error.detail()))
-        })?;
+    let body: IntentionBody = from_slice(&bytes, Unknown::Refuse).map_err(|error| {
+        Failure::BadRequest(format!("Request decode failed: {}", error.detail()))
+    })?;
     for (field, namespace) in [
         ("SourceNS", &body.source_ns),
         ("DestinationNS", &body.destination_ns),

@@ -203,7 +203,8 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
         ));
     }
     // An empty list instead of a refusal would lift the denials of a proxy.
-    let needing = |query: Query, name: &String| query.needs(Resource::Intention, name, Level::Read);
+    let needing =
+        |query: Query, name: &String| query.needs(Resource::Intention, name.as_str(), Level::Read);
     let mut response = read(
         call,
         &options,
