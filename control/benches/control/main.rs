@@ -19,6 +19,7 @@ mod idle;
 mod memory;
 mod needs;
 mod node;
+mod outage;
 mod puts;
 mod reads;
 mod registrations;
@@ -44,9 +45,9 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 19] = [
+const PARTS: [&str; 20] = [
     "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
-    "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul",
+    "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul", "outage",
 ];
 
 fn main() -> Result<()> {
@@ -138,6 +139,9 @@ fn main() -> Result<()> {
     }
     if wants("consul") {
         runtime.block_on(consul::measure(&mut table, effort))?;
+    }
+    if wants("outage") {
+        runtime.block_on(outage::measure(&mut table, effort))?;
     }
     println!("{table}");
     Ok(())

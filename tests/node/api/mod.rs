@@ -17,6 +17,7 @@ mod health_checks;
 mod http2;
 mod metrics;
 mod mistakes;
+mod outage;
 mod recent_changes;
 mod server;
 mod sessions;

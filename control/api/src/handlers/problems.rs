@@ -1,5 +1,5 @@
-//! `/v1/status/problems`, and the problems for the metrics: this node judges what its own API
-//! shows.
+//! `/v1/status/problems`, and the problems for the metrics: this node judges its registry and
+//! what its own API shows.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use callboard_cluster::acl::Secret;
 use callboard_node::api_target::Target;
-use callboard_node::problems::{Hidden, Problem, Report, Source, gather, judge};
+use callboard_node::problems::{CatalogHealth, Hidden, Problem, Report, Source, gather, judge};
+use callboard_registry::Topic;
 use futures_util::future::BoxFuture;
 
 use crate::api::Api;
@@ -66,9 +67,24 @@ impl Source for OwnApi<'_> {
 
 fn examine<'a>(api: &'a Api, token: Option<&'a Secret>) -> BoxFuture<'a, Report> {
     Box::pin(async move {
-        let Ok(facts) = gather(&OwnApi { api, token }).await;
+        let catalog = read_catalog(api, token).await;
+        let Ok(facts) = gather(&OwnApi { api, token }, catalog).await;
         judge(&facts)
     })
+}
+
+/// Reads the catalog from the registry. `None` leaves it to the API, which asks a server for a
+/// client agent, and otherwise says why this node or this token cannot read it.
+async fn read_catalog(api: &Api, token: Option<&Secret>) -> Option<CatalogHealth> {
+    if api.cluster.is_client_agent() || api.cluster.is_diverged() {
+        return None;
+    }
+
+    let registry = api.cluster.registry();
+    let access = api.access(&registry, token).ok()?;
+    let is_large = registry.is_large(&Topic::Checks) || registry.is_large(&Topic::Services);
+    let read = || CatalogHealth::of(&registry, &access);
+    Some(api.long_work.run_if(is_large, read).await)
 }
 
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {

@@ -44,10 +44,11 @@ pub(crate) struct Status {
 pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
     let api = flags.api()?;
     api.require_own_datacenter("examining a cluster").await?;
-    let mut facts = Box::pin(gather(&api)).await?;
+    let mut facts = Box::pin(gather(&api, None)).await?;
     fill_outputs(
         &api,
         facts
+            .catalog
             .checks
             .iter_mut()
             .filter_map(ReadResult::value_mut)

@@ -77,6 +77,15 @@ impl fmt::Display for Denial {
 }
 
 impl Access {
+    /// The same permissions for another read: nothing is left out yet.
+    #[must_use]
+    pub fn anew(&self) -> Access {
+        Access {
+            rights: self.rights.clone(),
+            left_out: AtomicBool::new(false),
+        }
+    }
+
     /// Allows everything: access control is off.
     #[must_use]
     pub fn unrestricted() -> Access {

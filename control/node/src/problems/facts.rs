@@ -1,27 +1,22 @@
-//! A node's view of its cluster. Only the public API is used, so any node can be asked.
+//! A node's view of its cluster. The public API shows all of it, so any node can be asked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use callboard_cluster::tls::Certificate;
 use callboard_proto::api::connect::CaRoots;
-use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::operator::AutopilotHealth;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::read_result::{ReadResult, Source};
+use super::catalog::CatalogHealth;
+use super::read_result::{REQUESTS, ReadResult, Source};
 use super::{calls, datacenters};
 use crate::api_target::Target;
 use crate::datacenter_report::DatacenterReport;
 use crate::scheduled_snapshots::SnapshotReport;
 use crate::telemetry::RejectionReport;
 use crate::traffic::TrafficReport;
-
-/// How many requests run at the same time.
-const REQUESTS: usize = 8;
 
 /// Everything that a report is made from.
 #[derive(Debug)]
@@ -37,12 +32,8 @@ pub struct Facts {
     pub(super) members: ReadResult<Vec<Member>>,
     /// The leader's view of the servers.
     pub(super) servers: ReadResult<AutopilotHealth>,
-    /// The checks that do not pass.
-    pub checks: [ReadResult<Vec<HealthCheck>>; 2],
-    /// All services.
-    pub(super) services: ReadResult<BTreeMap<String, Value>>,
-    /// The instances of the services that have a check that does not pass.
-    pub(super) unhealthy: BTreeMap<String, ReadResult<Vec<ServiceEntry>>>,
+    /// The checks and services.
+    pub catalog: CatalogHealth,
     /// The calls between services; none without a leader that collects them.
     pub(super) traffic: Option<ReadResult<TrafficReport>>,
     /// The datacenters; none if there is only one.
@@ -104,61 +95,46 @@ impl Member {
     }
 }
 
-/// Reads the facts.
+/// Reads the facts. `catalog` is that part of them, if the caller has read it from a registry.
 ///
 /// # Errors
 /// If the node cannot be reached.
-pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
+pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Result<Facts, S::Error> {
     // An unreachable node fails here, once.
     let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
-    let (
-        (node, voters, members, services),
-        (critical, warning),
-        (servers, roots, traffic, datacenters),
-    ) = tokio::try_join!(
-        async {
-            tokio::try_join!(
-                api.look(Target::new("/v1/agent/self")),
-                api.look(Target::new("/v1/status/peers")),
-                api.look(Target::new("/v1/agent/members")),
-                api.look(Target::new("/v1/catalog/services")),
-            )
-        },
-        async {
-            tokio::try_join!(
-                api.look(Target::new("/v1/health/state/critical")),
-                api.look(Target::new("/v1/health/state/warning")),
-            )
-        },
-        async {
-            tokio::try_join!(
-                of_leader(api, has_leader, "/v1/operator/autopilot/health"),
-                of_leader(api, has_leader, "/v1/connect/ca/roots"),
-                async {
-                    if has_leader {
-                        calls::read(api, REQUESTS).await
-                    } else {
-                        Ok(None)
-                    }
-                },
-                datacenters::read(api),
-            )
-        },
-    )?;
-    let checks = [critical, warning];
-    let schedule = Target::new("/v1/operator/snapshots");
-    let (unhealthy, rejections, snapshots) = tokio::try_join!(
-        unhealthy(api, &checks),
-        api.look_if_known(Target::new("/v1/xds/rejections")),
-        async {
-            if has_leader {
-                api.look_if_known(schedule).await
-            } else {
-                Ok(None)
-            }
-        },
-    )?;
+
+    let of_node = async {
+        tokio::try_join!(
+            api.look(Target::new("/v1/agent/self")),
+            api.look(Target::new("/v1/status/peers")),
+            api.look(Target::new("/v1/agent/members")),
+            api.look_if_known(Target::new("/v1/xds/rejections")),
+            datacenters::read(api),
+        )
+    };
+    let catalog = async {
+        match catalog {
+            Some(catalog) => Ok(catalog),
+            None => CatalogHealth::fetch(api).await,
+        }
+    };
+    // Without a leader, a node waits for seconds before it says so.
+    let of_leader = async {
+        if !has_leader {
+            return Ok((no_leader(), no_leader(), None, None));
+        }
+        tokio::try_join!(
+            api.look(Target::new("/v1/operator/autopilot/health")),
+            api.look(Target::new("/v1/connect/ca/roots")),
+            calls::read(api, REQUESTS),
+            api.look_if_known(Target::new("/v1/operator/snapshots")),
+        )
+    };
+    let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
+    let (node, voters, members, rejections, datacenters) = of_node;
+    let (servers, roots, traffic, snapshots) = of_leader;
+
     let now = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default()
@@ -171,9 +147,7 @@ pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
         voters,
         members,
         servers,
-        checks,
-        services,
-        unhealthy,
+        catalog,
         traffic,
         datacenters,
         roots,
@@ -183,60 +157,6 @@ pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
     })
 }
 
-/// Reads what only the leader knows. Without a leader, a node waits for seconds before it says so.
-async fn of_leader<T: DeserializeOwned, S: Source>(
-    api: &S,
-    has_leader: bool,
-    path: &str,
-) -> Result<ReadResult<T>, S::Error> {
-    if has_leader {
-        api.look(Target::new(path)).await
-    } else {
-        Ok(ReadResult::Failed("there is no leader".to_owned()))
-    }
-}
-
-/// Reads the instances of every service that has, or runs on a node that has, a check that does not
-/// pass.
-async fn unhealthy<S: Source>(
-    api: &S,
-    checks: &[ReadResult<Vec<HealthCheck>>],
-) -> Result<BTreeMap<String, ReadResult<Vec<ServiceEntry>>>, S::Error> {
-    let checks: Vec<&HealthCheck> = checks
-        .iter()
-        .filter_map(ReadResult::value)
-        .flatten()
-        .collect();
-    let mut names: BTreeSet<String> = checks
-        .iter()
-        .map(|check| check.service.to_string())
-        .filter(|name| !name.is_empty())
-        .collect();
-    let nodes: BTreeSet<&str> = checks
-        .iter()
-        .filter(|check| check.service.as_str().is_empty())
-        .map(|check| check.node.as_str())
-        .collect();
-    let targets: Vec<Target> = nodes
-        .into_iter()
-        .map(|node| Target::of("/v1/catalog/node/", node))
-        .collect();
-    let on_nodes = stream::iter(targets)
-        .map(|target| api.look::<Value>(target))
-        .buffered(REQUESTS);
-    for node in on_nodes.try_collect::<Vec<_>>().await? {
-        let services = node.value().and_then(|node| node["Services"].as_object());
-        let service = |instance: &Value| instance["Service"].as_str().map(str::to_owned);
-        names.extend(
-            services
-                .into_iter()
-                .flat_map(|services| services.values())
-                .filter_map(service),
-        );
-    }
-    let read = stream::iter(names).map(|name| async move {
-        let seen = api.look(Target::of("/v1/health/service/", &name)).await?;
-        Ok((name, seen))
-    });
-    read.buffered(REQUESTS).try_collect().await
+fn no_leader<T>() -> ReadResult<T> {
+    ReadResult::Failed("there is no leader".to_owned())
 }

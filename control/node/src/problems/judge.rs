@@ -1,7 +1,9 @@
 //! Finds the problems in the gathered facts. Pure.
 
+use std::collections::HashSet;
+
 use callboard_proto::CheckStatus;
-use callboard_proto::api::health::{HealthCheck, ServiceEntry};
+use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::operator::ServerHealth;
 use callboard_proto::check::{
     AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE, TTL_EXPIRED,
@@ -239,20 +241,17 @@ fn server(member: &Member, health: Option<&ServerHealth>, last: Option<u64>) -> 
 }
 
 fn services(report: &mut Report, facts: &Facts) {
-    let all = facts.services.value().map_or(0, |services| services.len());
-    for (name, entries) in &facts.unhealthy {
+    let all = facts.catalog.services.value().copied().unwrap_or(0);
+    for (name, entries) in &facts.catalog.suspects {
         report.note("services", entries);
         let entries = entries.value().map(Vec::as_slice).unwrap_or_default();
         // Maintenance is deliberate, so it does not hide the status of the other instances.
-        let worst = entries
-            .iter()
-            .map(ServiceEntry::status)
-            .max_by_key(|status| match status {
-                AggregatedStatus::Maintenance => 1,
-                AggregatedStatus::Status(CheckStatus::Passing) => 0,
-                AggregatedStatus::Status(CheckStatus::Warning) => 2,
-                AggregatedStatus::Status(CheckStatus::Critical) => 3,
-            });
+        let worst = entries.iter().copied().max_by_key(|status| match status {
+            AggregatedStatus::Maintenance => 1,
+            AggregatedStatus::Status(CheckStatus::Passing) => 0,
+            AggregatedStatus::Status(CheckStatus::Warning) => 2,
+            AggregatedStatus::Status(CheckStatus::Critical) => 3,
+        });
         let services = &mut report.services;
         match worst {
             None | Some(AggregatedStatus::Status(CheckStatus::Passing)) => continue,
@@ -260,9 +259,9 @@ fn services(report: &mut Report, facts: &Facts) {
             Some(AggregatedStatus::Status(CheckStatus::Critical)) => services.critical += 1,
             Some(AggregatedStatus::Maintenance) => services.maintenance += 1,
         }
-        let is_usable = |entry: &&ServiceEntry| {
+        let is_usable = |status: &&AggregatedStatus| {
             matches!(
-                entry.status(),
+                status,
                 AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning)
             )
         };
@@ -289,17 +288,15 @@ fn services(report: &mut Report, facts: &Facts) {
     let services = &mut report.services;
     services.passing =
         all.saturating_sub(services.warning + services.critical + services.maintenance);
-    report.note("services", &facts.services);
+    report.note("services", &facts.catalog.services);
 }
 
 fn checks(report: &mut Report, facts: &Facts) {
-    let is_down = |node: &str| {
-        let members = facts.members.value().into_iter().flatten();
-        members
-            .into_iter()
-            .any(|member| member.status == FAILED && member.name == node)
-    };
+    let members = facts.members.value().into_iter().flatten();
+    let failed = members.filter(|member| member.status == FAILED);
+    let down: HashSet<&str> = failed.map(|member| member.name.as_str()).collect();
     let found: Vec<&HealthCheck> = facts
+        .catalog
         .checks
         .iter()
         .filter_map(ReadResult::value)
@@ -309,7 +306,7 @@ fn checks(report: &mut Report, facts: &Facts) {
         let is_maintenance = check.id.as_str() == NODE_MAINTENANCE
             || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
         // The failed member is already reported.
-        if check.id.as_str() == SERF_HEALTH && is_down(check.node.as_str()) {
+        if check.id.as_str() == SERF_HEALTH && down.contains(check.node.as_str()) {
             continue;
         }
         let subject = match check.instance.as_str() {
@@ -349,6 +346,7 @@ fn checks(report: &mut Report, facts: &Facts) {
             .on_node(check.node.as_str());
     }
     facts
+        .catalog
         .checks
         .iter()
         .for_each(|checks| report.note("checks", checks));
@@ -365,10 +363,12 @@ pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use callboard_proto::api::health::ServiceEntry;
     use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::problems::CatalogHealth;
 
     fn seen<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
         ReadResult::Seen {
@@ -390,9 +390,11 @@ mod tests {
             voters: seen(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"])),
             members: seen(statuses.into_iter().enumerate().map(member).collect()),
             servers: ReadResult::Failed("no leader".into()),
-            checks: [seen(json!([])), seen(json!([]))],
-            services: seen(json!({"consul": [], "web": []})),
-            unhealthy: [].into(),
+            catalog: CatalogHealth {
+                checks: [seen(json!([])), seen(json!([]))],
+                services: seen(json!(2)),
+                suspects: [].into(),
+            },
             traffic: None,
             datacenters: None,
             snapshots: None,
@@ -443,13 +445,14 @@ mod tests {
         let mut facts = facts([1, 1, 1], "10.0.0.1:0");
         let check = json!({"Node": "n1", "CheckID": "c", "Name": "http", "Status": "critical",
             "ServiceID": "web-1", "ServiceName": "web", "Output": "\n refused \nmore"});
-        facts.checks[0] = seen(json!([check]));
+        facts.catalog.checks[0] = seen(json!([check]));
         let entry = json!({
             "Node": {"Node": "n1", "Address": "a"},
             "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""},
             "Checks": [check],
         });
-        facts.unhealthy.insert("web".into(), seen(json!([entry])));
+        let statuses = seen::<ServiceEntry>(entry).map(|entry| vec![entry.status()]);
+        facts.catalog.suspects.insert("web".into(), statuses);
         let report = judge(&facts);
         assert_eq!(
             texts(&report),
@@ -465,8 +468,8 @@ mod tests {
     fn what_the_token_may_not_see_is_named() {
         let mut facts = facts([1, 1, 1], "10.0.0.1:0");
         facts.servers = ReadResult::Denied("lacks permission 'operator:read'".into());
-        facts.services = ReadResult::Seen {
-            value: [].into(),
+        facts.catalog.services = ReadResult::Seen {
+            value: 0,
             is_filtered: true,
         };
         let report = judge(&facts);

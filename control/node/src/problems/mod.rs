@@ -1,12 +1,13 @@
 //! The one judge of a cluster's problems, behind `status`, `doctor`, the console's overview and the
 //! metric.
 //!
-//! `facts` reads the state through the public HTTP API, and `judge` decides what needs attention. A
-//! node reads its own API without a socket. The command line reads it over the network, so it also
-//! judges Consul and earlier releases.
+//! `facts` reads the state, and `judge` decides what needs attention. The command line reads all of
+//! it through the public HTTP API, so it also judges Consul and earlier releases. A node takes the
+//! catalog from its registry, and the few other facts from its own API, without a socket.
 
 mod cache;
 mod calls;
+mod catalog;
 mod cut_off;
 mod datacenters;
 mod facts;
@@ -18,6 +19,7 @@ mod report;
 mod upkeep;
 
 pub use cache::ProblemCache;
+pub use catalog::CatalogHealth;
 pub use facts::{Facts, Member, gather};
 pub use judge::{judge, missing_heartbeats};
 pub use metrics::series;

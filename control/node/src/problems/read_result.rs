@@ -7,6 +7,9 @@ use serde::de::DeserializeOwned;
 
 use crate::api_target::Target;
 
+/// How many requests run at the same time.
+pub(super) const REQUESTS: usize = 8;
+
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ReadResult<T> {
@@ -29,6 +32,18 @@ impl<T> ReadResult<T> {
         match self {
             ReadResult::Seen { value, .. } => Some(value),
             ReadResult::Denied(_) | ReadResult::Failed(_) => None,
+        }
+    }
+
+    /// Converts the response, if there is one.
+    pub(super) fn map<U>(self, convert: impl FnOnce(T) -> U) -> ReadResult<U> {
+        match self {
+            ReadResult::Seen { value, is_filtered } => ReadResult::Seen {
+                value: convert(value),
+                is_filtered,
+            },
+            ReadResult::Denied(reason) => ReadResult::Denied(reason),
+            ReadResult::Failed(reason) => ReadResult::Failed(reason),
         }
     }
 

@@ -1,0 +1,169 @@
+//! The health of the catalog, as far as the judge needs it: read from the registry by a node that
+//! has one, and through the HTTP API by every other caller.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use callboard_cluster::acl::Access;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::health::{HealthCheck, ServiceEntry};
+use callboard_proto::check::AggregatedStatus;
+use callboard_proto::{Check, CheckStatus, ServiceName};
+use callboard_registry::Registry;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::read_result::{REQUESTS, ReadResult, Source};
+use crate::api_target::Target;
+use crate::catalog::instance_checks;
+use crate::catalog::visible::{can_read_check, can_read_instance};
+
+/// What a token sees of the health of the catalog.
+#[derive(Debug, PartialEq)]
+pub struct CatalogHealth {
+    /// The critical checks, and those with a warning.
+    pub checks: [ReadResult<Vec<HealthCheck>>; 2],
+    /// The number of services.
+    pub(super) services: ReadResult<usize>,
+    /// The status of each instance, for at least every service that has, or runs on a node that
+    /// has, a check that does not pass.
+    pub(super) suspects: BTreeMap<String, ReadResult<Vec<AggregatedStatus>>>,
+}
+
+impl CatalogHealth {
+    /// Reads a state of the registry with the permissions of a caller.
+    #[must_use]
+    pub fn of(registry: &Registry, access: &Access) -> CatalogHealth {
+        let with_status = |status| {
+            seen(access, |access| {
+                let checks = registry.checks().filter(|check| check.status == status);
+                let readable = checks.filter(|check| can_read_check(access, check));
+                readable.map(|check| HealthCheck::of(check)).collect()
+            })
+        };
+        let checks = [CheckStatus::Critical, CheckStatus::Warning].map(with_status);
+
+        let services = seen(access, |access| {
+            let names = registry.services().map(|row| row.name.as_str());
+            names
+                .filter(|name| access.allows(Resource::Service, name, Level::Read))
+                .count()
+        });
+
+        let suspects = suspects(registry, access).into_iter().map(|name| {
+            let statuses = seen(access, |access| statuses(registry, access, name));
+            (name.to_string(), statuses)
+        });
+        CatalogHealth {
+            checks,
+            services,
+            suspects: suspects.collect(),
+        }
+    }
+
+    /// Reads through the HTTP API.
+    ///
+    /// # Errors
+    /// If the node cannot be reached.
+    pub async fn fetch<S: Source>(api: &S) -> Result<CatalogHealth, S::Error> {
+        let (services, critical, warning) = tokio::try_join!(
+            api.look::<BTreeMap<String, IgnoredAny>>(Target::new("/v1/catalog/services")),
+            api.look(Target::new("/v1/health/state/critical")),
+            api.look(Target::new("/v1/health/state/warning")),
+        )?;
+        let services = services.map(|services| services.into_keys().collect::<Vec<_>>());
+        let checks = [critical, warning];
+
+        let names = fetch_suspects(api, &checks, services.value()).await?;
+        let suspects = stream::iter(names).map(|name| async move {
+            let target = Target::of("/v1/health/service/", &name);
+            let entries = api.look::<Vec<ServiceEntry>>(target).await?;
+            let statuses = entries.map(|all| all.iter().map(ServiceEntry::status).collect());
+            Ok((name, statuses))
+        });
+        Ok(CatalogHealth {
+            checks,
+            services: services.map(|names| names.len()),
+            suspects: suspects.buffered(REQUESTS).try_collect().await?,
+        })
+    }
+}
+
+/// The result of a read, which tells whether the permissions left out rows of this read.
+fn seen<T>(access: &Access, read: impl FnOnce(&Access) -> T) -> ReadResult<T> {
+    let access = access.anew();
+    let value = read(&access);
+    ReadResult::Seen {
+        value,
+        is_filtered: access.left_out(),
+    }
+}
+
+/// The readable services that a readable check which does not pass concerns.
+fn suspects<'a>(registry: &'a Registry, access: &Access) -> BTreeSet<&'a ServiceName> {
+    let is_suspicious =
+        |check: &Check| check.status != CheckStatus::Passing && can_read_check(access, check);
+    let mut names = BTreeSet::new();
+    for check in registry.checks().filter(|check| is_suspicious(check)) {
+        if !check.instance.is_none() {
+            let instance = registry.instance(&check.node, check.instance.as_str());
+            names.extend(instance.map(|instance| &instance.service));
+        } else if let Some(node) = registry.node(&check.node) {
+            let readable = registry
+                .instances_on(&node.name)
+                .filter(|instance| can_read_instance(access, node, instance));
+            names.extend(readable.map(|instance| &instance.service));
+        }
+    }
+    names
+}
+
+fn statuses(registry: &Registry, access: &Access, service: &ServiceName) -> Vec<AggregatedStatus> {
+    let readable = registry
+        .service(service)
+        .filter(|(node, instance)| can_read_instance(access, node, instance));
+    readable
+        .map(|(node, instance)| {
+            let checks = instance_checks(registry, node, instance);
+            AggregatedStatus::of(checks.map(|check| (check.id.as_str(), check.status)))
+        })
+        .collect()
+}
+
+/// The names of the services to look at. `all` are those of the catalog, if they could be read.
+async fn fetch_suspects<S: Source>(
+    api: &S,
+    checks: &[ReadResult<Vec<HealthCheck>>],
+    all: Option<&Vec<String>>,
+) -> Result<BTreeSet<String>, S::Error> {
+    let mut names = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
+    for check in checks.iter().filter_map(ReadResult::value).flatten() {
+        if check.service.as_str().is_empty() {
+            nodes.insert(check.node.as_str());
+        } else {
+            names.insert(check.service.to_string());
+        }
+    }
+
+    // In an outage, looking at every service takes fewer requests than asking what runs where.
+    if let Some(all) = all.filter(|all| nodes.len() > all.len().max(REQUESTS)) {
+        names.extend(all.iter().cloned());
+        return Ok(names);
+    }
+
+    let targets: Vec<Target> = nodes
+        .into_iter()
+        .map(|node| Target::of("/v1/catalog/node/", node))
+        .collect();
+    let on_nodes = stream::iter(targets)
+        .map(|target| api.look::<Value>(target))
+        .buffered(REQUESTS);
+    for node in on_nodes.try_collect::<Vec<_>>().await? {
+        let instances = node.value().and_then(|node| node["Services"].as_object());
+        let instances = instances.into_iter().flat_map(|by_id| by_id.values());
+        let services = instances.filter_map(|instance| instance["Service"].as_str());
+        names.extend(services.map(str::to_owned));
+    }
+    Ok(names)
+}
