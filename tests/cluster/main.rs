@@ -15,6 +15,7 @@
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `node_tls`, `readable_secrets` | the RPC port, and turning on its TLS; the secrets of tokens |
 //! | `expensive_writes` | the largest bodies of all routes, which must not depose the leader |
+//! | `undisturbed` | large reads, restarts and planned stops, which clients must not notice |
 //! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `datacenters` | several linked clusters |
 //! | `upgrade` | data and clusters of released versions |
@@ -49,5 +50,6 @@ mod planned_changes;
 mod readable_secrets;
 mod readiness;
 mod size;
+mod undisturbed;
 mod upgrade;
 mod xds_stream;
