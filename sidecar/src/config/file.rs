@@ -169,7 +169,7 @@ mod tests {
             (
                 r#"{"upstreams": [7]}"#,
                 Format::Json,
-                "a table with service and listen",
+                "a table with a service",
             ),
         ] {
             let error = parse(text, format).unwrap_err();
