@@ -216,7 +216,14 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.io().poll_read(cx, buf)
+        match self.io().poll_read(cx, buf) {
+            // Many servers close TCP without ending TLS, also after a body that only this ends. A
+            // body with a length or with chunks still shows that it is incomplete.
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Poll::Ready(Ok(()))
+            }
+            polled => polled,
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
@@ -32,9 +33,8 @@ async fn describe(
     Ok(http::Response::new(Full::from(text)))
 }
 
-/// Starts an HTTPS server for `localhost` and `server.dc1.consul`, and returns its port. As most
-/// servers do, it speaks HTTP/2 only to a client that has offered it.
-async fn https_server(directory: &Path) -> u16 {
+/// Accepts TLS for `localhost` and `server.dc1.consul`.
+fn acceptor(directory: &Path) -> TlsAcceptor {
     let certificate = CertificateDer::from_pem_file(directory.join("dc1-server-consul-0.pem"));
     let key = PrivateKeyDer::from_pem_file(directory.join("dc1-server-consul-0-key.pem"));
     let chain = vec![certificate.expect("the certificate is PEM")];
@@ -45,8 +45,13 @@ async fn https_server(directory: &Path) -> u16 {
         .with_single_cert(chain, key.expect("the key is PEM"))
         .expect("the key fits");
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let acceptor = TlsAcceptor::from(Arc::new(config));
+    TlsAcceptor::from(Arc::new(config))
+}
 
+/// Starts an HTTPS server, and returns its port. As most servers do, it speaks HTTP/2 only to a
+/// client that has offered it.
+async fn https_server(directory: &Path) -> u16 {
+    let acceptor = acceptor(directory);
     let listener = TcpListener::bind("127.0.0.1:0")
         .await
         .expect("binding succeeds");
@@ -106,4 +111,34 @@ async fn an_instance_is_verified_by_its_name_and_gets_that_as_its_host() {
     let trusted = [("SSL_CERT_FILE", ca)];
     let run = Run::start_with(node.http.address, "--upstream pay,tls", &trusted);
     assert_eq!(run.upstream("PAY").get("/a").status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_body_may_end_with_a_connection_that_does_not_end_its_tls() {
+    let node = Node::dev();
+    let directory = tempfile::tempdir().unwrap();
+    certificates(directory.path());
+    let acceptor = acceptor(directory.path());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let outside = json!({"Node": "outside", "Address": "localhost",
+        "Service": {"Service": "pay", "Port": listener.local_addr().unwrap().port()}});
+    node.http.put_json("/v1/catalog/register", &outside);
+    tokio::spawn(async move {
+        let socket = listener.accept().await.unwrap().0;
+        let mut stream = acceptor.accept(socket).await.unwrap();
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(stream.read_u8().await.unwrap());
+        }
+        stream
+            .write_all(b"HTTP/1.0 200 OK\r\n\r\npaid")
+            .await
+            .unwrap();
+        stream.flush().await.unwrap();
+    });
+
+    let ca = directory.path().join("consul-agent-ca.pem");
+    let flags = format!("--upstream pay,tls-ca={}", ca.display());
+    let run = Run::start(node.http.address, &flags);
+    assert_eq!(run.upstream("PAY").get("/").ok().text(), "paid");
 }
