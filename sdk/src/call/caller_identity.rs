@@ -22,6 +22,8 @@ pub(crate) struct CallerIdentity {
     pub(crate) needed: Arc<Notify>,
     /// Cancelled after the first attempt. Calls wait for no later one.
     pub(crate) tried: CancellationToken,
+    /// Set when the log has said that the caller has no name.
+    pub(crate) warned: OnceLock<()>,
 }
 
 impl CallerIdentity {
@@ -35,7 +37,15 @@ impl CallerIdentity {
         let service = endpoint.mesh_service.as_deref()?;
 
         // Only a caller with a name can get a certificate.
-        if identity.dialer.get().is_none() && identity.name.get().is_some() {
+        if identity.name.get().is_none() {
+            identity.warned.get_or_init(|| {
+                tracing::warn!(
+                    service,
+                    hint = "name it with --service, or with ClientBuilder::caller",
+                    "this caller has no name and so no certificate; calling the mesh in plaintext"
+                );
+            });
+        } else if identity.dialer.get().is_none() {
             identity.needed.notify_one();
             // Boxed, to keep the future of other calls small.
             Box::pin(identity.tried.cancelled()).await;

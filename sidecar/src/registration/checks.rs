@@ -2,7 +2,7 @@
 //! its heartbeats, and each change is logged.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard::check::{Context, probe};
 use callboard::registration::InProcessCheck;
@@ -19,6 +19,8 @@ const OUTPUT_MAX: usize = 4_096;
 /// The time that a run gets beyond the timeout of its probe. Each step enforces its own limit, so
 /// this only covers one that never returns.
 const SPARE_TIME: Duration = Duration::from_secs(5);
+/// How long an application may take to listen before the log warns.
+const START_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Builds the checks of the settings, which probe `application`. They have `initial_status` until
 /// their first run. Once `leaving` is cancelled, the end of the application is no news for the log.
@@ -98,6 +100,8 @@ struct Check {
 #[derive(PartialEq, Eq)]
 enum Logged {
     Nothing,
+    /// The application has not listened yet, since this time.
+    Starting(Instant),
     Passing,
     /// With the reason.
     Failing(String),
@@ -162,21 +166,38 @@ impl Check {
     fn log_change(&self, status: CheckStatus, output: &str) {
         // The body of a response may differ in every run, and would fill the log.
         let reason = output.split(" Output:").next().unwrap_or_default();
+        let check = &self.name;
+        let mut logged = self.logged.lock();
+
+        // Every application needs a moment to start, so that is no failure at first.
+        let is_refused = reason.ends_with("connection refused");
+        match *logged {
+            Logged::Nothing if is_refused => {
+                tracing::info!(check, reason, "waiting for the application to listen");
+                *logged = Logged::Starting(Instant::now());
+                return;
+            }
+            Logged::Starting(since) if is_refused && since.elapsed() < START_PATIENCE => return,
+            _ => {}
+        }
+
         let now = match status {
             CheckStatus::Passing => Logged::Passing,
             CheckStatus::Warning | CheckStatus::Critical => Logged::Failing(reason.to_owned()),
         };
-
-        let mut logged = self.logged.lock();
         if *logged == now {
             return;
         }
-        let check = &self.name;
-        let is_starting = *logged == Logged::Nothing && reason.ends_with("connection refused");
         match status {
             CheckStatus::Passing => tracing::info!(check, "check passes"),
-            CheckStatus::Critical if is_starting => {
-                tracing::info!(check, reason, "waiting for the application to listen");
+            CheckStatus::Critical if is_refused && matches!(*logged, Logged::Starting(_)) => {
+                tracing::warn!(
+                    check,
+                    reason,
+                    hint =
+                        "with --port auto, it must use the variable PORT, or {port} in its command",
+                    "the application does not listen on its port; the instance gets no calls"
+                );
             }
             CheckStatus::Critical => {
                 tracing::warn!(check, reason, "check fails; the instance gets no calls");

@@ -58,6 +58,25 @@ fn a_chosen_port_without_an_application_is_refused() {
 }
 
 #[test]
+fn an_application_that_ignores_its_port_is_told_of_it() {
+    let node = Node::dev();
+    let run = Run::start(node.http.address, "--service web --port auto");
+    run.until_logged("must use the variable PORT");
+}
+
+#[test]
+fn a_caller_without_a_name_is_told_why_the_mesh_refuses_it() {
+    let node = Node::dev();
+    let users = Run::start(node.http.address, "--service users --port auto --mesh");
+    let _application = users.serve("users");
+    until_passing(&node.http, "users", 1);
+
+    let caller = Run::start(node.http.address, "--upstream users");
+    assert_eq!(caller.upstream("USERS").get("/").status, 502);
+    caller.until_logged("name it with --service");
+}
+
+#[test]
 fn two_copies_of_a_command_are_two_instances_and_one_drains_without_a_failed_call() {
     let node = Node::client_agent(&[]);
     let flags = "--service web --port auto";
