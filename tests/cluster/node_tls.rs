@@ -41,6 +41,14 @@ fn until_status(member: &Member, lines: &str) {
     assert!(found.is_some(), "expected {lines}\nprinted {printed}");
 }
 
+/// Writes a key. As the page says, writes fail until the servers have elected a leader.
+fn until_written(member: &Member, key: &str) {
+    wait::until_true(&format!("the write of {key}"), LIMIT, || {
+        let reply = member.http.request("PUT", &format!("/v1/kv/{key}"), b"");
+        reply.is_ok_and(|reply| reply.status == 200)
+    });
+}
+
 /// The output that the page shows in this place.
 fn shown(place: usize) -> &'static str {
     let block = PAGE.split("```text\n").nth(place + 1).unwrap();
@@ -64,11 +72,11 @@ fn status_names_the_nodes_that_are_cut_off_until_all_have_tls() {
     restart_with(&mut servers[0], dir, &server_tls);
     until_status(&servers[2], shown(0));
     wait_for_leader(&agent);
-    agent.put("/v1/kv/first", b"");
+    until_written(&agent, "first");
 
     restart_with(&mut servers[1], dir, &server_tls);
     until_status(&servers[0], shown(1));
-    servers[0].put("/v1/kv/second", b"");
+    until_written(&servers[0], "second");
     agent.put("/v1/agent/service/register", br#"{"Name": "web"}"#);
 
     restart_with(&mut servers[2], dir, &server_tls);
