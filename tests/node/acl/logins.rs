@@ -125,6 +125,21 @@ impl Key {
     }
 }
 
+/// The modulus of an RSA key that OpenSSL has made for this test. Nomad signs with such keys.
+const RSA_MODULUS: &str = "\
+    wSodt7JlUPrNZjzIv1tnnONbwMnyGAal6VSpXRVK_EvZhWp8OClwtvJqfLGHl4jjF5s4nkq3umDKgH7kQnP_TU8RP-8g\
+    wzdipDaZtX-S3qNFcUHBnZ4QqCePoSYRlxYrY7xn0xFaEmP5ypV5-oumcJrED1FAtfZfw3L9b1yKw5kfZrzEnTQpDPx-\
+    lK83XA84yp1caC_wKWM3wsvgdfM2lqmCERIafsfnvT-TZBn4YLnXDjginHO2BEaN6w5rC8TSOg3uj0fi0GTAjXI4OUJQ\
+    CXZXGGa6CalrMvAPj84gJpyvumSNYkmOWcp0ubvDZMhA5jbPvGoo_ho-jAW31rmIqQ";
+/// The claims of [`Key::token`], signed with that key.
+const RSA_TOKEN: &str = "\
+    eyJhbGciOiJSUzI1NiIsImtpZCI6InJzYSIsInR5cCI6IkpXVCJ9.eyJhdWQiOiJjb25zdWwuaW8iLCJpYXQiOjEsImV\
+    4cCI6OTAwMDAwMDAwMCwibm9tYWRfc2VydmljZSI6IndlYiJ9.t4XzWlEjxR1gcMEgsGETtpV2xMuoAKwa-94p2zKn02\
+    6LHrxHS0Lil7utc1hmKmYzV7VY9nCDj-5YHEB3DdL-hvRDZGRfc-mQxYuA98r_fKaEPX85qKmlnz0Y7Ue-bXAiZTkyzT\
+    PaWSUfHED-pPnBbY3Nd0wfyOnIRi6z1hvmi6A0u34pxP2qmOqYUJNF-vx3MlReneMdjFNukN01zrY2h3BuRNPiOqHJKJ\
+    avvGLONtNuZmHgI1Tyu2a0RqKELpDO0fYd9ykCLZbqKms3600H128jQzHVqyN7AKYegZfnFZxfwiwY92CHWZ8oTkqNcf\
+    SecLK9RTIpvgw8_lslEgyP3Q";
+
 fn guarded(start: fn(&[&str]) -> Node) -> (Node, Http) {
     let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" }}"#);
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
@@ -193,6 +208,11 @@ fn keys_are_fetched_at_a_login_and_follow_a_rotation() {
     publish(&new);
     check(&log_in(&node, &new.token()), 200, GRANTED);
     check(&log_in(&node, &old.token()), 403, "not signed");
+
+    let rsa = json!({"kty": "RSA", "kid": "rsa", "alg": "RS256", "n": RSA_MODULUS, "e": "AQAB"});
+    let both = json!({"keys": [new.public(), rsa]});
+    issuer.respond_with(move |_| both.clone());
+    check(&log_in(&node, RSA_TOKEN), 200, GRANTED);
 
     issuer.respond_with(|_| Value::Null);
     check(&log_in(&node, &new.token()), 200, GRANTED);
