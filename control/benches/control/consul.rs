@@ -5,7 +5,7 @@
 //! the log level and the update check, it changes one default: the connections of one client are
 //! not limited to 200. Most of Consul's time to start is its default election timeout.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -15,7 +15,7 @@ use callboard_tests::usage::{cpu, resident};
 use crate::client::Connection;
 use crate::needs::program;
 use crate::node::{Node, PROGRAM};
-use crate::reads::{Rounds, dnsperf, wrk};
+use crate::reads::{Rounds, dnsperf, filled, wrk};
 use crate::table::{Aim, Table};
 use crate::{Effort, puts, watchers};
 
@@ -100,17 +100,6 @@ async fn start_and_memory(
 async fn settled_megabytes(node: &Node) -> Result<f64> {
     tokio::time::sleep(SETTLE).await;
     Ok(resident(node.pid())?.all as f64 / 1e6)
-}
-
-/// Starts a server with ten instances of `web`, and a key.
-async fn filled(program: &Path) -> Result<Node> {
-    let node = Node::start_program(program).await?;
-    node.register("web", 10).await?;
-
-    let mut connection = Connection::open(node.http).await?;
-    let reply = connection.put("/v1/kv/bench/key", &"v".repeat(256)).await?;
-    ensure!(reply.status == 200, "{reply:?}");
-    Ok(node)
 }
 
 async fn reads(table: &mut Table, effort: Effort, nodes: &[Node; 2]) -> Result<()> {

@@ -6,6 +6,9 @@
 //! machine. Compared measurements alternate, and the median round is printed, so that other
 //! processes affect both alike. Missing programs (`etcd`, `wrk`, `dnsperf`) are installed as Debian
 //! packages, and Consul by `cargo verify install`; all traffic is on loopback.
+//!
+//! With `CALLBOARD_RELEASED=PATH`, the parts `kv`, `kv3`, `health`, `get`, `register` and `outage`
+//! also measure the program at that path.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod agents;

@@ -17,6 +17,11 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_callboard");
 /// The time limit of a start.
 const START_MAX: Duration = Duration::from_secs(30);
 
+/// The program of an earlier release, which some parts measure in the same run.
+pub(crate) fn released() -> Option<PathBuf> {
+    std::env::var_os("CALLBOARD_RELEASED").map(PathBuf::from)
+}
+
 /// Creates a directory on the disk of the build, not in memory, because writes must be durable.
 pub(crate) fn folder() -> Result<TempDir> {
     Ok(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?)

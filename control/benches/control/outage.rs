@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::Effort;
 use crate::client::Connection;
-use crate::node::Node;
+use crate::node::{Node, released};
 use crate::table::{Aim, Table};
 
 const NODES: usize = 2_000;
@@ -15,7 +15,18 @@ const SERVICES: usize = 200;
 const INSTANCES_PER_NODE: usize = 5;
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
-    let node = Node::start().await?;
+    let ours = times_ms(Node::start().await?, effort).await?;
+    let of_release = match released() {
+        Some(program) => times_ms(Node::start_program(&program).await?, effort).await?,
+        None => Vec::new(),
+    };
+    let name = "list of problems: 2,000 failed nodes";
+    table.beside(name, "ms", ours, of_release, Aim::None);
+    Ok(())
+}
+
+/// Fills the catalog with failed nodes, and reads the list of problems once in each round.
+async fn times_ms(node: Node, effort: Effort) -> Result<Vec<f64>> {
     let mut connection = Connection::open(node.http).await?;
     for number in 0..NODES * INSTANCES_PER_NODE {
         let registration = json!({
@@ -39,11 +50,5 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         let found = report["Problems"].as_array().map_or(0, Vec::len);
         ensure!(found >= NODES + SERVICES, "only {found} problems");
     }
-    table.add(
-        "list of problems: 2,000 failed nodes with 10,000 instances",
-        "ms",
-        times,
-        Aim::None,
-    );
-    Ok(())
+    Ok(times)
 }

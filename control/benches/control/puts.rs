@@ -19,7 +19,7 @@ use crate::Effort;
 use crate::client::Connection;
 use crate::etcd::{Channel, Etcd};
 use crate::needs::disk_floor;
-use crate::node::Node;
+use crate::node::{Node, released};
 use crate::table::{Aim, Table};
 
 const WRITERS: [usize; 4] = [1, 16, 64, 256];
@@ -42,66 +42,62 @@ pub(crate) struct Round {
 pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> Result<()> {
     let nodes = Node::cluster(size).await?;
     let members = Etcd::cluster(size).await?;
-    let node = &nodes[0];
-    let etcd = &members[0];
-    let our_pids: Vec<u32> = nodes.iter().map(Node::pid).collect();
-    let their_pids: Vec<u32> = members.iter().map(Etcd::pid).collect();
-    let title = if size == 1 {
-        "KV put".to_owned()
-    } else {
-        format!("KV put, {size} nodes")
+    let etcd = Server::Etcd(members[0].address());
+    let etcd_pids: Vec<u32> = members.iter().map(Etcd::pid).collect();
+    let released_nodes = match released() {
+        Some(program) => Some(Node::cluster_of(&program, size).await?),
+        None => None,
     };
+
     let mut floors = Vec::new();
     let mut ours: [Vec<Round>; 4] = Default::default();
-    let mut theirs: [Vec<Round>; 4] = Default::default();
+    let mut of_etcd: [Vec<Round>; 4] = Default::default();
+    let mut of_release: [Vec<Round>; 4] = Default::default();
     for _ in 0..effort.rounds {
-        floors.push(disk_floor(node.dir(), Duration::from_secs(1))?);
+        floors.push(disk_floor(nodes[0].dir(), Duration::from_secs(1))?);
         for (place, &writers) in WRITERS.iter().enumerate() {
-            ours[place]
-                .push(round(Server::Ours(node.http), &our_pids, writers, effort.time).await?);
-            theirs[place].push(
-                round(
-                    Server::Etcd(etcd.address()),
-                    &their_pids,
-                    writers,
-                    effort.time,
-                )
-                .await?,
-            );
+            ours[place].push(round_at(&nodes, writers, effort.time).await?);
+            of_etcd[place].push(round(etcd, &etcd_pids, writers, effort.time).await?);
+            if let Some(nodes) = &released_nodes {
+                of_release[place].push(round_at(nodes, writers, effort.time).await?);
+            }
         }
     }
+
     table.add(
         "disk: 4 KiB append + fdatasync, serial",
         "1/s",
         floors,
         Aim::None,
     );
-    for (place, writers) in WRITERS.iter().enumerate() {
-        let take =
-            |rounds: &[Round], get: fn(&Round) -> f64| rounds.iter().map(get).collect::<Vec<_>>();
-        let ours = &ours[place];
-        let theirs = &theirs[place];
-        let aim = if *writers >= 16 {
-            Aim::Times(1.0)
-        } else {
-            Aim::None
-        };
-        let mut row = |name: &str, unit, get: fn(&Round) -> f64, aim| {
-            table.beside(
-                format!("{title}, {writers} writers{name}"),
-                unit,
-                take(ours, get),
-                take(theirs, get),
-                aim,
-            );
-        };
-        row("", "1/s", |round| round.per_second, aim);
-        row(": p50", "ms", |round| round.p50_ms, Aim::None);
-        row(": p99", "ms", |round| round.p99_ms, Aim::None);
-        row(": server CPU", "us/put", |round| round.server_us, Aim::None);
-        row(": client CPU", "us/put", |round| round.client_us, Aim::None);
+    let title = if size == 1 {
+        "KV put".to_owned()
+    } else {
+        format!("KV put, {size} nodes")
+    };
+    for (place, &writers) in WRITERS.iter().enumerate() {
+        let name = format!("{title}, {writers} writers");
+        let aim = Aim::Times(if writers == 1 { 1.0 } else { 1.5 });
+        add_rows(table, &name, &ours[place], &of_etcd[place], aim);
+        if released_nodes.is_some() {
+            let name = format!("vs release: {name}");
+            add_rows(table, &name, &ours[place], &of_release[place], Aim::None);
+        }
     }
     Ok(())
+}
+
+/// Adds the figures of one number of writers. The aim is that of the rate.
+fn add_rows(table: &mut Table, name: &str, ours: &[Round], theirs: &[Round], aim: Aim) {
+    let mut add = |suffix: &str, unit, figure: fn(&Round) -> f64, aim| {
+        let [ours, theirs] = [ours, theirs].map(|rounds| rounds.iter().map(figure).collect());
+        table.beside(format!("{name}{suffix}"), unit, ours, theirs, aim);
+    };
+    add("", "1/s", |round| round.per_second, aim);
+    add(": p50", "ms", |round| round.p50_ms, Aim::None);
+    add(": p99", "ms", |round| round.p99_ms, Aim::None);
+    add(": server CPU", "us/put", |round| round.server_us, Aim::None);
+    add(": client CPU", "us/put", |round| round.client_us, Aim::None);
 }
 
 /// Measures what the history costs a write: one server with it, and one without. The keys of 64

@@ -5,13 +5,14 @@
 //! read stands beside that of a bare hyper server that sends the same bytes.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use callboard_tests::usage::cpu;
 
 use crate::client::Connection;
 use crate::needs::{output, program};
-use crate::node::Node;
+use crate::node::{Node, PROGRAM, released};
 use crate::table::{Aim, Table};
 use crate::{Effort, bare};
 
@@ -23,13 +24,25 @@ pub(crate) struct Rounds {
     pub(crate) cpu_us: Vec<f64>,
 }
 
-pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: bool) -> Result<()> {
-    program("wrk", "wrk")?;
-    let node = Node::start().await?;
+/// Starts a server with ten instances of `web`, and a key.
+pub(crate) async fn filled(program: &Path) -> Result<Node> {
+    let node = Node::start_program(program).await?;
     node.register("web", 10).await?;
+
     let mut connection = Connection::open(node.http).await?;
     let reply = connection.put("/v1/kv/bench/key", &"v".repeat(256)).await?;
     ensure!(reply.status == 200, "{reply:?}");
+    Ok(node)
+}
+
+pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: bool) -> Result<()> {
+    program("wrk", "wrk")?;
+    let node = filled(Path::new(PROGRAM)).await?;
+    let released_node = match released() {
+        Some(program) => Some(filled(&program).await?),
+        None => None,
+    };
+
     let mut asked = Vec::new();
     if health {
         asked.push((
@@ -53,9 +66,22 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
         let floor = runtime.spawn(async { bare::serve(response) }).await??;
         let mut ours = Rounds::default();
         let mut theirs = Rounds::default();
+        let mut of_release = Rounds::default();
         for _ in 0..effort.rounds {
             wrk(&mut ours, node.pid(), node.http, path, effort).await?;
             wrk(&mut theirs, std::process::id(), floor, path, effort).await?;
+            if let Some(node) = &released_node {
+                wrk(&mut of_release, node.pid(), node.http, path, effort).await?;
+            }
+        }
+
+        if released_node.is_some() {
+            let name = format!("vs release: {name}");
+            let rates = ours.per_second.clone();
+            table.beside(&name, "1/s", rates, of_release.per_second, Aim::None);
+            let cpu = ours.cpu_us.clone();
+            let name = format!("{name}: CPU");
+            table.beside(name, "us", cpu, of_release.cpu_us, Aim::None);
         }
         table.add(
             format!("{name}, 32 connections"),

@@ -2,7 +2,6 @@
 //! Consul's clients do, whose registrations the agent also stores in its local state. With
 //! `CALLBOARD_RELEASED=PATH`, beside the program at that path.
 
-use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -11,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::Effort;
 use crate::client::Connection;
-use crate::node::Node;
+use crate::node::{Node, released};
 use crate::table::{Aim, Table};
 
 const CONNECTIONS: usize = 16;
@@ -22,7 +21,7 @@ const SERVICES: usize = 1000;
 type Cost = (f64, f64);
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
-    let released = std::env::var_os("CALLBOARD_RELEASED").map(PathBuf::from);
+    let released = released();
     for (owner, query) in [
         ("application", "?node=host&node-address=127.0.0.1"),
         ("agent", ""),
