@@ -25,6 +25,8 @@ pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json"
 const PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const LEFT_OUT: HeaderName = HeaderName::from_static(meta::FILTERED_BY_ACLS);
 const POLICY: HeaderName = HeaderName::from_static(meta::DEFAULT_ACL_POLICY);
+/// The number of headers in the response to a read. A map that has to grow hashes its names again.
+const READ_HEADERS: usize = 8;
 
 /// Why a request failed. The text is the response body.
 #[derive(Debug, thiserror::Error)]
@@ -206,7 +208,9 @@ pub(crate) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
 /// A JSON response from encoded bytes.
 pub(crate) fn json_bytes(body: Bytes) -> Response {
     let mut response = Response::new(ResponseBody::Whole(body));
-    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    let headers = response.headers_mut();
+    headers.reserve(READ_HEADERS);
+    headers.insert(CONTENT_TYPE, JSON);
     response
 }
 
