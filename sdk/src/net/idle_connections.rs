@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -55,11 +56,14 @@ struct KeyConnections<B> {
     opening: Arc<()>,
     // The oldest first.
     idle: Vec<IdleConnection<B>>,
-    shared: Option<Arc<SharedConnections<B>>>,
+    // The HTTP/2 connections, by the runtime that drives them.
+    shared: Vec<(runtime::Id, Arc<SharedConnections<B>>)>,
 }
 
 struct IdleConnection<B> {
     sender: Http1Sender<B>,
+    /// The runtime that drives the connection.
+    runtime: runtime::Id,
     since: Instant,
     /// The limit that follows from the server's `Keep-Alive`.
     keep_alive: Option<Duration>,
@@ -106,7 +110,7 @@ impl<B> Default for KeyConnections<B> {
             open: Arc::default(),
             opening: Arc::default(),
             idle: Vec::new(),
-            shared: None,
+            shared: Vec::new(),
         }
     }
 }
@@ -169,35 +173,52 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         })
     }
 
-    /// Takes the connection that was used last, and drops closed and expired ones on the way.
-    pub(super) fn take(&self, key: K) -> Reuse<B> {
+    /// Takes the connection of a runtime that was used last, and drops closed and expired ones on
+    /// the way.
+    pub(super) fn take(&self, key: K, runtime: runtime::Id) -> Reuse<B> {
         let mut keys = self.keys.lock();
         let Some(KeyConnections { idle, .. }) = keys.get_mut(&key) else {
             return Reuse::None;
         };
 
         // The newest first, so that a few connections stay warm and the others time out.
+        let mut found = Reuse::None;
         for position in (0..idle.len()).rev() {
             if idle[position].is_unusable() {
                 idle.remove(position);
-            } else if idle[position].sender.is_ready() {
+                continue;
+            }
+            if idle[position].runtime != runtime {
+                continue;
+            }
+
+            if idle[position].sender.is_ready() {
                 let connection = idle.remove(position);
                 return Reuse::Ready(connection.sender, connection.keep_alive);
             }
+            found = Reuse::Busy;
         }
-
-        if idle.is_empty() {
-            Reuse::None
-        } else {
-            Reuse::Busy
-        }
+        found
     }
 
-    /// Returns the shared HTTP/2 connections of a key; none may be open yet.
-    pub(super) fn http2_connections(&self, key: K) -> Arc<SharedConnections<B>> {
+    /// Returns the shared HTTP/2 connections of a key and a runtime; none may be open yet.
+    pub(super) fn http2_connections(
+        &self,
+        key: K,
+        runtime: runtime::Id,
+    ) -> Arc<SharedConnections<B>> {
         let mut keys = self.keys.lock();
-        let connections = keys.entry(key).or_default();
-        Arc::clone(connections.shared.get_or_insert_default())
+        let shared = &mut keys.entry(key).or_default().shared;
+        if let Some((_, connections)) = shared.iter().find(|(owner, _)| *owner == runtime) {
+            return Arc::clone(connections);
+        }
+
+        // A program may start a runtime for each call, so those that have ended are forgotten. A
+        // second reference means that a request is opening a connection.
+        shared.retain(|(_, others)| others.has_usable() || Arc::strong_count(others) > 1);
+        let connections = Arc::default();
+        shared.push((runtime, Arc::clone(&connections)));
+        connections
     }
 
     /// Closes the idle connections of keys that `keep` rejects.
@@ -209,7 +230,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
     pub(super) fn clear(&self) {
         self.keys.lock().retain(|_, connections| {
             connections.idle.clear();
-            connections.shared = None;
+            connections.shared.clear();
             connections.is_used()
         });
     }
@@ -225,12 +246,12 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
             connections.idle.retain(|idle| {
                 !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout
             });
-            if let Some(shared) = &connections.shared {
+            for (_, shared) in &connections.shared {
                 has_surplus |= shared.sweep();
             }
 
             // A key with connections in use stays, because it holds their counts.
-            !connections.idle.is_empty() || connections.shared.is_some() || connections.is_used()
+            !connections.idle.is_empty() || !connections.shared.is_empty() || connections.is_used()
         });
 
         let is_done = !has_surplus && keys.values().all(|connections| connections.idle.is_empty());
@@ -244,10 +265,11 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
     /// Keeps a connection for the next request. Closes it instead if it may not be idle at all, or
-    /// its key has enough idle connections.
+    /// its key has enough idle connections on its runtime.
     pub(super) fn put(
         self: &Arc<Self>,
         key: K,
+        runtime: runtime::Id,
         sender: Http1Sender<B>,
         keep_alive: Option<Duration>,
     ) {
@@ -258,11 +280,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
         {
             let mut keys = self.keys.lock();
             let idle = &mut keys.entry(key).or_default().idle;
-            if idle.len() >= self.settings.idle_max {
+            let idle_max = self.settings.idle_max;
+            let of_runtime = idle.iter().filter(|other| other.runtime == runtime);
+            if idle.len() >= idle_max && of_runtime.count() >= idle_max {
                 return;
             }
             idle.push(IdleConnection {
                 sender,
+                runtime,
                 since: Instant::now(),
                 keep_alive,
             });
@@ -285,15 +310,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
 
     /// Spawns the task that sweeps until nothing is left to close, or the pool is dropped.
     fn start_sweeping(self: &Arc<Self>) {
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+        let Ok(runtime) = runtime::Handle::try_current() else {
             // The response was read outside a runtime; the next returned connection starts the
             // sweep.
             self.sweeping.store(false, Relaxed);
             return;
         };
 
-        // Weak, because the task must not keep the pool and its connections alive.
-        let pool = Arc::downgrade(self);
+        let mut sweeper = Sweeper(Arc::downgrade(self));
         let dropped = self.dropped.clone();
         let interval = (self.settings.idle_timeout / 4).max(SWEEP_INTERVAL_MIN);
 
@@ -303,11 +327,37 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
                 .await
                 .is_some()
             {
-                let Some(pool) = pool.upgrade() else { return };
-                if pool.sweep(Instant::now()) {
+                if sweeper.sweep() {
                     return;
                 }
             }
         });
+    }
+}
+
+/// The pool of a task that sweeps. Weak, because the task must not keep its connections alive.
+struct Sweeper<K, B>(Weak<IdleConnections<K, B>>);
+
+impl<K: Copy + Eq + Hash, B> Sweeper<K, B> {
+    /// Sweeps once. Returns whether the task is done.
+    fn sweep(&mut self) -> bool {
+        let is_done = self
+            .0
+            .upgrade()
+            .is_none_or(|pool| pool.sweep(Instant::now()));
+        if is_done {
+            // The pool knows it already, and may have started the next task.
+            self.0 = Weak::new();
+        }
+        is_done
+    }
+}
+
+impl<K, B> Drop for Sweeper<K, B> {
+    /// If the task ends with its runtime, a request of another runtime starts the next one.
+    fn drop(&mut self) {
+        if let Some(pool) = self.0.upgrade() {
+            pool.sweeping.store(false, Relaxed);
+        }
     }
 }

@@ -3,13 +3,18 @@
 //! A connection returns to the pool when its response has ended, without a task per request.
 //! Requests over HTTP/2 share connections. The pool does not retry: it reports whether a connection
 //! was used before, and returns an unsent request. Used by [`crate::http::Transport`] and by
-//! `call`. A program with several runtimes builds one pool per runtime.
+//! `call`.
+//!
+//! A connection makes progress only while the runtime that opened it runs. So it serves only the
+//! requests of that runtime. The limits count the connections of all runtimes.
 
 use std::fmt;
 use std::hash::Hash;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+
+use tokio::runtime::{self, Handle};
 
 use super::connect::{self, ConnectError, Http1Sender};
 use super::dialer::{Dialer, Stream};
@@ -128,22 +133,23 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         peer: &Peer<'_>,
         fresh: bool,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
+        let runtime = Handle::current().id();
         if self.settings().protocol == Protocol::Http2 {
-            return self.lease_http2(key, peer).await;
+            return self.lease_http2(key, runtime, peer).await;
         }
 
         let mut found = if fresh {
             Reuse::None
         } else {
-            self.shared.take(key)
+            self.shared.take(key, runtime)
         };
         if matches!(found, Reuse::Busy) {
             // A connection whose response has just ended becomes ready once its task has run.
             tokio::task::yield_now().await;
-            found = self.shared.take(key);
+            found = self.shared.take(key, runtime);
         }
         if let Reuse::Ready(sender, keep_alive) = found {
-            return Ok(self.http1(key, sender, keep_alive, Origin::Reused));
+            return Ok(self.http1(key, runtime, sender, keep_alive, Origin::Reused));
         }
 
         // Handshakes are boxed, because every call copies its future and few open a connection.
@@ -154,7 +160,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         } = reservation;
         let sender = Box::pin(connect::http1(stream, peer.authority, count)).await?;
         drop(pending_count);
-        Ok(self.http1(key, sender, None, Origin::New))
+        Ok(self.http1(key, runtime, sender, None, Origin::New))
     }
 
     /// Reserves a stream for one request on an HTTP/2 connection to `peer`. Requests with the same
@@ -163,9 +169,10 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
     async fn lease_http2(
         &self,
         key: K,
+        runtime: runtime::Id,
         peer: &Peer<'_>,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        let connections = self.shared.http2_connections(key);
+        let connections = self.shared.http2_connections(key, runtime);
         if let Some(leased) = connections.lease() {
             return Ok(Self::http2(leased, Origin::Reused));
         }
@@ -240,6 +247,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
     fn http1(
         &self,
         key: K,
+        runtime: runtime::Id,
         sender: Http1Sender<B>,
         keep_alive: Option<Duration>,
         origin: Origin,
@@ -248,6 +256,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             sender: Sender::Http1 {
                 sender,
                 key,
+                runtime,
                 pool: Arc::clone(&self.shared),
                 keep_alive,
             },

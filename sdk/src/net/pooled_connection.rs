@@ -9,6 +9,7 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
+use tokio::runtime;
 
 use super::connect::Http1Sender;
 use super::header_scan::{find_header, has_header};
@@ -24,6 +25,8 @@ pub(super) enum Sender<K, B> {
     Http1 {
         sender: Http1Sender<B>,
         key: K,
+        /// The runtime that drives the connection.
+        runtime: runtime::Id,
         pool: Arc<IdleConnections<K, B>>,
         keep_alive: Option<Duration>,
     },
@@ -128,11 +131,12 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
         if let Sender::Http1 {
             sender,
             key,
+            runtime,
             pool,
             keep_alive,
         } = self.sender
         {
-            pool.put(key, sender, keep_alive);
+            pool.put(key, runtime, sender, keep_alive);
         }
     }
 }

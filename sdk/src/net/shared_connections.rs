@@ -103,6 +103,11 @@ impl<B> SharedConnections<B> {
             .map(SharedConnection::lease)
     }
 
+    /// Returns whether a connection is open and takes further requests.
+    pub(super) fn has_usable(&self) -> bool {
+        self.open.lock().iter().any(SharedConnection::is_usable)
+    }
+
     /// Returns a stream of the least used connection, which may have to wait for the end of another
     /// one. For when no further connection may be opened.
     pub(super) fn lease_any(&self) -> Option<LeasedStream<B>> {
