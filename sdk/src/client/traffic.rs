@@ -21,7 +21,7 @@ use tracing::debug;
 use crate::call::CallTotals;
 use crate::endpoint::{EjectionState, EndpointKey};
 use crate::error::Error;
-use crate::registry::{Api, Idempotency, decode, encode};
+use crate::registry::{Api, decode, encode};
 use crate::snapshot::{Member, Snapshot};
 
 /// The caller name of a client that has no name and registers nothing.
@@ -359,11 +359,13 @@ fn increase(before: &mut u64, now: u64) -> u64 {
 
 async fn send(api: &Api, summary: &TrafficSummary) -> Result<TrafficReceipt, Error> {
     let target = api.target("/v1/traffic", &ReadOptions::default());
-    let body = encode("PUT /v1/traffic", summary)?;
-    let (doing, response) = api
-        .call(&Method::PUT, &target, body, Idempotency::Safe)
+    let doing = "PUT /v1/traffic";
+    let body = encode(doing, summary)?;
+    let response = api
+        .transport
+        .send_with_watches(&Method::PUT, &target, &body, api.request_timeout)
         .await?;
-    decode(&doing, &response.body)
+    decode(doing, &response.success(doing)?.body)
 }
 
 #[cfg(test)]

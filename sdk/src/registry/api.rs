@@ -135,6 +135,23 @@ impl Api {
         self.transport.wait(&target, timeout).await
     }
 
+    /// Sends a read of a watch as [`Self::read_raw`]. One that does not block uses the connection
+    /// of the blocking queries too.
+    pub(crate) async fn read_for_watch(
+        &self,
+        path: &str,
+        options: &ReadOptions,
+    ) -> Result<ApiResponse, Error> {
+        if options.index.is_some() {
+            return self.read_raw(path, options).await;
+        }
+
+        let target = self.target(path, options);
+        self.transport
+            .send_with_watches(&Method::GET, &target, &Bytes::new(), self.request_timeout)
+            .await
+    }
+
     /// Returns the time within which a server responds to a blocking query with this wait.
     pub(crate) fn blocking_timeout(&self, wait: Duration) -> Duration {
         // Servers add up to a sixteenth to the wait, so that not all clients return at the same
@@ -159,7 +176,7 @@ impl Api {
         {
             return Ok(followed);
         }
-        self.read_raw(path, options)
+        self.read_for_watch(path, options)
             .await
             .map(QueryResponse::Complete)
     }

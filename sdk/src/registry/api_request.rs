@@ -86,6 +86,9 @@ pub(super) struct ApiRequest<'a> {
     pub(super) idempotency: Idempotency,
     pub(super) timeout: Duration,
     pub(super) kind: RequestKind,
+    /// Whether it belongs to the client's watches, and so may use their HTTP/2 connection although
+    /// it does not block.
+    pub(super) joins_watches: bool,
     /// Takes the place of the client's token.
     pub(super) token: Option<&'a HeaderValue>,
 }
@@ -118,6 +121,7 @@ impl<'a> ApiRequest<'a> {
             idempotency,
             timeout,
             kind,
+            joins_watches: false,
             token: None,
         }
     }
@@ -131,6 +135,7 @@ impl<'a> ApiRequest<'a> {
             idempotency: Idempotency::Safe,
             timeout,
             kind,
+            joins_watches: false,
             token: None,
         }
     }

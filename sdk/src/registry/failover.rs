@@ -43,6 +43,23 @@ impl Transport {
         self.send_with_client_token(request).await
     }
 
+    /// Sends an idempotent request as [`Self::send`], over the HTTP/2 connection of the watches if
+    /// the server supports that. A process starts many watches at once, and their first reads would
+    /// each open a connection.
+    pub(crate) async fn send_with_watches(
+        &self,
+        method: &Method,
+        target: &str,
+        body: &Bytes,
+        timeout: Duration,
+    ) -> Result<ApiResponse, Error> {
+        let request = ApiRequest {
+            joins_watches: true,
+            ..ApiRequest::new(method, target, body, Idempotency::Safe, timeout)
+        };
+        self.send_with_client_token(request).await
+    }
+
     /// Sends a request as [`Self::send`], with another token than the client's.
     pub(crate) async fn send_as(
         &self,
@@ -227,22 +244,25 @@ impl Transport {
 
         // Another program may listen at this address after the failure, so detect its protocol and
         // whether it is Callboard again.
-        if result.is_err() && request.kind == RequestKind::BlockingQuery {
+        let is_of_watch = request.kind == RequestKind::BlockingQuery || request.joins_watches;
+        if result.is_err() && is_of_watch {
             server.forget_detected().await;
         }
         result
     }
 
-    /// Sends a blocking query over a shared HTTP/2 connection if the server supports that, and any
-    /// other request over HTTP/1.1 within the limit on connections.
+    /// Sends the request of a watch over a shared HTTP/2 connection if the server supports that,
+    /// and any other request over HTTP/1.1 within the limit on connections.
     async fn send_untimed(
         &self,
         server: &Server,
         request: ApiRequest<'_>,
     ) -> Result<ApiResponse, Failure> {
-        if request.kind == RequestKind::BlockingQuery
-            && let ServerProtocol::Http2 { streams } = self.protocol(server).await
-        {
+        // An HTTP/2 connection stays open, so none is opened to a server that the watches do not
+        // follow, as for a hedged read.
+        let may_share = request.kind == RequestKind::BlockingQuery
+            || (request.joins_watches && self.is_preferred(server));
+        if may_share && let ServerProtocol::Http2 { streams } = self.protocol(server).await {
             let slot = StreamSlot::take(&server.stream_slots, streams);
             let key = (server.id, slot.connection());
             return self

@@ -28,8 +28,11 @@ impl Transport {
             return is_callboard;
         }
 
+        // The protocol is known only to a transport that has watches. That of heartbeats has none.
+        let has_watches = server.protocol.lock().await.is_some();
         let request = ApiRequest {
             method: &Method::OPTIONS,
+            joins_watches: has_watches,
             ..ApiRequest::get(CALLBOARD_ROUTE, RequestKind::Other, timeout)
         };
         match self.send_to(&server, request).await {

@@ -134,6 +134,7 @@ impl Transport {
             idempotency: Idempotency::Unsafe,
             timeout,
             kind: RequestKind::Other,
+            joins_watches: false,
             token: None,
         };
         self.open_any(request).await

@@ -1,6 +1,6 @@
 //! The way to the registry's servers: their list, their protocols and the connections to them.
 //!
-//! Blocking queries share one HTTP/2 connection where the server supports it. The methods that send
+//! Watches share one HTTP/2 connection where the server supports it. The methods that send
 //! requests are in `failover` and `streaming`, those for the token in `token_renewal`. Used by
 //! [`crate::Client`], `watch` and `registration`.
 
@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderValue;
 use http_body_util::Full;
+use tokio::time::Instant;
 
 use super::connection_limits::{ConnectionLimits, Turn};
 use super::http2_detection::{ServerProtocol, detect_protocol};
@@ -80,7 +81,7 @@ pub struct Transport {
     multiplex: bool,
     /// By the ID of the server.
     pub(super) http1_pool: Pool<u32, Full<Bytes>>,
-    /// For blocking queries, by the ID of the server and the number of the connection.
+    /// For watches, by the ID of the server and the number of the connection.
     pub(super) http2_pool: Pool<(u32, u32), Full<Bytes>>,
     pub(super) limits: ConnectionLimits,
 }
@@ -184,6 +185,11 @@ impl Transport {
         self.servers.order().into_iter().next()
     }
 
+    /// Returns whether a server is the one that is tried first.
+    pub(super) fn is_preferred(&self, server: &Server) -> bool {
+        self.preferred().is_some_and(|first| first.id == server.id)
+    }
+
     /// Resolves the names of the servers if that is due, and closes the idle connections to servers
     /// that have left the list.
     pub(super) async fn resolve(&self, refresh: Refresh) {
@@ -193,16 +199,22 @@ impl Transport {
         }
     }
 
-    /// Returns the protocol of a server, which the first blocking query detects.
+    /// Returns the protocol of a server, which the first request of a watch detects.
     pub(super) async fn protocol(&self, server: &Server) -> ServerProtocol {
         if !self.multiplex {
             return ServerProtocol::Http1;
         }
 
         // The lock is held during the detection, so that concurrent queries share its result.
+        let waiting_since = Instant::now();
         let mut detected = server.protocol.lock().await;
         if let Some(protocol) = *detected {
             return protocol;
+        }
+
+        // They share a timeout too. Otherwise each would wait for that of all before it.
+        if waiting_since.elapsed() >= self.connect_timeout / 2 {
+            return ServerProtocol::Http1;
         }
 
         let authority = server.address.authority();

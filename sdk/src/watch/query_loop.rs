@@ -227,7 +227,7 @@ impl<T> QueryLoop<T> {
     }
 
     async fn read_once(&self, options: &ReadOptions) -> Result<(Option<T>, ReadMeta), Error> {
-        let response = self.api.read_raw(&self.path, options).await?;
+        let response = self.api.read_for_watch(&self.path, options).await?;
         let doing = format!("GET {}", self.path.split('?').next().unwrap_or(&self.path));
         let has_index = response.header(meta::INDEX).is_some();
 

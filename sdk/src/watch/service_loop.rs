@@ -269,7 +269,7 @@ impl ServiceLoop {
     /// be outdated.
     async fn execute(&self, path: &str) -> Result<ServiceUpdate, Error> {
         let api = self.registry.api();
-        let response = api.read_raw(path, &ReadOptions::default()).await?;
+        let response = api.read_for_watch(path, &ReadOptions::default()).await?;
         let operation = self.operation();
         let response = response.success(&operation)?;
 
@@ -519,7 +519,9 @@ impl ServiceLoop {
 
     async fn send(&self, query: &BlockingQuery) -> Result<ServiceUpdate, Error> {
         let api = self.registry.api();
-        let response = api.read_raw(&self.path(), &self.options(query)).await?;
+        let response = api
+            .read_for_watch(&self.path(), &self.options(query))
+            .await?;
         self.decode(response)
     }
 

@@ -10,6 +10,7 @@ mod blocking;
 mod bounded;
 mod calls;
 mod client;
+mod connections;
 mod dns;
 mod elections;
 mod gray_failures;

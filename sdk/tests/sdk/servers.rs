@@ -105,14 +105,15 @@ async fn blocking_queries_share_one_http2_connection() {
     for watch in &mut watches {
         watch.changed().await.unwrap();
     }
+    // Each watch sends a first read, and then a blocking query.
     registry
-        .until_heard(|registry| registry.traffic().over_http2 == 40)
+        .until_heard(|registry| registry.traffic().over_http2 == 80)
         .await;
     let connections = registry.traffic().connections;
     registry.change(|_| {});
     // All queries return, and are sent again.
     registry
-        .until_heard(|registry| registry.traffic().over_http2 == 80)
+        .until_heard(|registry| registry.traffic().over_http2 == 120)
         .await;
     assert_eq!(
         registry.traffic().connections,
@@ -134,10 +135,10 @@ async fn a_limit_of_streams_per_connection_blocks_no_query() {
     for watch in &mut watches {
         watch.changed().await.unwrap();
     }
-    // All seven queries arrive, although each blocks for a minute.
+    // After the first reads all seven queries arrive, although each blocks for a minute.
     let before = Instant::now();
     registry
-        .until_heard(|registry| registry.traffic().over_http2 == 7)
+        .until_heard(|registry| registry.traffic().over_http2 == 14)
         .await;
     assert!(
         before.elapsed() < Duration::from_secs(1),
@@ -184,7 +185,7 @@ async fn http2_is_detected_after_an_upgrade_of_the_server() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     registry.heal();
     registry
-        .until_heard(|registry| registry.traffic().over_http2 == 1)
+        .until_heard(|registry| registry.traffic().over_http2 >= 1)
         .await;
     client.shutdown().await;
 }
@@ -198,7 +199,7 @@ async fn http1_is_detected_after_a_downgrade_of_the_server() {
     let mut watch = client.watch("web").unwrap();
     watch.ready(1, LONG).await.unwrap();
     registry
-        .until_heard(|registry| registry.traffic().over_http2 == 1)
+        .until_heard(|registry| registry.traffic().over_http2 == 2)
         .await;
     registry.speak_http2(None);
     registry.fault("", "/v1/health", Fault::Close);
@@ -209,7 +210,7 @@ async fn http1_is_detected_after_a_downgrade_of_the_server() {
     registry
         .until_heard(|registry| registry.count("wait=") >= 2)
         .await;
-    assert_eq!(registry.traffic().over_http2, 1);
+    assert_eq!(registry.traffic().over_http2, 2);
     client.shutdown().await;
 }
 
