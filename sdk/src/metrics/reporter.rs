@@ -234,23 +234,34 @@ fn report_delta(counter: &Counter, baseline: &mut u64, total: u64) {
 }
 
 impl Client {
-    /// Reports on all balancers and calls of this client, immediately and then at intervals, until
-    /// the client is shut down. Spawn it once per program, because two reporters count
-    /// everything twice.
-    pub async fn report_metrics(&self, every: Duration) {
-        let mut reporter = Reporter::new();
-        let mut ticks = tokio::time::interval(every.max(Duration::from_millis(10)));
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-
-        let mut balancers = Vec::new();
-        while self.until_shutdown(ticks.tick()).await.is_some() {
-            balancers = self.balancers();
-            reporter.report(&balancers);
-            reporter.report_calls(self.calls());
-        }
-
-        // Report the last calls; the client has dropped its balancers by now.
-        reporter.report(&balancers);
-        reporter.report_calls(self.calls());
+    /// Returns a task that reports on all balancers and calls of this client, immediately and then
+    /// at intervals. It keeps the client alive until [`Self::shutdown`].
+    ///
+    /// Spawn it once per program, because two reporters count everything twice.
+    ///
+    /// ```no_run
+    /// # fn example(client: &callboard::Client) {
+    /// tokio::spawn(client.report_metrics(std::time::Duration::from_secs(5)));
+    /// # }
+    /// ```
+    pub fn report_metrics(&self, every: Duration) -> impl Future<Output = ()> + Send + use<> {
+        report_until_shutdown(self.clone(), every)
     }
+}
+
+async fn report_until_shutdown(client: Client, every: Duration) {
+    let mut reporter = Reporter::new();
+    let mut ticks = tokio::time::interval(every.max(Duration::from_millis(10)));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
+    let mut balancers = Vec::new();
+    while client.until_shutdown(ticks.tick()).await.is_some() {
+        balancers = client.balancers();
+        reporter.report(&balancers);
+        reporter.report_calls(client.calls());
+    }
+
+    // Report the last calls; the client has dropped its balancers by now.
+    reporter.report(&balancers);
+    reporter.report_calls(client.calls());
 }

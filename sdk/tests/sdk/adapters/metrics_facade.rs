@@ -199,10 +199,7 @@ async fn a_client_reports_until_it_is_shut_down() {
         .ready(1, Duration::from_secs(10))
         .await
         .unwrap();
-    let reporting = tokio::spawn({
-        let client = client.clone();
-        async move { client.report_metrics(Duration::from_secs(5)).await }
-    });
+    let reporting = tokio::spawn(client.report_metrics(Duration::from_secs(5)));
     balancer
         .pick(&PickRequest::any())
         .unwrap()
@@ -229,10 +226,7 @@ async fn calls_are_counted_by_result_after_their_service_was_dropped() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let get = || Request::get("/").body(Empty::<Bytes>::new()).unwrap();
-    let reporting = tokio::spawn({
-        let client = client.clone();
-        async move { client.report_metrics(Duration::from_secs(5)).await }
-    });
+    let reporting = tokio::spawn(client.report_metrics(Duration::from_secs(5)));
     let (first, second) = [(); 2]
         .map(|()| {
             client
