@@ -8,10 +8,16 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
+use axum::body::Body;
+use axum::extract::MatchedPath;
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
 use axum::routing::get;
 use callboard_proto::CheckStatus;
-use http::StatusCode;
+use http::header::ALLOW;
+use http::{Request, StatusCode};
 use tokio::sync::watch;
+use tower_service::Service as _;
 
 use crate::registration::RegistrationState;
 use crate::tower::FlightLayer;
@@ -43,11 +49,41 @@ impl Probes {
         }
     }
 
-    /// Adds the routes. They do not count as in flight and do not pass the router's layers.
-    pub(super) fn add(self, router: Router, live: &str, ready: &str) -> Router {
-        let ready_status = move || async move { self.ready() };
+    /// Adds the routes that the application does not have itself. They do not count as in flight
+    /// and do not pass the router's layers.
+    pub(super) async fn add(self, mut router: Router, live: &str, ready: &str) -> Router {
+        if !has_get_route(router.clone(), live).await {
+            router = router.route(live, get(|| async { "live\n" }));
+        }
+        if !has_get_route(router.clone(), ready).await {
+            router = router.route(ready, get(move || async move { self.ready() }));
+        }
         router
-            .route(live, get(|| async { "live\n" }))
-            .route(ready, get(ready_status))
     }
+}
+
+/// Returns whether a router serves GET at exactly this path, so that axum would panic at a second
+/// route. A wildcard or a fallback does not count.
+///
+/// A router cannot list its routes. So it is sent a request, which a layer stops after the routing
+/// and before any code of the application.
+async fn has_get_route(router: Router, path: &str) -> bool {
+    let Ok(request) = Request::get(path).body(Body::empty()) else {
+        return false;
+    };
+    let mut router = router.layer(from_fn(report_matched_path));
+    let Ok(response) = router.call(request).await;
+
+    // axum lists the allowed methods if the path has a route, but none for GET.
+    let lacks_get = response.headers().contains_key(ALLOW);
+    let matched = response.extensions().get::<MatchedPath>();
+    !lacks_get && matched.is_some_and(|matched| matched.as_str() == path)
+}
+
+async fn report_matched_path(request: Request<Body>, _application: Next) -> Response {
+    let mut response = Response::default();
+    if let Some(matched) = request.extensions().get::<MatchedPath>() {
+        response.extensions_mut().insert(matched.clone());
+    }
+    response
 }

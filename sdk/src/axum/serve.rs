@@ -182,8 +182,8 @@ impl Serve {
     }
 
     /// Sets the paths of the liveness and readiness probes: by default `/live` and `/ready` with
-    /// axum, and none with tonic. The router must not have them already, or the start panics as
-    /// axum does.
+    /// axum, and none with tonic. Where the router has a route for GET at such a path, that route
+    /// responds, and knows nothing of the registration or of a drain.
     pub fn probes(mut self, live: &str, ready: &str) -> Self {
         self.probes = Some((live.to_owned(), ready.to_owned()));
         self
@@ -325,7 +325,7 @@ impl Registering {
             registration: Arc::default(),
         };
         if let Some((live, ready)) = serve.probes {
-            router = probes.clone().add(router, &live, &ready);
+            router = probes.clone().add(router, &live, &ready).await;
         }
 
         let task = (serve.spawn)(acceptor, router, stop.clone());

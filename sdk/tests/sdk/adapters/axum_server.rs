@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::routing::get;
+use axum::routing::{any, get, post};
 use callboard::axum::serve;
 use callboard::load::{PACKET_LEN, PROBE_META, Packet};
 use callboard::testing::{Fault, Registry, State};
@@ -320,4 +320,31 @@ async fn a_critical_instance_is_not_ready() {
     );
     drop(serving);
     client.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_probe_route_of_the_application_is_served_in_place_of_ours() {
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let own = || get(|| async { "own" });
+
+    for (router, ready) in [
+        (Router::new().route("/ready", own()), "own"),
+        (
+            Router::new().route("/ready", any(|| async { "own" })),
+            "own",
+        ),
+        (Router::new().route("/ready", post(|| async {})), "ready\n"),
+        (Router::new().route("/{*path}", own()), "ready\n"),
+        (Router::new().fallback(own()), "ready\n"),
+    ] {
+        let (listener, address) = bind().await;
+        let registering = serve(listener, router).register(&client, Service::new("web"));
+        let _serving = registering.start().await.unwrap();
+
+        for (path, body) in [("/ready", ready), ("/live", "live\n")] {
+            let response = get_text(address, path, "connection: close\r\n").await;
+            assert!(response.ends_with(&format!("\r\n{body}")), "{response}");
+        }
+    }
 }
