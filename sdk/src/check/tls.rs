@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use callboard_proto::definition::Tls;
 use rustls::client::{ClientConfig, Resumption};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
@@ -17,7 +16,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::error::{ProbeError, describe_io};
 use super::verifier::Verifier;
-use crate::net::versions;
+use crate::net::{crypto_provider, versions};
 
 /// The protocol negotiated within TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,7 +153,7 @@ fn verified(mut roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Pro
 
 fn client(verifier: Verifier) -> Result<ClientConfig, ProbeError> {
     let builder =
-        versions(ring::default_provider()).map_err(|error| ProbeError(format!("TLS: {error}")))?;
+        versions(crypto_provider()).map_err(|error| ProbeError(format!("TLS: {error}")))?;
     Ok(builder
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use callboard_proto::enforce::IncomingHttp;
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
@@ -21,6 +21,7 @@ use tokio_rustls::server::TlsStream;
 use super::credentials::Credentials;
 use super::peer_verifier::PeerVerifier;
 use crate::error::Cause;
+use crate::net::crypto_provider;
 
 /// The `x` of TLS 1.x.
 const TLS12_MINOR: usize = 2;
@@ -102,7 +103,7 @@ impl Settings {
         Arc::new(PeerVerifier {
             credentials,
             expected,
-            provider: ring::default_provider(),
+            provider: crypto_provider(),
         })
     }
 
@@ -129,7 +130,7 @@ impl Settings {
             names => names.as_array().ok_or_else(unsupported)?,
         };
 
-        let mut provider = ring::default_provider();
+        let mut provider = crypto_provider();
         provider.cipher_suites.retain(|suite| {
             // As in Envoy, `CipherSuites` does not restrict TLS 1.3.
             if suite.tls13().is_some() {

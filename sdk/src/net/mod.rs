@@ -52,10 +52,10 @@ pub use small_write::poll_write_joined;
 pub(crate) use tasks::Tasks;
 #[cfg(feature = "tls")]
 pub use tls::Tls;
-#[cfg(feature = "tls")]
-pub(crate) use tls::signature_methods;
 #[cfg(feature = "check")]
 pub(crate) use tls::versions;
+#[cfg(feature = "tls")]
+pub(crate) use tls::{crypto_provider, signature_methods};
 pub use tls_options::TlsOptions;
 pub use token_file::TokenFile;
 pub use upgraded::UpgradedStream;

@@ -52,6 +52,20 @@ macro_rules! signature_methods {
 }
 pub(crate) use signature_methods;
 
+/// Returns the algorithms of all TLS connections: those of ring.
+pub(crate) fn crypto_provider() -> CryptoProvider {
+    #[allow(deprecated, reason = "newer rustls prefers its post-quantum provider")]
+    let mut provider = ring::default_provider();
+
+    // Newer rustls begins with P-384, whose handshake costs several times as much.
+    provider.kx_groups = vec![
+        ring::kx_group::X25519,
+        ring::kx_group::SECP256R1,
+        ring::kx_group::SECP384R1,
+    ];
+    provider
+}
+
 impl TlsOptions {
     /// Reads the files and builds the configuration.
     ///
@@ -68,11 +82,11 @@ impl TlsOptions {
     /// Builds a configuration from the present content of the files: how the server is verified,
     /// and the client certificate if there is one.
     fn config(&self) -> Result<ClientConfig, Error> {
-        let builder = versions(ring::default_provider()).map_err(rejected)?;
+        let builder = versions(crypto_provider()).map_err(rejected)?;
         let builder = if self.verify {
             builder.with_root_certificates(self.roots()?)
         } else {
-            let verifier = Arc::new(AnyCertificate(ring::default_provider()));
+            let verifier = Arc::new(AnyCertificate(crypto_provider()));
             builder
                 .dangerous()
                 .with_custom_certificate_verifier(verifier)
@@ -252,7 +266,7 @@ impl Tls {
             // The default options trust the platform's CAs.
             None => TlsOptions::default().roots()?,
         };
-        let builder = versions(ring::default_provider())
+        let builder = versions(crypto_provider())
             .map_err(rejected)?
             .with_root_certificates(roots);
 
