@@ -7,6 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::json::null_as_empty;
+
 /// The dimensions of the space.
 pub const DIMENSIONS: usize = 8;
 /// The largest error, of a coordinate without any measurement.
@@ -45,6 +47,7 @@ pub enum InvalidCoordinate {
 // The name of this struct is part of serde's error texts, which clients see.
 pub(crate) struct Written {
     /// The point, in eight dimensions.
+    #[serde(deserialize_with = "null_as_empty")]
     vec: Vec<f64>,
     /// The relative error, from 0 to 1.5.
     #[serde(default)]

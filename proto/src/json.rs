@@ -1,5 +1,6 @@
 //! Parses JSON bodies, and states their limits.
 
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 /// The maximum nesting of objects and lists. `serde_json` enforces it.
@@ -13,6 +14,22 @@ pub fn reason(error: &serde_json::Error) -> String {
         "recursion limit exceeded",
         &format!("nested deeper than {DEPTH_MAX} levels"),
     )
+}
+
+/// Deserializes a list or a map, and takes null for an empty one, as Go writes it.
+///
+/// # Errors
+/// When the value is neither null nor a `T`.
+pub fn null_as_empty<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    // The binary format of stored rows has no null, and would expect the tag of an option.
+    if !deserializer.is_human_readable() {
+        return T::deserialize(deserializer);
+    }
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 /// Why a body is not JSON.

@@ -10,6 +10,8 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::json::null_as_empty;
+
 /// A shared, immutable text.
 pub type Text = Arc<str>;
 
@@ -18,7 +20,7 @@ pub(crate) fn non_empty_or<'a>(text: &'a str, default: &'a str) -> &'a str {
     if text.is_empty() { default } else { text }
 }
 
-/// A shared, immutable map with texts as keys; in JSON always an object, never null.
+/// A shared, immutable map with texts as keys; written as an object, never as null.
 #[derive(Clone)]
 pub struct Map<V>(Option<Arc<BTreeMap<Text, V>>>);
 
@@ -107,11 +109,12 @@ impl<V: Serialize> Serialize for Map<V> {
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for Map<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Map<V>, D::Error> {
-        BTreeMap::deserialize(deserializer).map(Map::from)
+        let map: BTreeMap<Text, V> = null_as_empty(deserializer)?;
+        Ok(map.into())
     }
 }
 
-/// A shared, immutable list of texts in their given order; never null in JSON.
+/// A shared, immutable list of texts in their given order; written as a list, never as null.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Tags(Arc<[Text]>);
 
@@ -154,8 +157,7 @@ impl Serialize for Tags {
 
 impl<'de> Deserialize<'de> for Tags {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Tags, D::Error> {
-        // Older servers send null for an empty list.
-        let tags: Vec<Text> = Vec::deserialize(deserializer)?;
+        let tags: Vec<Text> = null_as_empty(deserializer)?;
         Ok(tags.into_iter().collect())
     }
 }

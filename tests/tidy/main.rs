@@ -9,5 +9,6 @@ mod layers;
 mod limits;
 mod links;
 mod modules;
+mod nulls;
 mod sources;
 mod tuples;

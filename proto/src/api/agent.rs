@@ -13,6 +13,7 @@ use super::proxy::{KIND_MAX, Owner, ProxyRequest, validate_kind};
 use super::valid::{InvalidRequest, text, validate_meta};
 use crate::index::Index;
 use crate::instance::{Instance, ServiceAddress, Weights};
+use crate::json::null_as_empty;
 use crate::name::{InstanceId, NodeName, ServiceName};
 use crate::text::{Map, Meta, Tags, Text, non_empty_or};
 
@@ -41,7 +42,8 @@ pub struct ServiceRequest {
     pub name: String,
     #[serde(
         rename(serialize = "Tags", deserialize = "tags"),
-        skip_serializing_if = "Vec::is_empty"
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
     )]
     /// Tags.
     pub tags: Vec<String>,
@@ -53,13 +55,15 @@ pub struct ServiceRequest {
     pub address: String,
     #[serde(
         rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"),
-        skip_serializing_if = "BTreeMap::is_empty"
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "null_as_empty"
     )]
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<String, AddressRequest>,
     #[serde(
         rename(serialize = "Meta", deserialize = "meta"),
-        skip_serializing_if = "BTreeMap::is_empty"
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "null_as_empty"
     )]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
@@ -80,7 +84,8 @@ pub struct ServiceRequest {
     pub check: Option<CheckRequest>,
     #[serde(
         rename(serialize = "Checks", deserialize = "checks"),
-        skip_serializing_if = "Vec::is_empty"
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
     )]
     /// More checks.
     pub checks: Vec<CheckRequest>,

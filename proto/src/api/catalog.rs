@@ -8,6 +8,7 @@ use super::decode::Ignored;
 use super::instance::{AddressRequest, ConnectRequest, WeightsRequest};
 use crate::index::Index;
 use crate::instance::{Instance, ServiceAddress, Weights};
+use crate::json::null_as_empty;
 use crate::name::{InstanceId, NodeName, ServiceName};
 use crate::node::Node;
 use crate::text::{Map, Meta, Tags, Text};
@@ -27,10 +28,10 @@ pub struct NodeShown {
     #[serde(default)]
     /// Its datacenter.
     pub datacenter: Text,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// Addresses by network.
     pub tagged_addresses: Meta,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// Arbitrary key-value metadata.
     pub meta: Meta,
     #[serde(default)]
@@ -56,15 +57,6 @@ impl NodeShown {
             modify_index: node.modified,
         }
     }
-}
-
-/// Reads null, which some servers send for an empty map or list, as an empty value.
-pub(super) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: serde::Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    Option::<T>::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 /// The proxy settings shown for an ordinary service.
@@ -98,20 +90,16 @@ pub struct NodeService {
     pub id: InstanceId,
     /// The service name.
     pub service: ServiceName,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// Tags.
     pub tags: Tags,
     #[serde(default)]
     /// IP or host name; the node's when empty.
     pub address: Text,
-    #[serde(
-        default,
-        skip_serializing_if = "Map::is_empty",
-        deserialize_with = "null_as_default"
-    )]
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
     /// Addresses by network.
     pub tagged_addresses: Map<ServiceAddress>,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// Arbitrary key-value metadata.
     pub meta: Meta,
     #[serde(default)]
@@ -191,10 +179,10 @@ pub struct CatalogService {
     #[serde(default)]
     /// Its datacenter.
     pub datacenter: Text,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// The node's addresses by network.
     pub tagged_addresses: Meta,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// The node's key-value pairs.
     pub node_meta: Meta,
     #[serde(default)]
@@ -205,23 +193,19 @@ pub struct CatalogService {
     pub service_id: InstanceId,
     /// The service name.
     pub service_name: ServiceName,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// Tags.
     pub service_tags: Tags,
     #[serde(default)]
     /// IP or host name; the node's when empty.
     pub service_address: Text,
-    #[serde(
-        default,
-        skip_serializing_if = "Map::is_empty",
-        deserialize_with = "null_as_default"
-    )]
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
     /// Addresses by network.
     pub service_tagged_addresses: Map<ServiceAddress>,
     #[serde(default)]
     /// The weights for load balancing.
     pub service_weights: Weights,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     /// Arbitrary key-value metadata.
     pub service_meta: Meta,
     #[serde(default)]
@@ -302,6 +286,7 @@ pub struct CatalogNode {
     /// The node.
     pub node: NodeShown,
     /// Its instances by id.
+    #[serde(deserialize_with = "null_as_empty")]
     pub services: BTreeMap<InstanceId, NodeService>,
 }
 
@@ -313,6 +298,7 @@ pub struct CatalogNodeServices {
     /// The node; null when unknown.
     pub node: Option<NodeShown>,
     /// Its instances, by id.
+    #[serde(deserialize_with = "null_as_empty")]
     pub services: Vec<NodeService>,
 }
 
@@ -329,10 +315,15 @@ pub struct CatalogServiceRequest {
     #[serde(rename(serialize = "ID", deserialize = "id"))]
     pub id: String,
     pub service: String,
+    #[serde(deserialize_with = "null_as_empty")]
     pub tags: Vec<String>,
     pub address: String,
-    #[serde(rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"))]
+    #[serde(
+        rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"),
+        deserialize_with = "null_as_empty"
+    )]
     pub tagged_addresses: BTreeMap<String, AddressRequest>,
+    #[serde(deserialize_with = "null_as_empty")]
     pub meta: BTreeMap<String, String>,
     pub port: u16,
     #[serde(rename(serialize = "SocketPath", deserialize = "socketpath"))]
@@ -393,10 +384,16 @@ pub struct RegisterRequest {
     pub address: String,
     /// If given, it must be the local datacenter.
     pub datacenter: String,
-    #[serde(rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"))]
+    #[serde(
+        rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"),
+        deserialize_with = "null_as_empty"
+    )]
     /// The node's addresses by network.
     pub tagged_addresses: BTreeMap<String, String>,
-    #[serde(rename(serialize = "NodeMeta", deserialize = "nodemeta"))]
+    #[serde(
+        rename(serialize = "NodeMeta", deserialize = "nodemeta"),
+        deserialize_with = "null_as_empty"
+    )]
     /// The node's key-value pairs.
     pub node_meta: BTreeMap<String, String>,
     /// An instance on it.
@@ -404,6 +401,7 @@ pub struct RegisterRequest {
     /// A check.
     pub check: Option<CatalogCheckRequest>,
     /// More checks.
+    #[serde(deserialize_with = "null_as_empty")]
     pub checks: Vec<CatalogCheckRequest>,
     #[serde(rename(serialize = "SkipNodeUpdate", deserialize = "skipnodeupdate"))]
     /// Keeps the node's row unchanged.

@@ -8,6 +8,7 @@ use super::decode::{Ignored, Secret};
 use crate::check::Check;
 use crate::definition::Figures;
 use crate::duration::GoDuration;
+use crate::json::null_as_empty;
 
 /// A check in a request body, alone or inside a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -48,7 +49,8 @@ pub struct CheckRequest {
     #[serde(
         rename(serialize = "Args", deserialize = "args"),
         alias = "scriptargs",
-        skip_serializing_if = "Vec::is_empty"
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
     )]
     /// A program and its arguments.
     pub args: Vec<String>,
@@ -84,7 +86,8 @@ pub struct CheckRequest {
     pub method: String,
     #[serde(
         rename(serialize = "Header", deserialize = "header"),
-        skip_serializing_if = "BTreeMap::is_empty"
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "null_as_empty"
     )]
     /// Its headers.
     pub header: BTreeMap<String, Vec<String>>,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::index::Index;
+use crate::json::null_as_empty;
 use crate::text::Text;
 
 /// A root certificate. Times are RFC 3339.
@@ -54,6 +55,7 @@ pub struct CaRoots {
     /// The trust domain, as in SPIFFE ids.
     pub trust_domain: Text,
     /// All trusted roots.
+    #[serde(deserialize_with = "null_as_empty")]
     pub roots: Vec<CaRootShown>,
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::coordinate::Coordinate;
+use crate::json::null_as_empty;
 use crate::name::NodeName;
 use crate::text::Text;
 
@@ -35,6 +36,7 @@ pub struct DatacenterMap {
     #[serde(rename = "AreaID")]
     pub area_id: Text,
     /// Its servers.
+    #[serde(deserialize_with = "null_as_empty")]
     pub coordinates: Vec<CoordinateShown>,
 }
 

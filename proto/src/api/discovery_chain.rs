@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::config_entry::{FailoverPolicy, LoadBalancer, Route, Split, Subset};
 use crate::duration::GoDuration;
+use crate::json::null_as_empty;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -66,14 +67,16 @@ pub struct Chain {
     pub default: bool,
     /// The protocol of the whole chain.
     pub protocol: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// The metadata from the service's defaults entry.
     pub service_meta: BTreeMap<String, String>,
     /// The key of the first node.
     pub start_node: String,
     /// The nodes, by type and name.
+    #[serde(deserialize_with = "null_as_empty")]
     pub nodes: BTreeMap<String, Node>,
     /// The targets, by id.
+    #[serde(deserialize_with = "null_as_empty")]
     pub targets: BTreeMap<String, Target>,
 }
 
@@ -100,10 +103,18 @@ pub struct Node {
     pub kind: NodeType,
     /// Its name within its type.
     pub name: String,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        skip_serializing_if = "is_default",
+        deserialize_with = "null_as_empty"
+    )]
     /// The routes of a router, in order.
     pub routes: Vec<RouteNode>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        skip_serializing_if = "is_default",
+        deserialize_with = "null_as_empty"
+    )]
     /// The splits of a splitter.
     pub splits: Vec<SplitNode>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -170,6 +181,7 @@ pub struct ResolverNode {
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverNode {
     /// The ids of targets, in order.
+    #[serde(deserialize_with = "null_as_empty")]
     pub targets: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The policy that determines the order.

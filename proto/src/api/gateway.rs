@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::decode::{Unknown, from_value};
 use crate::config_entry::{ConfigEntry, EntryKind};
 use crate::index::Index;
+use crate::json::null_as_empty;
 use crate::text::non_empty_or;
 
 /// Matches every service.
@@ -39,7 +40,11 @@ pub struct GatewayService {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     /// The protocol that it speaks there.
     pub protocol: String,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// The host names that select the service on that port.
     pub hosts: Vec<String>,
     #[serde(rename = "CAFile", default, skip_serializing_if = "String::is_empty")]
@@ -76,8 +81,10 @@ fn is_zero(port: &u16) -> bool {
 #[serde(default)]
 struct GatewayFields {
     /// Of an ingress gateway.
+    #[serde(deserialize_with = "null_as_empty")]
     listeners: Vec<Listener>,
     /// Of a terminating gateway.
+    #[serde(deserialize_with = "null_as_empty")]
     services: Vec<LinkedService>,
 }
 
@@ -86,6 +93,7 @@ struct GatewayFields {
 struct Listener {
     port: u16,
     protocol: String,
+    #[serde(deserialize_with = "null_as_empty")]
     services: Vec<LinkedService>,
 }
 
@@ -94,6 +102,7 @@ struct Listener {
 #[serde(default)]
 struct LinkedService {
     name: String,
+    #[serde(deserialize_with = "null_as_empty")]
     hosts: Vec<String>,
     cafile: String,
     certfile: String,

@@ -8,6 +8,7 @@ use super::catalog::{NodeService, NodeShown};
 use crate::check::{AggregatedStatus, Check, CheckOwner, CheckStatus};
 use crate::duration::GoDuration;
 use crate::index::Index;
+use crate::json::null_as_empty;
 use crate::name::{CheckId, InstanceId, NodeName, ServiceName};
 use crate::text::{Tags, Text};
 
@@ -136,6 +137,7 @@ pub struct ServiceEntry {
     /// The instance.
     pub service: NodeService,
     /// Its checks and those of its node.
+    #[serde(deserialize_with = "null_as_empty")]
     pub checks: Vec<HealthCheck>,
 }
 

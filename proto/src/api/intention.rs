@@ -6,6 +6,7 @@ use super::decode::Ignored;
 use crate::config_entry::{Action, Permission, SourceIntention};
 use crate::index::Index;
 use crate::intention::Intention;
+use crate::json::null_as_empty;
 use crate::text::{Meta, Text, non_empty_or};
 
 /// An intention in a response. Fields that exist only for intentions created by id are omitted
@@ -119,8 +120,10 @@ pub struct IntentionBody {
         feature = "schema",
         schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")
     )]
+    #[serde(deserialize_with = "null_as_empty")]
     pub permissions: Vec<Permission>,
     /// Arbitrary key-value metadata.
+    #[serde(deserialize_with = "null_as_empty")]
     pub meta: std::collections::BTreeMap<String, String>,
     precedence: Ignored,
     created_at: Ignored,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::duration::GoDuration;
 use crate::index::Index;
+use crate::json::null_as_empty;
 use crate::text::Text;
 
 /// The settings. A write replaces all of them; omitted ones become zero.
@@ -46,6 +47,7 @@ pub struct AutopilotHealth {
     /// The number of servers that may fail without losing the quorum.
     pub failure_tolerance: u64,
     /// The servers.
+    #[serde(deserialize_with = "null_as_empty")]
     pub servers: Vec<ServerHealth>,
 }
 
@@ -93,10 +95,12 @@ pub struct AutopilotState {
     /// The failure tolerance with redundancy zones, which are not supported.
     pub optimistic_failure_tolerance: u64,
     /// The servers by the UUIDs of their nodes.
+    #[serde(deserialize_with = "null_as_empty")]
     pub servers: BTreeMap<Text, ServerState>,
     /// The UUID of the leader's node.
     pub leader: Text,
     /// The UUIDs of the voters' nodes.
+    #[serde(deserialize_with = "null_as_empty")]
     pub voters: Vec<Text>,
 }
 

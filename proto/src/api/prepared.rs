@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::health::ServiceEntry;
 use crate::index::Index;
+use crate::json::null_as_empty;
 use crate::prepared::{CapturedToken, QueryDefinition, QueryDns};
 use crate::text::Text;
 
@@ -81,6 +82,7 @@ pub struct QueryResult {
     /// The requested service.
     pub service: String,
     /// The matching instances.
+    #[serde(deserialize_with = "null_as_empty")]
     pub nodes: Vec<ServiceEntry>,
     #[serde(rename = "DNS")]
     /// The DNS settings of the query.

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::decode::{Unknown, from_value};
 use super::valid::InvalidRequest;
+use crate::json::null_as_empty;
 
 /// The maximum number of upstreams of a proxy.
 pub const UPSTREAMS_MAX: usize = 1024;
@@ -54,7 +55,7 @@ pub struct ProxyRequest {
     #[serde(skip_serializing_if = "is_absent")]
     /// Interpreted by the proxy only.
     pub config: Value,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// The services that it forwards to.
     pub upstreams: Vec<Upstream>,
     /// The gateway mode for other datacenters.

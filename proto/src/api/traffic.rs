@@ -8,6 +8,8 @@ mod failures;
 pub use failures::{CallRoute, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, FailureLog};
 use serde::{Deserialize, Serialize};
 
+use crate::json::null_as_empty;
+
 /// The time between two summaries of a process, unless the node asks for more, in milliseconds.
 pub const INTERVAL_MS: u32 = 5_000;
 /// The maximum number of services in a summary.
@@ -37,6 +39,7 @@ pub struct TrafficSummary {
     /// The time in which the calls were made, in milliseconds.
     pub period_ms: u32,
     /// The called services; at most 128.
+    #[serde(deserialize_with = "null_as_empty")]
     pub services: Vec<ServiceCalls>,
     /// The number of called services that did not fit.
     pub omitted: u32,
@@ -63,9 +66,13 @@ pub struct ServiceCalls {
     /// 30 s, and above.
     pub durations: Durations,
     /// The ejected and the most called endpoints; at most 256 in a summary.
+    #[serde(deserialize_with = "null_as_empty")]
     pub endpoints: Vec<EndpointCalls>,
     /// The failed and unanswered calls by cause and route; at most 12 rows.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     pub failures: Vec<FailureCount>,
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::{CatalogCheckRequest, CatalogServiceRequest, NodeService, NodeShown};
 use super::health::HealthCheck;
 use super::kv::{Base64, KvShown};
+use crate::json::null_as_empty;
 
 /// The maximum number of operations in a transaction.
 pub const OPS_MAX: usize = 128;
@@ -75,10 +76,14 @@ pub struct TxnNode {
     pub address: String,
     /// If given, it must be the local datacenter.
     pub datacenter: String,
-    #[serde(rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"))]
+    #[serde(
+        rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"),
+        deserialize_with = "null_as_empty"
+    )]
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<String, String>,
     /// Arbitrary key-value metadata.
+    #[serde(deserialize_with = "null_as_empty")]
     pub meta: BTreeMap<String, String>,
     #[serde(rename(serialize = "ModifyIndex", deserialize = "modifyindex"))]
     /// The expected index, for verbs with a condition.

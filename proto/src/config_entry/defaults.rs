@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::rules::{InvalidEntry, Validator, is_default};
 use crate::duration::{GoDuration, as_nanos, as_optional_nanos};
+use crate::json::null_as_empty;
 
 /// The settings of a service. Fields that only mesh proxies use are stored as written.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -65,7 +66,7 @@ pub struct ServiceDefaults {
     #[serde(skip_serializing_if = "Option::is_none")]
     /// Interpreted by proxies only.
     pub envoy_extensions: Option<Value>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
@@ -74,7 +75,7 @@ pub struct ServiceDefaults {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamConfiguration {
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Settings for individual services, by name.
     pub overrides: Vec<UpstreamConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::rules::{InvalidEntry, Validator, count_set, is_default};
+use crate::json::null_as_empty;
 
 /// The name that matches every service.
 pub const ANY: &str = "*";
@@ -76,11 +77,12 @@ pub struct ServiceIntentions {
     /// `default` or empty.
     pub partition: String,
     /// The callers, sorted by precedence.
+    #[serde(deserialize_with = "null_as_empty")]
     pub sources: Vec<SourceIntention>,
     #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
     /// The required JSON web tokens, as written.
     pub jwt: Option<Value>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
@@ -106,7 +108,7 @@ pub struct SourceIntention {
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The decision for its calls; `None` when it depends on the request.
     pub action: Option<Action>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Decisions per request; the first match applies.
     pub permissions: Vec<Permission>,
     /// Its precedence, derived from the two names.
@@ -120,7 +122,7 @@ pub struct SourceIntention {
     #[serde(skip_serializing_if = "is_default")]
     /// A human-readable description.
     pub description: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// The metadata of an intention created by id.
     pub legacy_meta: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -158,10 +160,10 @@ pub struct HttpPermission {
     #[serde(skip_serializing_if = "is_default")]
     /// A regular expression for the whole path.
     pub path_regex: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Headers.
     pub header: Vec<HeaderPermission>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Methods; empty for any.
     pub methods: Vec<String>,
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::{InvalidEntry, Validator, is_default};
 use crate::duration::{GoDuration, as_nanos};
+use crate::json::null_as_empty;
 
 /// The accepted policies. Without one the client chooses.
 pub const POLICIES: [&str; 5] = [
@@ -29,7 +30,7 @@ pub struct LoadBalancer {
     #[serde(skip_serializing_if = "Option::is_none")]
     /// Details of `least_request`.
     pub least_request_config: Option<LeastRequestConfig>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// The sources of the hash, in order; their hashes are combined.
     pub hash_policies: Vec<HashPolicy>,
 }

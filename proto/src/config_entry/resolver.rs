@@ -9,6 +9,7 @@ use super::rules::{InvalidEntry, Validator, is_default};
 use crate::api::health::ServiceEntry;
 use crate::duration::GoDuration;
 use crate::filter::Filter;
+use crate::json::null_as_empty;
 
 /// How a service name is resolved to instances.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -25,13 +26,13 @@ pub struct ServiceResolver {
     #[serde(skip_serializing_if = "is_default")]
     /// The default subset; empty for all instances.
     pub default_subset: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// The subsets, by name.
     pub subsets: BTreeMap<String, Subset>,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// Another service that replaces this one.
     pub redirect: Option<Redirect>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// The failover for a subset without healthy instances; `*` for any subset.
     pub failover: BTreeMap<String, Failover>,
     #[serde(skip_serializing_if = "is_default")]
@@ -46,7 +47,7 @@ pub struct ServiceResolver {
     #[serde(skip_serializing_if = "Option::is_none")]
     /// Locality preferences, as written.
     pub prioritize_by_locality: Option<serde_json::Value>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
@@ -103,10 +104,10 @@ pub struct Failover {
     #[serde(skip_serializing_if = "is_default")]
     /// `default` or empty.
     pub namespace: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Other datacenters, in order.
     pub datacenters: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Complete targets, in order; excludes the four fields above.
     pub targets: Vec<FailoverTarget>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,7 +149,7 @@ pub struct FailoverPolicy {
     #[serde(skip_serializing_if = "is_default")]
     /// `sequential`, `order-by-locality` or empty.
     pub mode: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Regions, in order.
     pub regions: Vec<String>,
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::{HeaderModifiers, InvalidEntry, Validator, count_set, is_default};
 use crate::duration::GoDuration;
+use crate::json::null_as_empty;
 
 /// The conditions of [`RouteDestination::retry_on`].
 pub const RETRY_ON: [&str; 13] = [
@@ -37,8 +38,9 @@ pub struct ServiceRouter {
     /// `default` or empty.
     pub partition: String,
     /// The routes, in order; a call without a match goes to the service itself.
+    #[serde(deserialize_with = "null_as_empty")]
     pub routes: Vec<Route>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
@@ -80,13 +82,13 @@ pub struct HttpMatch {
     #[serde(skip_serializing_if = "is_default")]
     /// Whether exact path and prefix match without regard to case.
     pub case_insensitive: bool,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Headers, all of which must match.
     pub header: Vec<HeaderMatch>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Query parameters, all of which must match.
     pub query_param: Vec<QueryMatch>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Upper-case methods, one of which must match; empty for any.
     pub methods: Vec<String>,
 }
@@ -171,10 +173,10 @@ pub struct RouteDestination {
     #[serde(skip_serializing_if = "is_default")]
     /// Whether to retry after a failed connect.
     pub retry_on_connect_failure: bool,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Conditions for a retry, from [`RETRY_ON`].
     pub retry_on: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Status codes that are retried.
     pub retry_on_status_codes: Vec<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]

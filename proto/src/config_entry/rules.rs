@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::valid::is_header_name;
 use crate::duration::GoDuration;
+use crate::json::null_as_empty;
 
 /// The maximum size of a compiled pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 512 * 1024;
@@ -131,13 +132,13 @@ pub(super) fn count_set(fields: &[&str]) -> usize {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HeaderModifiers {
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Headers to add to existing ones.
     pub add: BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Headers to replace existing ones.
     pub set: BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Headers to remove.
     pub remove: Vec<String>,
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{HeaderModifiers, InvalidEntry, Validator, is_default};
+use crate::json::null_as_empty;
 use crate::text::non_empty_or;
 
 /// The weighted splits of a service.
@@ -20,8 +21,9 @@ pub struct ServiceSplitter {
     /// `default` or empty.
     pub partition: String,
     /// The splits; their weights add up to 100.
+    #[serde(deserialize_with = "null_as_empty")]
     pub splits: Vec<Split>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_empty")]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }

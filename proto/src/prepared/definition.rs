@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::json::null_as_empty;
+
 /// The maximum size of a definition, in bytes of JSON.
 pub const DEFINITION_MAX: usize = 64 * 1024;
 
@@ -71,16 +73,19 @@ pub struct QueryService {
     pub failover: QueryFailover,
     /// Whether instances in warning are excluded.
     pub only_passing: bool,
-    #[serde(rename = "IgnoreCheckIDs")]
+    #[serde(rename = "IgnoreCheckIDs", deserialize_with = "null_as_empty")]
     /// Ids of checks to ignore.
     pub ignore_check_ids: Vec<String>,
     /// Sorts by distance from this node, unless the caller names another.
     pub near: String,
     /// Tags that instances must have or, with a leading `!`, must not have.
+    #[serde(deserialize_with = "null_as_empty")]
     pub tags: Vec<String>,
     /// Metadata that nodes must have.
+    #[serde(deserialize_with = "null_as_empty")]
     pub node_meta: BTreeMap<String, String>,
     /// Metadata that instances must have.
+    #[serde(deserialize_with = "null_as_empty")]
     pub service_meta: BTreeMap<String, String>,
     /// Whether to return the service's proxies and instances with native mutual TLS.
     pub connect: bool,
@@ -97,8 +102,12 @@ pub struct QueryFailover {
     /// The number of nearest datacenters to try first.
     pub nearest_n: i64,
     /// Datacenters to try next, in order.
+    #[serde(deserialize_with = "null_as_empty")]
     pub datacenters: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Targets to try instead, in order.
     pub targets: Vec<QueryTarget>,
 }

@@ -84,7 +84,16 @@ impl Client {
         &self,
         options: &ReadOptions,
     ) -> Result<Read<BTreeMap<String, Vec<String>>>, Error> {
-        self.api().read("/v1/catalog/services", options).await
+        // Go writes null for an empty list of tags.
+        let read: Read<BTreeMap<String, Option<Vec<String>>>> =
+            self.api().read("/v1/catalog/services", options).await?;
+        let services = read.value.into_iter();
+        Ok(Read {
+            value: services
+                .map(|(name, tags)| (name, tags.unwrap_or_default()))
+                .collect(),
+            meta: read.meta,
+        })
     }
 
     /// Returns the instances of a service, regardless of their health.

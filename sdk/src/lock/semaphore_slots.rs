@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_proto::Index;
 use callboard_proto::api::kv::KvShown;
+use callboard_proto::json::null_as_empty;
 use serde::{Deserialize, Serialize};
 
 /// The flags that mark the keys of a semaphore, as Consul's Go client writes them.
@@ -25,6 +26,7 @@ pub(super) fn document_key(prefix: &str) -> String {
 #[serde(rename_all = "PascalCase")]
 struct Document {
     limit: u32,
+    #[serde(deserialize_with = "null_as_empty")]
     holders: BTreeMap<String, bool>,
 }
 

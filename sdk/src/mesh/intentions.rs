@@ -10,6 +10,7 @@ use callboard_proto::Index;
 use callboard_proto::api::meta::{DEFAULT_ACL_POLICY, DEFAULT_INTENTION_POLICY};
 use callboard_proto::api::query::{Consistency, ReadOptions, escape};
 use callboard_proto::config_entry::Action;
+use callboard_proto::json::null_as_empty;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
@@ -51,6 +52,7 @@ impl State {
 /// What decisions depend on: the content of the cache file.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Listing {
+    #[serde(deserialize_with = "null_as_empty")]
     rows: Vec<IntentionRow>,
     default: Action,
 }

@@ -2,6 +2,7 @@
 
 use callboard_proto::api::decode::{DecodeError, Unknown, from_value};
 use callboard_proto::config_entry::{ConfigEntry, HttpMatch};
+use callboard_proto::json::null_as_empty;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -70,6 +71,7 @@ struct Written {
 struct InstanceLevel {
     requests_per_second: u32,
     requests_max_burst: u32,
+    #[serde(deserialize_with = "null_as_empty")]
     routes: Vec<Route>,
 }
 

@@ -241,9 +241,19 @@ pub(crate) fn read_meta<'a>(
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(doing: &str, body: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(body).map_err(|error| Error::Answer {
+    parse_json(body).map_err(|error| Error::Answer {
         doing: doing.to_owned(),
         source: error.into(),
+    })
+}
+
+/// Parses the body of a response. Go writes null also where the whole body is an empty list or map.
+pub(crate) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, serde_json::Error> {
+    serde_json::from_slice(body).or_else(|error| {
+        if body.trim_ascii() != b"null" {
+            return Err(error);
+        }
+        serde_json::from_slice(b"[]").or_else(|_not_a_list| serde_json::from_slice(b"{}"))
     })
 }
 

@@ -31,7 +31,7 @@ mod token_renewal;
 mod transport;
 
 pub use api::Read;
-pub(crate) use api::{Api, ApiSettings, decode, encode, read_meta, response_meta};
+pub(crate) use api::{Api, ApiSettings, decode, encode, parse_json, read_meta, response_meta};
 pub use api_request::ApiResponse;
 pub(crate) use api_request::Idempotency;
 pub(crate) use handle::{Owner, RegistryHandle, RegistrySettings};

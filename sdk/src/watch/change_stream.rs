@@ -11,6 +11,7 @@ use bytes::Bytes;
 use callboard_proto::Index;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::meta::ReadMeta;
+use callboard_proto::json::null_as_empty;
 use serde::Deserialize;
 
 use super::rows::endpoint;
@@ -30,9 +31,9 @@ pub(super) type Identity = (String, String);
 struct Line {
     index: Index,
     all: Option<Vec<ServiceEntry>>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_empty")]
     set: Vec<ServiceEntry>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_empty")]
     gone: Vec<Identity>,
     known_leader: Option<bool>,
     #[serde(default)]

@@ -9,6 +9,7 @@ use callboard_proto::instance::STARTED_META;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::load::PROBE_META;
+use crate::registry::parse_json;
 
 /// The metadata key that names the zone, of the instance or else of its node.
 const ZONE: &str = "zone";
@@ -18,7 +19,7 @@ const ZONE: &str = "zone";
 /// # Errors
 /// When the response does not have the documented form.
 pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
-    let entries: Vec<ServiceEntry> = serde_json::from_slice(body)?;
+    let entries: Vec<ServiceEntry> = parse_json(body)?;
     Ok(entries.iter().map(endpoint).collect())
 }
 

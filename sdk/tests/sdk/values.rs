@@ -227,3 +227,28 @@ async fn events_are_received_once_and_in_order() {
     );
     client.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn null_is_an_empty_list_or_map() {
+    let rows = br#"[{
+        "Node": {"Node": "n1", "Address": "10.0.0.1", "TaggedAddresses": null, "Meta": null},
+        "Service": {"ID": "web", "Service": "web", "Tags": null, "Meta": null},
+        "Checks": [{"Node": "n1", "CheckID": "c", "Name": "c", "Status": "passing", "ServiceTags": null}]
+    }, {
+        "Node": {"Node": "n2", "Address": "10.0.0.2"},
+        "Service": {"ID": "web", "Service": "web"},
+        "Checks": null
+    }]"#;
+    assert_eq!(callboard::watch::endpoints(rows).unwrap().len(), 2);
+    assert!(callboard::watch::endpoints(b"null").unwrap().is_empty());
+
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    registry.fault("", "/", Fault::Status(200, "null\n"));
+    assert!(client.status_peers().await.unwrap().is_empty());
+    assert!(client.agent_services().await.unwrap().is_empty());
+    assert!(
+        client.status_leader().await.is_err(),
+        "a text is not a list"
+    );
+}

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use crate::api::decode::Ignored;
+use crate::json::null_as_empty;
 
 /// Replaces a secret that the caller may not see.
 pub const HIDDEN: &str = "<hidden>";
@@ -46,7 +47,10 @@ pub struct Link {
 pub struct ServiceIdentity {
     /// The service.
     pub service_name: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// The datacenters where they apply; all if empty.
     pub datacenters: Vec<String>,
 }
@@ -82,7 +86,10 @@ pub struct TemplatedPolicy {
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The values of its variables.
     pub template_variables: Option<TemplateVariables>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// The datacenters where they apply; all if empty.
     pub datacenters: Vec<String>,
     #[serde(skip_serializing)]

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use crate::api::decode::Ignored;
 use crate::duration::GoDuration;
 use crate::index::Index;
+use crate::json::null_as_empty;
 
 /// An auth method in requests and responses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -87,6 +88,7 @@ pub struct LoginRequest {
     /// The credential that proves the identity.
     pub bearer_token: String,
     /// Metadata of the login.
+    #[serde(deserialize_with = "null_as_empty")]
     pub meta: BTreeMap<String, String>,
     /// `default` or empty.
     pub namespace: Ignored,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::common::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use crate::api::decode::Ignored;
 use crate::index::Index;
+use crate::json::null_as_empty;
 
 /// Body of a request that creates or updates a policy.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -21,6 +22,7 @@ pub struct PolicyRequest {
     /// HCL or JSON.
     pub rules: String,
     /// The datacenters where it applies; all if empty.
+    #[serde(deserialize_with = "null_as_empty")]
     pub datacenters: Vec<String>,
     /// Set by the server; accepted and ignored.
     pub create_index: Ignored,
@@ -73,12 +75,16 @@ pub struct RoleRequest {
     /// A human-readable description.
     pub description: String,
     /// Policies, by id or name.
+    #[serde(deserialize_with = "null_as_empty")]
     pub policies: Vec<Link>,
     /// Rights of services.
+    #[serde(deserialize_with = "null_as_empty")]
     pub service_identities: Vec<ServiceIdentity>,
     /// Rights of nodes.
+    #[serde(deserialize_with = "null_as_empty")]
     pub node_identities: Vec<NodeIdentity>,
     /// Rights by template.
+    #[serde(deserialize_with = "null_as_empty")]
     pub templated_policies: Vec<TemplatedPolicy>,
     /// Set by the server; accepted and ignored.
     pub create_index: Ignored,
@@ -104,16 +110,28 @@ pub struct Role {
     pub name: String,
     /// A human-readable description.
     pub description: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Policies.
     pub policies: Vec<Link>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Rights of services.
     pub service_identities: Vec<ServiceIdentity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Rights of nodes.
     pub node_identities: Vec<NodeIdentity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Rights by template.
     pub templated_policies: Vec<TemplatedPolicy>,
     /// A digest of its content.

@@ -7,6 +7,7 @@ use super::policy::{Policy, Role};
 use crate::api::decode::Ignored;
 use crate::duration::GoDuration;
 use crate::index::Index;
+use crate::json::null_as_empty;
 
 /// Body of a request that creates or updates a token. Its `Debug` does not show the secret.
 #[derive(Clone, Default, Deserialize)]
@@ -22,14 +23,19 @@ pub struct TokenRequest {
     /// A human-readable description.
     pub description: String,
     /// Policies, by id or name.
+    #[serde(deserialize_with = "null_as_empty")]
     pub policies: Vec<Link>,
     /// Roles, by id or name.
+    #[serde(deserialize_with = "null_as_empty")]
     pub roles: Vec<Link>,
     /// Rights of services.
+    #[serde(deserialize_with = "null_as_empty")]
     pub service_identities: Vec<ServiceIdentity>,
     /// Rights of nodes.
+    #[serde(deserialize_with = "null_as_empty")]
     pub node_identities: Vec<NodeIdentity>,
     /// Rights by template.
+    #[serde(deserialize_with = "null_as_empty")]
     pub templated_policies: Vec<TemplatedPolicy>,
     /// Whether it is valid in this datacenter only.
     pub local: bool,
@@ -85,19 +91,34 @@ pub struct Token {
     pub secret_id: String,
     /// A human-readable description.
     pub description: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Policies.
     pub policies: Vec<Link>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Roles.
     pub roles: Vec<Link>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Rights of services.
     pub service_identities: Vec<ServiceIdentity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Rights of nodes.
     pub node_identities: Vec<NodeIdentity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
     /// Rights by template.
     pub templated_policies: Vec<TemplatedPolicy>,
     /// Whether it is valid in this datacenter only.
@@ -138,8 +159,10 @@ impl std::fmt::Debug for Token {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expanded {
     /// Every policy, those of roles included.
+    #[serde(deserialize_with = "null_as_empty")]
     pub expanded_policies: Vec<Policy>,
     /// Every role.
+    #[serde(deserialize_with = "null_as_empty")]
     pub expanded_roles: Vec<Role>,
     #[serde(rename = "AgentACLDefaultPolicy")]
     /// The default policy of this node.
