@@ -15,6 +15,7 @@
 //! - [`duration`]: durations in Go's notation; [`backoff`]: pauses between attempts;
 //! - [`filter`]: the `?filter=` language;
 //! - [`hcl`]: the language of configuration files and rules;
+//! - [`subdomain`]: the grammar of names such as `v1.web.service.consul`;
 //! - [`dns`]: from a DNS question to its records.
 //!
 //! The same structs serve both sides: a control node writes what the SDK reads. Without the feature
@@ -53,6 +54,7 @@ pub mod prepared;
 mod schema;
 pub mod session;
 pub mod spill;
+pub mod subdomain;
 pub mod text;
 
 pub use check::{Check, CheckStatus};

@@ -9,9 +9,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::name;
-
-/// The only namespace and partition; labels may name them.
-const DEFAULT_TENANT: &str = "default";
+use crate::subdomain::Subdomain;
 
 /// The domains that are served, and the local datacenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,45 +161,19 @@ impl Zone {
 
     /// Parses the labels before the domain; `None` if the name cannot exist.
     fn parse_labels(&self, labels: &[&str]) -> Option<Lookup> {
-        if labels.iter().any(|label| label.is_empty()) {
-            return None;
-        }
         if labels == ["ns"] {
             return Some(Lookup::NameServers);
         }
 
-        let Labels {
-            object,
-            kind,
-            mut scope,
-        } = split_at_kind(labels)?;
-        let mut lookup = parse_object(object, kind)?;
-
-        // `<name>.port` selects a named port of a service. It may precede or follow the datacenter.
-        if let Lookup::Service { service, .. } = &mut lookup
-            && let [port, "port", rest @ ..] | [rest @ .., port, "port"] = scope
-        {
-            *service = crate::ports::at_port(service, port);
-            scope = rest;
-        }
-
-        match parse_datacenter(scope)? {
+        let subdomain = Subdomain::parse(labels)?;
+        let lookup = parse_object(&subdomain)?;
+        match subdomain.datacenter {
             Some(datacenter) if datacenter != self.datacenter => Some(Lookup::ForeignDatacenter {
                 datacenter: datacenter.to_owned(),
             }),
             _ => Some(lookup),
         }
     }
-}
-
-/// The labels before the domain, as in `v1.web` `service` `dc1`.
-struct Labels<'l, 'n> {
-    /// The name of the object, perhaps with a tag.
-    object: &'l [&'n str],
-    /// `service`, `node`, …
-    kind: &'n str,
-    /// The datacenter, namespace, partition and port, as far as the name has them.
-    scope: &'l [&'n str],
 }
 
 /// Returns the part before a domain, without the dot; `None` if the name is not in the domain.
@@ -217,100 +189,20 @@ fn before<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
     }
 }
 
-/// Splits the labels of a DNS name, without its domain, at the keyword that says which kind of
-/// object is looked up. `v1.web.service.dc1` has the object `v1.web`, the kind `service` and the
-/// scope `dc1`. Returns `None` if the name has no kind.
-///
-/// The search begins at the right, because the object's own name may be a keyword, as in
-/// `node.service`.
-fn split_at_kind<'l, 'n>(labels: &'l [&'n str]) -> Option<Labels<'l, 'n>> {
-    for (index, &label) in labels.iter().enumerate().rev() {
-        let preceding = &labels[..index];
-        let scope = &labels[index + 1..];
-
-        // In `web.service.<label>.port`, the label is the name of a port, even if it is a keyword.
-        if scope.first() == Some(&"port") && preceding.ends_with(&["service"]) {
-            continue;
-        }
-        if matches!(
-            label,
-            "service" | "node" | "query" | "addr" | "connect" | "ingress" | "virtual"
-        ) {
-            return Some(Labels {
-                object: preceding,
-                kind: label,
-                scope,
-            });
-        }
-
-        // The RFC 2782 form `_web._tcp.dc1` may omit the kind `service`, so the protocol label ends
-        // the object. `_all` is not a protocol but the scope "all datacenters", unless it is the
-        // second label, where it cannot follow a complete object and kind.
-        let is_protocol = index > 0 && label.starts_with('_') && (label != "_all" || index == 1);
-        if is_protocol {
-            return Some(Labels {
-                object: &labels[..=index],
-                kind: "service",
-                scope,
-            });
-        }
+/// Determines what a DNS name asks for; `None` if the labels cannot name an object of their kind.
+fn parse_object(subdomain: &Subdomain<'_>) -> Option<Lookup> {
+    if let Some((service, tag)) = subdomain.service() {
+        return Some(Lookup::Service { service, tag });
     }
-    None
-}
-
-/// Parses the labels after the kind: none, a datacenter, or pairs of a value and its kind. The
-/// outer `None` means that the name cannot exist.
-fn parse_datacenter<'n>(labels: &[&'n str]) -> Option<Option<&'n str>> {
-    if let [datacenter] = labels {
-        return Some(Some(datacenter));
+    if let Some(query) = subdomain.query() {
+        return Some(Lookup::Query { query });
     }
-    let (pairs, []) = labels.as_chunks::<2>() else {
-        return None;
-    };
 
-    let mut datacenter = None;
-    for [value, kind] in pairs {
-        match *kind {
-            "dc" if datacenter.is_none() => datacenter = Some(*value),
-            "ns" | "ap" if *value == DEFAULT_TENANT => {}
-            // Peers and sameness groups are not supported.
-            _ => return None,
-        }
-    }
-    Some(datacenter)
-}
-
-/// Determines what a DNS name asks for. For `v1.web.service.consul`, `labels` is `["v1", "web"]`
-/// and `kind` is `service`, which asks for the instances of `web` with the tag `v1`.
-///
-/// Returns `None` if the labels cannot name an object of that kind.
-fn parse_object(labels: &[&str], kind: &str) -> Option<Lookup> {
-    let (last, front) = labels.split_last()?;
+    let (last, front) = subdomain.object.split_last()?;
     let service = (*last).to_owned();
-
-    Some(match kind {
-        "service" => match parse_rfc2782(labels) {
-            Some((service, protocol)) => Lookup::Service {
-                service: service.to_owned(),
-                // The form `_web._tcp` of RFC 2782. As in Consul, `_tcp` selects all instances, and
-                // any other protocol is read as a tag.
-                tag: (protocol != "tcp").then(|| protocol.to_owned()),
-            },
-            // A tag may contain dots, as in `v1.2.web`.
-            None => Lookup::Service {
-                service,
-                tag: (!front.is_empty()).then(|| front.join(".")),
-            },
-        },
+    Some(match subdomain.kind {
         "node" => Lookup::Node {
-            name: labels.join("."),
-        },
-        // A prepared query. Its name may contain dots, like that of a node.
-        "query" => Lookup::Query {
-            query: match parse_rfc2782(labels) {
-                Some((query, _protocol)) => query.to_owned(),
-                None => labels.join("."),
-            },
+            name: subdomain.object.join("."),
         },
         // One label with an IP address in hexadecimal, as in the targets of SRV records.
         "addr" if front.is_empty() => Lookup::Address(name::from_hex(last)?),
@@ -320,14 +212,6 @@ fn parse_object(labels: &[&str], kind: &str) -> Option<Lookup> {
         "virtual" => Lookup::Virtual { service },
         _ => return None,
     })
-}
-
-/// Parses `_<name>._<protocol>` (RFC 2782).
-fn parse_rfc2782<'n>(parts: &[&'n str]) -> Option<(&'n str, &'n str)> {
-    let [name, protocol] = parts else { return None };
-    let name = name.strip_prefix('_')?;
-    let protocol = protocol.strip_prefix('_')?;
-    (!name.is_empty() && !protocol.is_empty()).then_some((name, protocol))
 }
 
 #[cfg(test)]

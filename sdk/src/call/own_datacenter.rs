@@ -1,7 +1,8 @@
-//! Looks up the client's own datacenter, if the settings do not name it and a rule depends on it.
+//! Looks up the client's own datacenter, if the settings do not name it and a rule or the name of a
+//! called service has a datacenter.
 //!
-//! While it is unknown, every datacenter that a rule names is read as a remote one. Calls reach the
-//! own datacenter that way too.
+//! While it is unknown, every such datacenter is read as a remote one. Calls reach the own
+//! datacenter that way too.
 
 use std::time::Duration;
 

@@ -86,6 +86,12 @@ impl ServiceRules {
         self.settled.load(Relaxed)
     }
 
+    /// Returns the datacenter in the name of the service.
+    fn datacenter(&self) -> Option<&str> {
+        let (service, _port) = ports::split(&self.service);
+        spill::split(service).1
+    }
+
     /// Waits until there are rules to follow.
     pub(super) async fn until_followed(&self) {
         // Cannot fail, because `self` keeps the channel open.
@@ -280,7 +286,7 @@ impl RulesWatch {
         }
     }
 
-    /// Looks up the client's datacenter, once a rule depends on it.
+    /// Looks up the client's datacenter, once it is needed.
     async fn find_datacenter(&self, store: Option<Store>) {
         self.datacenter_needed.notified().await;
 
@@ -291,18 +297,22 @@ impl RulesWatch {
         .await;
     }
 
-    /// Waits briefly for the client's datacenter, if it is unknown and a rule depends on it.
-    async fn settle_datacenter(&self) {
-        let is_known = !self.datacenter.borrow().is_empty();
-        if is_known
-            || !self
+    /// Waits briefly for the client's datacenter, if it is unknown and a rule or the name of a called
+    /// service has a datacenter.
+    async fn settle_datacenter(&self, services: &[Arc<ServiceRules>]) {
+        if !self.datacenter.borrow().is_empty() {
+            return;
+        }
+
+        let is_needed = services.iter().any(|called| called.datacenter().is_some())
+            || self
                 .inputs
                 .lock()
                 .entries
                 .iter()
                 .flatten()
-                .any(names_datacenter)
-        {
+                .any(names_datacenter);
+        if !is_needed {
             return;
         }
         self.datacenter_needed.notify_one();
@@ -421,7 +431,7 @@ impl RulesWatch {
             });
 
             // Rules may name a datacenter, so wait briefly for the name of the client's own.
-            self.settle_datacenter().await;
+            self.settle_datacenter(&services).await;
             for service in services {
                 self.compile(&entries, &service).await;
             }
@@ -434,6 +444,13 @@ impl RulesWatch {
         // The rules of a service apply to each of its ports.
         let (service, _port) = ports::split(&called.service);
         let datacenter = self.datacenter.borrow().clone();
+
+        // With the name of the own datacenter, it is the same service. The entries do not apply to
+        // that of another datacenter.
+        let service = match spill::split(service) {
+            (local, Some(named)) if named.eq_ignore_ascii_case(&datacenter) => local,
+            _ => service,
+        };
 
         match compile(entries, service, &datacenter) {
             Ok(Some(rules)) => self.put_in_force(rules, called).await,

@@ -2,6 +2,7 @@
 //! Pure.
 
 use callboard_proto::name::ServiceName;
+use callboard_proto::subdomain::Subdomain;
 
 /// Turns the name or id of a prepared query into a name that can be watched and called like that of
 /// a service.
@@ -33,7 +34,7 @@ pub enum HostError {
     /// The name is in the domain but is not a service name.
     #[error(
         "host {host:?} is not of the form [TAG.]NAME.service[.DATACENTER].{domain} or \
-         NAME.query.{domain}"
+         NAME.query[.DATACENTER].{domain}"
     )]
     Malformed {
         /// The host, truncated to a printable length.
@@ -75,7 +76,7 @@ impl HostError {
     }
 }
 
-/// Parses an authority of the form
+/// Parses an authority that names a service or a prepared query as in the registry's DNS, such as
 /// `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case. A single label
 /// other than `localhost` is a service too.
 ///
@@ -115,68 +116,20 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
     parse_subdomain(subdomain).ok_or_else(|| HostError::malformed(host, domain))
 }
 
-/// Finds the service that the host of a request names. `subdomain` is the host without the domain
-/// (`.consul`), in one of these forms of the registry's DNS names:
-///
-/// - `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER]`, also with `_NAME._TAG` for `TAG.NAME`
-/// - `NAME.query[.DATACENTER]`, for a prepared query
-///
-/// Returns `None` for any other form, and for an invalid name.
+/// Finds the service or the prepared query that a host without its domain names. Returns `None` for
+/// any other object, such as a node, and for an invalid name.
 fn parse_subdomain(subdomain: &str) -> Option<Host> {
-    let mut labels: Vec<&str> = subdomain.split('.').collect();
-    if labels.iter().any(|label| label.is_empty()) {
-        return None;
-    }
+    let labels: Vec<&str> = subdomain.split('.').collect();
+    let subdomain = Subdomain::parse(&labels)?;
 
-    // Remove the two labels `PORT_NAME.port` first, so that the patterns below need not cover them.
-    let service_position = labels
-        .windows(3)
-        .position(|labels| matches!(labels, ["service", _, "port"]));
-    let port_name = match service_position {
-        Some(position) => labels.drain(position + 1..position + 3).next(),
-        None => None,
+    let (service, tag) = match subdomain.query() {
+        Some(query) => (query + QUERY_SUFFIX, None),
+        None => subdomain.service()?,
     };
-
-    let (front, datacenter) = match labels.as_slice() {
-        [front @ .., "service"] => (front, None),
-        [front @ .., "service", datacenter] => (front, Some((*datacenter).to_owned())),
-        [query @ .., "query"] => return query_host(query, None),
-        [query @ .., "query", datacenter] => return query_host(query, Some(datacenter)),
-        _ => return None,
-    };
-
-    let (name, tag) = match front {
-        [name] => (*name, None),
-        // The form of RFC 2782: `_name._tag`, where `_tcp` stands for any tag.
-        [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
-            (&name[1..], Some(&tag[1..]).filter(|tag| *tag != "tcp"))
-        }
-        [tag, name] => (*name, Some(*tag)),
-        _ => return None,
-    };
-
-    // An instance may have several named ports. The SDK treats each as a service of its own, so the
-    // port becomes a part of the service name: `api.service.grpc.port.consul`.
-    let name_with_port = port_name.map(|port| crate::watch::at_port(name, port));
     Some(Host {
-        service: ServiceName::parse(name_with_port.as_deref().unwrap_or(name)).ok()?,
-        tag: tag.map(str::to_owned),
-        datacenter,
-    })
-}
-
-/// Returns the meaning of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have
-/// several labels.
-fn query_host(query: &[&str], datacenter: Option<&str>) -> Option<Host> {
-    if query.is_empty() {
-        return None;
-    }
-
-    let service = ServiceName::parse(&(query.join(".") + QUERY_SUFFIX)).ok()?;
-    Some(Host {
-        service,
-        tag: None,
-        datacenter: datacenter.map(str::to_owned),
+        service: ServiceName::parse(&service).ok()?,
+        tag,
+        datacenter: subdomain.datacenter.map(str::to_owned),
     })
 }
 
@@ -224,6 +177,12 @@ mod tests {
             ("v1.payments.service.dc1.consul:1", "payments tag=v1 dc=dc1"),
             ("_payments._tcp.service.consul", "payments tag=- dc=-"),
             ("_payments._v1.service.consul", "payments tag=v1 dc=-"),
+            ("_payments._v1.consul", "payments tag=v1 dc=-"),
+            ("_payments._tcp.dc1.consul", "payments tag=- dc=dc1"),
+            ("v1.2.payments.service.consul", "payments tag=v1.2 dc=-"),
+            ("payments.service.dc1.dc.consul", "payments tag=- dc=dc1"),
+            ("_best._tcp.query.consul", "best.query.consul tag=- dc=-"),
+            ("best.query.dc1.consul", "best.query.consul tag=- dc=dc1"),
             ("", "missing"),
             (":80", "missing"),
             ("example.com", "foreign"),
@@ -236,7 +195,6 @@ mod tests {
             ("service.consul", "malformed"),
             ("payments.consul", "malformed"),
             ("payments.node.consul", "malformed"),
-            ("a.b.c.service.consul", "malformed"),
             ("payments..service.consul", "malformed"),
             ("payments.service.a.b.consul", "malformed"),
         ] {

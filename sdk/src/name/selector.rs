@@ -21,12 +21,12 @@ impl Selector {
     /// Parses a name. One without the syntax of the DNS is the name of a service as it is.
     ///
     /// # Errors
-    /// [`Error::Config`] for a prepared query of another datacenter.
+    /// None at present: the watch checks the name of its service.
     pub fn parse(name: &str) -> Result<Self, Error> {
         // In a result of `at_port`, dots belong to the name of the service.
         let may_be_host = name.contains('.') && ports::split(name).1.is_none();
         if may_be_host && let Ok(host) = parse_host(name, DOMAIN) {
-            return Self::of_host(host, name);
+            return Ok(Self::of_host(host));
         }
 
         Ok(Self {
@@ -35,34 +35,28 @@ impl Selector {
         })
     }
 
-    /// Builds the selector of a host, which was parsed from `name`.
-    fn of_host(host: Host, name: &str) -> Result<Self, Error> {
+    fn of_host(host: Host) -> Self {
         let Some(datacenter) = &host.datacenter else {
-            return Ok(Self {
+            return Self {
                 service: host.service.to_string(),
                 tag: host.tag,
-            });
+            };
         };
 
         let (service, port) = ports::split(host.service.as_str());
-        if service.ends_with(QUERY_SUFFIX) {
-            return Err(Error::Config {
-                setting: "service",
-                reason: format!(
-                    "{name:?}: a prepared query runs in the client's datacenter; use {service:?}"
-                ),
-            });
-        }
+        let mut service = match service.strip_suffix(QUERY_SUFFIX) {
+            Some(query) => format!("{query}.query.{datacenter}.{DOMAIN}"),
+            None => spill::in_datacenter(service, datacenter),
+        };
 
         // In the name of a watch the port comes last, after the datacenter.
-        let mut service = spill::in_datacenter(service, datacenter);
         if let Some(port) = port {
             service = ports::at_port(&service, port);
         }
-        Ok(Self {
+        Self {
             service,
             tag: host.tag,
-        })
+        }
     }
 
     /// Adds the tag to the filter of a balancer.
@@ -106,6 +100,7 @@ mod tests {
                 Some("primary"),
             ),
             ("best.query.consul", "best.query.consul", None),
+            ("best.query.dc2.dc.consul", "best.query.dc2.consul", None),
             (
                 "shop.web.service.grpc.port.consul",
                 "shop.web.service.grpc.port.consul",
@@ -129,11 +124,5 @@ mod tests {
                 "the name of a watch stays as it is"
             );
         }
-        assert!(
-            Selector::parse("best.query.dc2.consul")
-                .unwrap_err()
-                .to_string()
-                .contains("prepared query")
-        );
     }
 }

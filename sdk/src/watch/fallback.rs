@@ -66,7 +66,11 @@ impl DnsSource {
         let root = domain.strip_prefix("service.").unwrap_or(domain);
 
         if let Some(query) = super::prepared_query::query_of(service) {
-            return format!("{query}.query.{root}.");
+            let name = query.name;
+            return match query.datacenter {
+                Some(datacenter) => format!("{name}.query.{datacenter}.{root}."),
+                None => format!("{name}.query.{root}."),
+            };
         }
         match callboard_proto::spill::split(service.as_str()) {
             (service, Some(datacenter)) => format!("{service}.service.{datacenter}.{root}."),

@@ -122,7 +122,7 @@ impl ServiceLoop {
         // The registry cannot block on a prepared query.
         if let Some(query) = prepared_query::query_of(&self.service) {
             let connect = if self.is_connect { "?connect=true" } else { "" };
-            let path = format!("/v1/query/{}/execute{connect}", escape(query));
+            let path = format!("/v1/query/{}/execute{connect}", escape(query.name));
             return Box::pin(self.poll(&path, fallback)).await;
         }
 
@@ -269,7 +269,12 @@ impl ServiceLoop {
     /// be outdated.
     async fn execute(&self, path: &str) -> Result<ServiceUpdate, Error> {
         let api = self.registry.api();
-        let response = api.read_for_watch(path, &ReadOptions::default()).await?;
+        let datacenter = prepared_query::query_of(&self.service).and_then(|query| query.datacenter);
+        let options = ReadOptions {
+            datacenter: datacenter.map(Into::into),
+            ..ReadOptions::default()
+        };
+        let response = api.read_for_watch(path, &options).await?;
         let operation = self.operation();
         let response = response.success(&operation)?;
 

@@ -73,6 +73,7 @@ impl World {
                 "Service": service,
                 "Address": id,
                 "Port": 80,
+                "Tags": [version],
                 "Meta": {"version": version},
             },
             "Checks": [],
@@ -158,6 +159,12 @@ impl World {
                     .map(|(_, entry)| entry)
                     .collect::<Vec<_>>()
             )
+        } else if path == "/v1/catalog/datacenters" {
+            json!(["dc1", "dc2"])
+        } else if path == "/v1/query/best/execute" {
+            // The query finds the service that has the name of the datacenter.
+            let datacenter = request.uri().query().unwrap().strip_prefix("dc=").unwrap();
+            json!({"Nodes": state.services.get(datacenter)})
         } else {
             let service = path.strip_prefix("/v1/health/service/").unwrap();
             json!(state.services.get(service).cloned().unwrap_or_default())
@@ -503,4 +510,56 @@ async fn a_client_can_disable_rules() {
     );
     other.shutdown().await;
     client.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_apply_to_a_name_with_the_own_datacenter() {
+    let world = World::start();
+    world.add("web", "old", "v1");
+    world.add("next", "new", "v1");
+    world.put(json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Service": "next"}}));
+
+    // The registry's datacenter is `dc1`.
+    for (builder, name, reached) in [
+        (world.builder(), "web.service.dc1.consul", "new / "),
+        (world.builder(), "v1.web.service.DC1.dc.consul", "new / "),
+        (world.builder(), "web.service.dc2.consul", "old / "),
+        (
+            world.builder().datacenter("dc2"),
+            "web.service.dc2.consul",
+            "new / ",
+        ),
+        (
+            world.builder().datacenter("dc2"),
+            "web.service.dc1.consul",
+            "old / ",
+        ),
+    ] {
+        let client = builder.build().unwrap();
+        let first_call = text(&world.caller(&client, name), get("/")).await;
+        assert_eq!(first_call, reached, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_have_their_meaning_in_dns() {
+    let world = World::start();
+    world.add("db", "a", "v1.2");
+    world.add("db", "b", "primary");
+    world.add("dc1", "near", "v1");
+    world.add("dc2", "far", "v1");
+    let client = world.builder().build().unwrap();
+
+    for (name, reached) in [
+        ("v1.2.db.service.consul", &["a"][..]),
+        ("v1.2.db.service.dc1.consul", &["a"]),
+        ("_db._primary.consul", &["b"]),
+        ("_db._primary.dc1.consul", &["b"]),
+        ("_db._tcp.consul", &["a", "b"]),
+        ("best.query.dc1.consul", &["near"]),
+        ("_best._tcp.query.dc2.consul", &["far"]),
+    ] {
+        let calls = tally(&world.caller(&client, name), 4).await;
+        assert_eq!(calls.keys().collect::<Vec<_>>(), reached, "{name}");
+    }
 }

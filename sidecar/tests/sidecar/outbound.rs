@@ -106,7 +106,7 @@ async fn unknown_names_are_refused_with_a_reason() {
             "no-route",
         ),
         (
-            "GET / HTTP/1.1\r\nhost: a.b.c.service.consul\r\n\r\n",
+            "GET / HTTP/1.1\r\nhost: web.service.a.b.consul\r\n\r\n",
             404,
             "no-route",
         ),

@@ -175,6 +175,21 @@ fn rules() {
 }
 
 #[test]
+fn rules_with_the_name_of_the_own_datacenter() {
+    row("rules", async |cell| {
+        cell.redirect().await;
+        let name = format!("{}.service.dc1.consul", cell.front.service());
+        let options = Options {
+            name: Some(&name),
+            ..Options::default()
+        };
+        let caller = cell.caller(options).await?;
+        assert_eq!(caller.reached("POST", "/").await, "primary");
+        Ok(())
+    });
+}
+
+#[test]
 fn tags() {
     row("tags", async |cell| {
         cell.start("", &["a", "b", "c"]).await;
@@ -201,6 +216,7 @@ fn tags() {
 fn name_syntax() {
     row("name syntax", async |cell| {
         cell.start("", &["a", "b"]).await;
+        cell.start("-dots", &["v1", "v1.2"]).await;
         let service = cell.front.service();
         let query = json!({"Name": service, "Service": {"Service": service, "Tags": ["a"]}});
         let _ = cell
@@ -212,7 +228,10 @@ fn name_syntax() {
             ("B.NAME.Service.Consul.", "b"),
             ("NAME.service.dc1.consul", "a b"),
             ("b.NAME.service.dc1.consul", "b"),
+            ("v1.2.NAME-dots.service.consul", "v1.2"),
+            ("_NAME._b.consul", "b"),
             ("NAME.query.consul", "a"),
+            ("NAME.query.dc1.consul", "a"),
         ] {
             let name = form.replace("NAME", &service);
             let caller = cell
