@@ -11,7 +11,7 @@
 //! | choose a policy, hash by key, zones, subsets | [`balance::guide`] |
 //! | send a part of the calls to a new version | [`route::guide`] |
 //! | limit the requests that an instance serves | [`rate_limit`] |
-//! | watch a key as a value of the application | [`Client::watch_key`] |
+//! | change settings without a restart | [`watch::guide`] |
 //! | locks, elections, semaphores | [`lock::guide`] |
 //! | test an application without a registry | `testing::guide` (feature `testing`) |
 //! | move from another client library | [`migrate`] |

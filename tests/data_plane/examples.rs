@@ -166,17 +166,6 @@ fn election_has_one_leader_after_the_other() {
 }
 
 #[test]
-fn typed_key_follows_readable_values() {
-    let said = run(&Node::dev(), "typed_key", &[]);
-    let due = [
-        "at first: Some(Limits { requests: 100 })",
-        "changed: Some(Limits { requests: 200 })",
-        "kept: Some(Limits { requests: 200 }), because the new value is unreadable",
-    ];
-    assert_eq!(said.lines().collect::<Vec<_>>(), due);
-}
-
-#[test]
 fn hash_cache_keeps_its_keys() {
     run(&Node::dev(), "hash_cache", &[]);
 }

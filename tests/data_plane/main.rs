@@ -26,6 +26,7 @@ mod examples;
 mod failover;
 mod https_collector;
 mod intentions;
+mod live_settings;
 mod local_application;
 mod login;
 mod matrix;

@@ -8,6 +8,7 @@ use super::runtime::Runtime;
 use crate::balance::{Balancer, BalancerSettings};
 use crate::error::Error;
 use crate::snapshot::Snapshot;
+use crate::watch::{Value, Values};
 
 /// Watches one service. It also has the methods of [`crate::watch::Watch`] that do not wait.
 ///
@@ -75,7 +76,7 @@ impl Deref for Watch {
 /// ```no_run
 /// # fn example(client: &callboard::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut limit = client.watch_key::<u32>("app/limit")?;
-/// println!("{:?}", limit.wait_for(|limit| limit.is_known)?.value);
+/// println!("{}", limit.ready(std::time::Duration::from_secs(10))?);
 /// # Ok(())
 /// # }
 /// ```
@@ -116,6 +117,26 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
     /// As [`crate::watch::WatchedValue::wait_for`].
     pub fn wait_for(&mut self, wanted: impl FnMut(&S) -> bool) -> Result<Arc<S>, Error> {
         self.runtime.block_on(self.inner.wait_for(wanted))
+    }
+}
+
+impl<T: Send + Sync + 'static> WatchedValue<Value<T>> {
+    /// Waits until the key has a good value, from the registry or the cache file, and returns it.
+    ///
+    /// # Errors
+    /// [`Error::NoValue`] after the timeout, [`Error::Closed`] when the client was shut down.
+    pub fn ready(&mut self, timeout: Duration) -> Result<Arc<T>, Error> {
+        self.runtime.block_on(self.inner.ready(timeout))
+    }
+}
+
+impl<T: Send + Sync + 'static> WatchedValue<Values<T>> {
+    /// Waits until the keys are known, from the registry or the cache file, and returns them.
+    ///
+    /// # Errors
+    /// [`Error::NoValue`] after the timeout, [`Error::Closed`] when the client was shut down.
+    pub fn ready(&mut self, timeout: Duration) -> Result<Arc<Values<T>>, Error> {
+        self.runtime.block_on(self.inner.ready(timeout))
     }
 }
 

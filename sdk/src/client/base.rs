@@ -52,6 +52,10 @@ impl Base {
     pub(super) fn new(config: ClientBuilder) -> Result<Self, Error> {
         let transport_settings = transport_settings(&config)?;
         let tasks = watch_tasks(&config)?;
+        // Not an error, because the program chooses the keys and its environment the directory.
+        if !config.cache_keys.is_empty() && config.cache_dir.is_none() {
+            tracing::warn!("cache_keys has no effect without cache_dir; no key is saved");
+        }
         let login = match &config.login {
             Some((auth_method, file)) => Some(Arc::new(Login::new(auth_method, file)?)),
             None => None,

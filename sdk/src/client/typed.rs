@@ -1,19 +1,20 @@
 //! Keys and config entries as values of the application: read, written and watched. JSON, unless a
 //! decoder is given.
 
-use std::sync::Arc;
-
 use callboard_proto::Index;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::query::{ReadOptions, escape};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use twox_hash::XxHash3_64;
 
 use super::handle::Client;
 use crate::error::{Cause, Error};
 use crate::registry::{KvPut, Read, kv_path};
+use crate::watch::last_good_file::Store;
 use crate::watch::{
-    BlockingQuery, Decoder, QueryLoop, Value, Values, WatchedValue, decoded, query_settings,
+    BlockingQuery, Decoder, KnownValues, QueryLoop, RawValue, Value, ValueSource, Values,
+    WatchedValue, query_settings,
 };
 
 /// How often [`Client::kv_update`] tries when other clients write at the same time.
@@ -41,17 +42,8 @@ fn encoded<T: Serialize>(key: &str, value: &T) -> Result<Vec<u8>, Error> {
     })
 }
 
-/// Returns the index of a config entry, and the entry as a value of the application.
-fn decode_entry<T: DeserializeOwned>(
-    key: &str,
-    entry: serde_json::Value,
-) -> (Index, Result<T, Error>) {
-    let index = Index(entry["ModifyIndex"].as_u64().unwrap_or_default());
-    let value = serde_json::from_value(entry).map_err(|error| Error::Decode {
-        key: key.to_owned(),
-        source: error.into(),
-    });
-    (index, value)
+fn raw_values(rows: Vec<KvShown>) -> Result<Vec<RawValue>, Error> {
+    rows.iter().map(RawValue::of_key).collect()
 }
 
 impl Client {
@@ -68,7 +60,7 @@ impl Client {
         };
         let decode: Decoder<T> = Box::new(json);
         Ok(Some(Versioned {
-            value: decoded(&row, &decode)?,
+            value: RawValue::of_key(&row)?.decode(&decode)?,
             index: row.modify_index,
         }))
     }
@@ -139,7 +131,10 @@ impl Client {
         })
     }
 
-    /// Watches a key whose value is JSON.
+    /// Watches a key whose value is JSON. [`WatchedValue::ready`] waits for the first value.
+    ///
+    /// An invalid value and a failure of the registry are logged, and the last good value stays.
+    /// With [`crate::ClientBuilder::cache_keys`] it also survives a restart.
     ///
     /// # Errors
     /// [`Error::Bound`] when too many keys, entries and sessions are followed, [`Error::Closed`]
@@ -151,7 +146,8 @@ impl Client {
         self.watch_key_with(key, json)
     }
 
-    /// Watches a key with a decoder for its value.
+    /// Watches a key with a decoder for its value. The decoder's errors are logged, so they should
+    /// not quote a secret value.
     ///
     /// # Errors
     /// As [`Self::watch_key`].
@@ -164,19 +160,15 @@ impl Client {
         T: Send + Sync + 'static,
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
-        let decode: Decoder<T> = Box::new(decode);
-        let query = QueryLoop::row(&self.registry(), kv_path(key), self.query());
-
-        WatchedValue::start(
-            &self.registry(),
-            query,
-            Value::unknown(),
-            move |previous: &Arc<Value<T>>, update| {
-                Value::next(previous, update, |row: KvShown| {
-                    (row.modify_index, decoded(&row, &decode))
-                })
-            },
-        )
+        let registry = self.registry();
+        let path = kv_path(key);
+        let source = ValueSource {
+            key: key.to_owned(),
+            store: self.key_store(key, &path),
+            query: QueryLoop::row(&registry, path, self.query()),
+            values_of: |row| raw_values(vec![row]),
+        };
+        source.watch(&registry, Box::new(decode), KnownValues::value)
     }
 
     /// Watches all keys with a prefix, whose values are JSON.
@@ -203,20 +195,19 @@ impl Client {
         T: Send + Sync + 'static,
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
-        let decode: Decoder<T> = Box::new(decode);
+        let registry = self.registry();
         let path = format!("{}?recurse", kv_path(prefix));
-        let query = QueryLoop::json(&self.registry(), path, self.query());
-
-        WatchedValue::start(
-            &self.registry(),
-            query,
-            Values::unknown(),
-            move |previous, update| Values::next(previous, update, &decode),
-        )
+        let source = ValueSource {
+            key: prefix.to_owned(),
+            store: self.key_store(prefix, &path),
+            query: QueryLoop::json(&registry, path, self.query()),
+            values_of: raw_values,
+        };
+        source.watch(&registry, Box::new(decode), KnownValues::values)
     }
 
     /// Watches a config entry, decoded from JSON: [`callboard_proto::api::config::ConfigShown`], or
-    /// a type of the application.
+    /// a type of the application. It is kept in [`crate::ClientBuilder::cache_dir`], as rules are.
     ///
     /// # Errors
     /// As [`Self::watch_key`].
@@ -224,17 +215,15 @@ impl Client {
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
-        let query = QueryLoop::config_entry(&self.registry(), kind, name);
+        let registry = self.registry();
         let key = format!("{kind}/{name}");
-
-        WatchedValue::start(
-            &self.registry(),
-            query,
-            Value::unknown(),
-            move |previous: &Arc<Value<T>>, update| {
-                Value::next(previous, update, |entry| decode_entry(&key, entry))
-            },
-        )
+        let source = ValueSource {
+            key: key.clone(),
+            store: self.base.store(&format!("config/entry/{key}")),
+            query: QueryLoop::config_entry(&registry, kind, name),
+            values_of: move |entry| Ok(vec![RawValue::of_config_entry(key.clone(), &entry)]),
+        };
+        source.watch(&registry, Box::new(json), KnownValues::value)
     }
 
     /// Returns the config entries of a kind.
@@ -249,6 +238,18 @@ impl Client {
         self.api()
             .read(&format!("/v1/config/{}", escape(kind)), options)
             .await
+    }
+
+    /// Returns the cache file for the watch of a key or prefix at `path`, if it may be saved.
+    fn key_store(&self, key: &str, path: &str) -> Option<Store> {
+        let allowed = &self.base.config.cache_keys;
+        if !allowed.iter().any(|prefix| key.starts_with(prefix)) {
+            return None;
+        }
+
+        // A hash, because the names of cache files ignore case and keys do not.
+        let hash = XxHash3_64::oneshot(path.as_bytes());
+        self.base.store(&format!("kv/{hash:016x}"))
     }
 
     fn query(&self) -> BlockingQuery {

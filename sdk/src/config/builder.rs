@@ -35,6 +35,8 @@ pub struct ClientBuilder {
     pub(crate) datacenter: Option<String>,
     pub(crate) node: Option<(String, String)>,
     pub(crate) cache_dir: Option<PathBuf>,
+    /// The prefixes of the keys that may be saved there.
+    pub(crate) cache_keys: Vec<String>,
     pub(crate) stale_reads: bool,
     pub(crate) session_presence: bool,
     pub(crate) follow_rules: bool,
@@ -112,6 +114,7 @@ impl Default for ClientBuilder {
             mass_removal: MassRemovalSettings::default(),
             mass_removal_dialer: None,
             cache_dir: None,
+            cache_keys: Vec::new(),
             #[cfg(feature = "dns")]
             dns: None,
             statics: BTreeMap::new(),
@@ -205,6 +208,16 @@ impl ClientBuilder {
     /// service, for a start while no server responds. When unset, nothing is saved.
     pub fn cache_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.cache_dir = Some(path.into());
+        self
+    }
+
+    /// Also saves watched keys in [`Self::cache_dir`], if they begin with `prefix`. By default no
+    /// key is saved, because keys may be secret. Call it once for each prefix; `""` allows all keys.
+    ///
+    /// The watch of a prefix is saved only if its own prefix begins with `prefix`. The files are not
+    /// encrypted, and only their owner can read them.
+    pub fn cache_keys(mut self, prefix: impl Into<String>) -> Self {
+        self.cache_keys.push(prefix.into());
         self
     }
 

@@ -177,6 +177,23 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
+    /// A watched key had no good value in time. The watch continues.
+    #[error(
+        "waiting for key {key:?}: {} after {after:?}",
+        if *is_absent { "it does not exist" } else { "no usable value" }
+    )]
+    #[non_exhaustive]
+    NoValue {
+        /// The key or the prefix.
+        key: String,
+        /// The time allowed.
+        after: Duration,
+        /// Whether the registry has responded that the key does not exist.
+        is_absent: bool,
+        /// Why the value cannot be decoded, or the failure of the registry.
+        #[source]
+        source: Option<Arc<Error>>,
+    },
 }
 
 impl Error {
@@ -190,6 +207,7 @@ impl Error {
             | Error::NotRegistered { .. }
             | Error::Doubted { .. }
             | Error::NotReady { .. }
+            | Error::NoValue { .. }
             | Error::NotLocked { .. } => true,
             Error::Status { status, .. } => {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
@@ -207,13 +225,14 @@ impl Error {
     }
 
     /// Returns whether a timeout or a deadline has passed: while waiting for a response, its body,
-    /// a lock or endpoints. A connect timeout is [`Reason::Connect`] instead.
+    /// a lock, a value or endpoints. A connect timeout is [`Reason::Connect`] instead.
     #[must_use]
     pub fn is_timeout(&self) -> bool {
         match self {
             Error::Timeout { .. }
             | Error::NotRegistered { .. }
             | Error::NotReady { .. }
+            | Error::NoValue { .. }
             | Error::NotLocked { .. } => true,
             Error::Call(call) => matches!(call.reason, Reason::Timeout | Reason::Deadline),
             _ => self.has_timed_out_io_cause(),

@@ -88,7 +88,13 @@ impl Election {
             self.lock.key(),
             query_settings(&self.registry),
         );
-        WatchedValue::start(&self.registry, query, Leadership::default(), next)
+        WatchedValue::start(
+            &self.registry,
+            self.lock.key(),
+            query,
+            Leadership::default(),
+            next,
+        )
     }
 }
 

@@ -1,16 +1,16 @@
-//! Keys, prefixes and config entries as live values of the application.
+//! Keys, prefixes and config entries as values of the application.
 //!
 //! Decides how a response changes what is known. A value that cannot be decoded does not replace
 //! the last good one; the error is available in addition. A deleted key has no value. An outage
-//! changes nothing. Created by [`crate::Client::watch_key`] and its siblings.
+//! changes nothing. `value_loop` supplies the responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use callboard_proto::Index;
-use callboard_proto::api::kv::KvShown;
+use callboard_proto::api::kv::{Base64, KvShown};
+use serde::{Deserialize, Serialize};
 
-use super::query_loop::Update;
 use crate::error::{Cause, Error};
 
 /// Decodes the bytes of a value.
@@ -23,7 +23,7 @@ pub struct Value<T> {
     pub value: Option<Arc<T>>,
     /// The index at which the value was last modified; zero while there is none.
     pub index: Index,
-    /// Whether the registry has responded at all.
+    /// Whether the registry has responded at all, or the cache file stands in for it.
     pub is_known: bool,
     /// Why the latest value cannot be decoded, or why the registry does not respond.
     pub error: Option<Arc<Error>>,
@@ -31,178 +31,189 @@ pub struct Value<T> {
 
 /// The state of all keys with a prefix.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Values<T> {
     /// The last good values, by key.
     pub values: BTreeMap<String, Arc<T>>,
     /// Why the latest value of a key cannot be decoded.
     pub bad: BTreeMap<String, Arc<Error>>,
-    /// Whether the registry has responded at all.
+    /// Whether the registry has responded at all, or the cache file stands in for it.
     pub is_known: bool,
     /// Why the registry does not respond.
     pub error: Option<Arc<Error>>,
-    // When each value was last modified, so that unchanged values are not decoded again.
-    seen: BTreeMap<String, Index>,
 }
 
-impl<T> Value<T> {
-    pub(crate) fn unknown() -> Self {
-        Self {
-            value: None,
-            index: Index::ZERO,
-            is_known: false,
-            error: None,
-        }
-    }
-
-    fn with_error(&self, error: Option<Arc<Error>>) -> Self {
-        Self {
-            value: self.value.clone(),
-            index: self.index,
-            is_known: self.is_known,
-            error,
-        }
-    }
-
-    /// Applies an update; returns the new state, if it differs. `read` returns the index at which
-    /// the value was last modified, and the value.
-    pub(crate) fn next<A>(
-        current: &Arc<Self>,
-        update: Update<Option<A>>,
-        read: impl FnOnce(A) -> (Index, Result<T, Error>),
-    ) -> Option<Self> {
-        match update {
-            Update::Changed(None) => current.after_deletion(),
-            Update::Changed(Some(row)) => {
-                let (index, value) = read(row);
-                current.after_write(index, value)
-            }
-
-            Update::Unchanged => match current.error.as_deref() {
-                // A response ends an outage, but the latest value still cannot be decoded.
-                None | Some(Error::Decode { .. }) => None,
-                Some(_) => Some(current.with_error(None)),
-            },
-
-            // The first error stays, a decoding error included.
-            Update::Failed(_) if current.error.is_some() => None,
-            Update::Failed(error) => Some(current.with_error(Some(Arc::new(error)))),
-        }
-    }
-
-    /// Returns the state after a response without the value, if it differs.
-    fn after_deletion(&self) -> Option<Self> {
-        let is_known_absent = self.is_known && self.value.is_none() && self.error.is_none();
-        if is_known_absent {
-            return None;
-        }
-        Some(Self {
-            is_known: true,
-            ..Self::unknown()
-        })
-    }
-
-    /// Returns the state after a response with a value that was modified at `index`, if it differs.
-    fn after_write(&self, index: Index, value: Result<T, Error>) -> Option<Self> {
-        match value {
-            // The index of a query may advance without a change of this value.
-            Ok(_) if self.index == index && self.error.is_none() => None,
-            Ok(value) => Some(Self {
-                value: Some(Arc::new(value)),
-                index,
-                is_known: true,
-                error: None,
-            }),
-            // The last good value stays.
-            Err(error) => Some(Self {
-                is_known: true,
-                ..self.with_error(Some(Arc::new(error)))
-            }),
-        }
-    }
+/// A value before it is decoded. A cache file holds a list of them.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct RawValue {
+    key: String,
+    /// The index at which it was last modified.
+    index: Index,
+    bytes: Base64,
 }
 
-impl<T> Values<T> {
-    pub(crate) fn unknown() -> Self {
-        Self {
-            values: BTreeMap::new(),
-            bad: BTreeMap::new(),
-            is_known: false,
-            error: None,
-            seen: BTreeMap::new(),
-        }
-    }
-
-    fn with_error(&self, error: Option<Arc<Error>>) -> Self {
-        Self {
-            values: self.values.clone(),
-            bad: self.bad.clone(),
-            is_known: self.is_known,
-            error,
-            seen: self.seen.clone(),
-        }
-    }
-
-    /// Applies an update; returns the new state, if it differs.
-    pub(crate) fn next(
-        current: &Arc<Self>,
-        update: Update<Option<Vec<KvShown>>>,
-        decode: &Decoder<T>,
-    ) -> Option<Self> {
-        // The first error of an outage stays until the next response.
-        let is_failing = current.error.is_some();
-        let rows = match update {
-            Update::Changed(rows) => rows.unwrap_or_default(),
-            Update::Unchanged if is_failing => return Some(current.with_error(None)),
-            Update::Unchanged => return None,
-            Update::Failed(_) if is_failing => return None,
-            Update::Failed(error) => return Some(current.with_error(Some(Arc::new(error)))),
-        };
-
-        // The response has all keys, so a key that it lacks was deleted.
-        let mut new = Self {
-            is_known: true,
-            ..Self::unknown()
-        };
-        for row in &rows {
-            new.add_row(row, current, decode);
-        }
-
-        let is_same = current.is_known && !is_failing && current.seen == new.seen;
-        (!is_same).then_some(new)
-    }
-
-    /// Adds a key. Its value is decoded only if it was modified since the `previous` state.
-    fn add_row(&mut self, row: &KvShown, previous: &Self, decode: &Decoder<T>) {
+impl RawValue {
+    pub(crate) fn of_key(row: &KvShown) -> Result<Self, Error> {
         let key = row.key.to_string();
-        let last_good = previous.values.get(&key).cloned();
-        let is_unmodified = previous.seen.get(&key) == Some(&row.modify_index);
-
-        let (value, error) = if is_unmodified {
-            (last_good, previous.bad.get(&key).cloned())
-        } else {
-            match decoded(row, decode) {
-                Ok(value) => (Some(Arc::new(value)), None),
-                Err(error) => (last_good, Some(Arc::new(error))),
-            }
-        };
-
-        if let Some(value) = value {
-            self.values.insert(key.clone(), value);
+        match row.bytes() {
+            Ok(bytes) => Ok(Self {
+                key,
+                index: row.modify_index,
+                bytes: Base64(bytes),
+            }),
+            Err(error) => Err(Error::Decode {
+                key,
+                source: error.into(),
+            }),
         }
-        if let Some(error) = error {
-            self.bad.insert(key.clone(), error);
-        }
-        self.seen.insert(key, row.modify_index);
     }
-}
 
-/// Decodes the value of a key.
-pub(crate) fn decoded<T>(row: &KvShown, decode: &Decoder<T>) -> Result<T, Error> {
-    let bytes = row.bytes().map_err(Cause::from);
-    bytes
-        .and_then(|bytes| decode(&bytes))
-        .map_err(|source| Error::Decode {
-            key: row.key.to_string(),
+    pub(crate) fn of_config_entry(key: String, entry: &serde_json::Value) -> Self {
+        Self {
+            key,
+            index: Index(entry["ModifyIndex"].as_u64().unwrap_or_default()),
+            bytes: Base64(entry.to_string().into_bytes()),
+        }
+    }
+
+    pub(crate) fn decode<T>(&self, decode: &Decoder<T>) -> Result<T, Error> {
+        decode(&self.bytes.0).map_err(|source| Error::Decode {
+            key: self.key.clone(),
             source,
         })
+    }
+}
+
+/// What a watch knows. [`Value`] and [`Values`] are views of it.
+pub(crate) struct KnownValues<T> {
+    decode: Decoder<T>,
+    keys: BTreeMap<String, KnownValue<T>>,
+    is_known: bool,
+    /// Why the registry does not respond.
+    pub(super) failure: Option<Arc<Error>>,
+}
+
+/// What is known of one key. At least one of the two is set.
+struct KnownValue<T> {
+    /// The last value that could be decoded.
+    good: Option<(RawValue, Arc<T>)>,
+    /// The latest value, if it cannot be decoded.
+    bad: Option<(RawValue, Arc<Error>)>,
+}
+
+/// What a response has changed.
+pub(super) struct Replaced {
+    pub(super) has_changed: bool,
+    /// Why new values cannot be decoded.
+    pub(super) errors: Vec<Arc<Error>>,
+}
+
+impl<T> KnownValue<T> {
+    fn good_raw(&self) -> Option<&RawValue> {
+        self.good.as_ref().map(|(raw, _)| raw)
+    }
+
+    fn bad_raw(&self) -> Option<&RawValue> {
+        self.bad.as_ref().map(|(raw, _)| raw)
+    }
+}
+
+impl<T> KnownValues<T> {
+    pub(super) fn new(decode: Decoder<T>) -> Self {
+        Self {
+            decode,
+            keys: BTreeMap::new(),
+            is_known: false,
+            failure: None,
+        }
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.is_known
+    }
+
+    /// Applies a list of all keys. A key that it lacks was deleted.
+    pub(super) fn replace(&mut self, listed: Vec<RawValue>) -> Replaced {
+        let mut earlier = std::mem::take(&mut self.keys);
+        let mut has_changed = !self.is_known;
+        let mut errors = Vec::new();
+        self.is_known = true;
+
+        for raw in listed {
+            let key = raw.key.clone();
+            let mut known = earlier.remove(&key).unwrap_or(KnownValue {
+                good: None,
+                bad: None,
+            });
+
+            // The bytes count too: after a loss of data, a new value may have the old index.
+            if known.bad_raw().or(known.good_raw()) != Some(&raw) {
+                has_changed = true;
+                match raw.decode(&self.decode) {
+                    Ok(value) => {
+                        known.good = Some((raw, Arc::new(value)));
+                        known.bad = None;
+                    }
+                    Err(error) => {
+                        let error = Arc::new(error);
+                        errors.push(Arc::clone(&error));
+                        known.bad = Some((raw, error));
+                    }
+                }
+            }
+            self.keys.insert(key, known);
+        }
+
+        Replaced {
+            has_changed: has_changed || !earlier.is_empty(),
+            errors,
+        }
+    }
+
+    /// Returns what a restart should begin with: the last good value of each key. A key without one
+    /// has its bad value, so that it does not look deleted.
+    pub(super) fn to_cache(&self) -> Vec<&RawValue> {
+        self.keys
+            .values()
+            .filter_map(|known| known.good_raw().or(known.bad_raw()))
+            .collect()
+    }
+
+    /// Returns the view for a watch of one key.
+    pub(crate) fn value(&self) -> Value<T> {
+        let known = self.keys.values().next();
+        let good = known.and_then(|known| known.good.as_ref());
+        let bad = known.and_then(|known| known.bad.as_ref());
+
+        Value {
+            value: good.map(|(_, value)| Arc::clone(value)),
+            index: good.map_or(Index::ZERO, |(raw, _)| raw.index),
+            is_known: self.is_known,
+            error: bad
+                .map(|(_, error)| error)
+                .or(self.failure.as_ref())
+                .cloned(),
+        }
+    }
+
+    /// Returns the view for a watch of a prefix.
+    pub(crate) fn values(&self) -> Values<T> {
+        let mut values = BTreeMap::new();
+        let mut bad = BTreeMap::new();
+        for (key, known) in &self.keys {
+            if let Some((_, value)) = &known.good {
+                values.insert(key.clone(), Arc::clone(value));
+            }
+            if let Some((_, error)) = &known.bad {
+                bad.insert(key.clone(), Arc::clone(error));
+            }
+        }
+
+        Values {
+            values,
+            bad,
+            is_known: self.is_known,
+            error: self.failure.clone(),
+        }
+    }
 }

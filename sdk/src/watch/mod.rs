@@ -5,7 +5,10 @@
 //! publishes snapshots to the balancers. `blocking_query` decides what a response means,
 //! `mass_removal` whether a response that removes nearly all endpoints is applied, and `fallback`
 //! supplies endpoints until the registry responds. `query_loop` follows everything else, and
-//! [`WatchedValue`] keeps it live.
+//! [`WatchedValue`] keeps it live. `value_loop` is the task for the keys of an application.
+
+#[doc = include_str!("../../docs/settings.md")]
+pub mod guide {}
 
 mod blocking_query;
 mod cache_bound;
@@ -28,10 +31,11 @@ mod rows;
 mod service_loop;
 mod service_state;
 mod tick;
+mod value_loop;
 mod watched_value;
 
 pub use callboard_proto::ports::at_port;
-pub(crate) use decoded_value::{Decoder, decoded};
+pub(crate) use decoded_value::{Decoder, KnownValues, RawValue};
 pub use decoded_value::{Value, Values};
 pub use events::EventWatch;
 #[cfg(feature = "dns")]
@@ -46,6 +50,7 @@ pub(crate) use service_loop::ServiceLoop;
 pub(crate) use service_state::ServiceState;
 pub use service_state::{Origin, WatchView, WithheldUpdate};
 pub(crate) use tick::tick;
+pub(crate) use value_loop::ValueSource;
 pub use watched_value::WatchedValue;
 
 // Internals, public for the other crates of this workspace and for programs written for earlier

@@ -15,6 +15,7 @@ use http::StatusCode;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::debug;
+use twox_hash::XxHash3_64;
 
 use super::blocking_query::{BlockingQuery, BlockingQuerySettings, Reply, Step};
 use crate::error::{Error, chain};
@@ -46,6 +47,15 @@ pub(crate) enum Update<T> {
 /// Decodes a response; none when it contains no value.
 type ReadResponse<T> = Box<dyn Fn(&ApiResponse) -> Result<Option<T>, Error> + Send + Sync>;
 
+/// A usable response.
+struct Fetched<T> {
+    /// None if the value does not exist.
+    value: Option<T>,
+    meta: ReadMeta,
+    body_hash: u64,
+    is_filtered: bool,
+}
+
 /// A blocking query whose responses are values of type `T`.
 pub(crate) struct QueryLoop<T> {
     api: Arc<Api>,
@@ -55,6 +65,9 @@ pub(crate) struct QueryLoop<T> {
     // After a failure: when the next query may be sent.
     resume: Instant,
     has_value: bool,
+    // Of the last response that was accepted.
+    body_hash: u64,
+    is_filtered: bool,
     read: ReadResponse<T>,
     // For config entries: returns the index of a value's last change.
     modified: Option<fn(&T) -> Index>,
@@ -91,6 +104,8 @@ impl<T> QueryLoop<T> {
             rate: TokenBucket::queries(),
             resume: now,
             has_value: false,
+            body_hash: 0,
+            is_filtered: false,
             read: Box::new(read),
             modified: None,
             poll_interval: None,
@@ -136,6 +151,17 @@ impl<T> QueryLoop<T> {
         }
     }
 
+    /// Notes that the caller has a value from elsewhere, which the empty response of a server
+    /// without a leader must not replace.
+    pub(super) fn assume_value(&mut self) {
+        self.has_value = true;
+    }
+
+    /// Returns whether the last response left out rows that the token may not read.
+    pub(super) fn is_filtered(&self) -> bool {
+        self.is_filtered
+    }
+
     /// Runs the next round of a blocking query, as for a KV key or a config entry, and returns
     /// whether the value has changed. The value is `None` if it does not exist.
     ///
@@ -149,17 +175,17 @@ impl<T> QueryLoop<T> {
 
             let response = match (self.send().await, self.poll_interval) {
                 // Without an index the next query cannot block, so a pause takes its place.
-                (Ok((value, meta)), Some(pause)) if meta == WITHOUT_INDEX => {
+                (Ok(fetched), Some(pause)) if fetched.meta == WITHOUT_INDEX => {
                     self.resume = Instant::now() + pause;
-                    return Update::Changed(value);
+                    return Update::Changed(fetched.value);
                 }
                 (response, _) => response,
             };
 
             let reply = match &response {
-                Ok((value, meta)) => Reply::Rows {
-                    meta: *meta,
-                    empty: value.is_none(),
+                Ok(fetched) => Reply::Rows {
+                    meta: fetched.meta,
+                    empty: fetched.value.is_none(),
                     // Only watches of services check for mass removals.
                     suspicious: false,
                 },
@@ -168,13 +194,13 @@ impl<T> QueryLoop<T> {
             let step = self.query.reply(reply, self.has_value, fastrand::u32(..));
 
             match (step, response) {
-                (Step::Publish, Ok((value, _))) => {
-                    self.has_value = value.is_some();
-                    return Update::Changed(value);
-                }
-                // A polled value can change without its index.
-                (Step::Unchanged, Ok((value, _))) if self.poll_interval.is_some() => {
-                    return Update::Changed(value);
+                (Step::Publish, Ok(fetched)) => return self.accept(fetched),
+                // A polled value can change without its index. So can any other, if the registry
+                // lost its data and has reached the same index again.
+                (Step::Unchanged, Ok(fetched))
+                    if self.poll_interval.is_some() || fetched.body_hash != self.body_hash =>
+                {
+                    return self.accept(fetched);
                 }
                 (Step::Unchanged, _) => return Update::Unchanged,
                 // Loop, and ask the leader. Its response is then accepted.
@@ -186,6 +212,13 @@ impl<T> QueryLoop<T> {
                 (Step::Publish, Err(_)) => {}
             }
         }
+    }
+
+    fn accept(&mut self, fetched: Fetched<T>) -> Update<Option<T>> {
+        self.has_value = fetched.value.is_some();
+        self.body_hash = fetched.body_hash;
+        self.is_filtered = fetched.is_filtered;
+        Update::Changed(fetched.value)
     }
 
     /// Delays the next query, and returns the error to report. Without `error`, there was a
@@ -202,16 +235,16 @@ impl<T> QueryLoop<T> {
         error
     }
 
-    /// Sends the next query, and returns the value, if there is one, with the response's metadata.
-    async fn send(&self) -> Result<(Option<T>, ReadMeta), Error> {
+    /// Sends the next query.
+    async fn send(&self) -> Result<Fetched<T>, Error> {
         let options = read_options(&self.query);
-        let (value, meta) = self.read_once(&options).await?;
+        let fetched = self.read_once(&options).await?;
 
         // When a config entry is deleted during a blocking query, Consul 1.7 returns it once more,
         // with the new index. A query that does not block shows whether it still exists.
-        let may_be_deleted = match (self.modified, &value, options.index) {
+        let may_be_deleted = match (self.modified, &fetched.value, options.index) {
             (Some(modified), Some(entry), Some(seen)) => {
-                modified(entry) <= seen && seen < meta.index
+                modified(entry) <= seen && seen < fetched.meta.index
             }
             _ => false,
         };
@@ -223,18 +256,24 @@ impl<T> QueryLoop<T> {
             };
             return self.read_once(&without_waiting).await;
         }
-        Ok((value, meta))
+        Ok(fetched)
     }
 
-    async fn read_once(&self, options: &ReadOptions) -> Result<(Option<T>, ReadMeta), Error> {
+    async fn read_once(&self, options: &ReadOptions) -> Result<Fetched<T>, Error> {
         let response = self.api.read_for_watch(&self.path, options).await?;
         let doing = format!("GET {}", self.path.split('?').next().unwrap_or(&self.path));
         let has_index = response.header(meta::INDEX).is_some();
+        let is_filtered = response.header(meta::FILTERED_BY_ACLS) == Some("true");
 
         // A 404 with an index means that there is no value; without an index the query itself is
         // wrong.
         if response.status == StatusCode::NOT_FOUND && has_index {
-            return Ok((None, response_meta(&doing, &response)?));
+            return Ok(Fetched {
+                value: None,
+                meta: response_meta(&doing, &response)?,
+                body_hash: 0,
+                is_filtered,
+            });
         }
 
         let response = response.success(&doing)?;
@@ -243,7 +282,12 @@ impl<T> QueryLoop<T> {
         } else {
             response_meta(&doing, &response)?
         };
-        Ok(((self.read)(&response)?, meta))
+        Ok(Fetched {
+            value: (self.read)(&response)?,
+            meta,
+            body_hash: XxHash3_64::oneshot(&response.body),
+            is_filtered,
+        })
     }
 }
 

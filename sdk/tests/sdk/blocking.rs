@@ -87,6 +87,9 @@ fn use_everything(registry: &Registry, client: &dyn Fn() -> Client) {
 
     let mut key = client().watch_key::<u32>("count").unwrap();
     client().kv_put_as("count", &1).unwrap();
+    assert_eq!(*key.ready(LIMIT).unwrap(), 1);
+    let mut all = client().watch_prefix::<u32>("co").unwrap();
+    assert_eq!(*all.ready(LIMIT).unwrap().values["count"], 1);
     assert_eq!(
         client()
             .kv_update("count", |count: Option<u32>| count.unwrap() + 1)

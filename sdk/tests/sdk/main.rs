@@ -30,6 +30,7 @@ mod request_builder;
 mod retries;
 mod rules;
 mod servers;
+mod settings;
 mod simulation;
 mod stuck;
 mod subscriptions;
