@@ -26,6 +26,7 @@ mod proxied;
 mod quiet_stream;
 mod rust;
 mod schemathesis;
+mod sdk_reads;
 mod spring;
 mod testssl;
 mod tools;
