@@ -94,6 +94,8 @@ pub struct Endpoint {
     pub(crate) mesh_service: Option<Box<str>>,
     /// Whether the registry says that several callers fail at it.
     pub(crate) is_suspect: bool,
+    /// Whether the instance or its node is in maintenance, which ends open connections.
+    pub(crate) is_in_maintenance: bool,
 }
 
 /// The instance behind a mesh proxy, on the same node.
@@ -139,6 +141,7 @@ impl Endpoint {
             proxied: None,
             mesh_service: None,
             is_suspect: false,
+            is_in_maintenance: false,
         }
     }
 

@@ -8,10 +8,11 @@ use tokio::time::Instant;
 use super::resolved_rules::TargetView;
 use crate::endpoint::Endpoint;
 
-/// How long a connection outlives the removal of its instance by default.
+/// How long a connection outlives the removal or the maintenance of its instance by default.
 pub const REMOVED_GRACE: Duration = Duration::from_secs(30);
 
-/// The instance of one connection, and since when it is in no target that gets calls.
+/// The instance of one connection, and since when it is in maintenance or in no target that gets
+/// calls.
 #[derive(Debug)]
 pub struct Removal {
     id: Box<str>,
@@ -56,9 +57,12 @@ impl Removal {
         }
 
         // An instance that has moved to another address is not the one at this connection.
+        // Maintenance is a decision to take the instance out of use, which a failing check is not.
         snapshot.find(&self.id, &self.node).is_some_and(|member| {
             let endpoint = member.endpoint();
-            endpoint.authority() == &*self.authority && target.contains(endpoint)
+            endpoint.authority() == &*self.authority
+                && !endpoint.is_in_maintenance
+                && target.contains(endpoint)
         })
     }
 }

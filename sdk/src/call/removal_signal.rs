@@ -52,7 +52,7 @@ impl RemovalSignal {
         let Some(wakers) = wakers.as_mut() else {
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionReset,
-                "the registry no longer leads to this instance",
+                "the instance is in maintenance, or the registry no longer leads to it",
             ));
         };
 
@@ -78,7 +78,7 @@ async fn signal_when_due(
     tracing::warn!(
         service = &**destination.balancer.snapshot().service(),
         instance = member.endpoint().id(),
-        "ended a connection to a removed instance"
+        "ended a connection to a removed instance, or to one in maintenance"
     );
 
     // Taking the wakers is the signal. The lock is released before the tasks wake.

@@ -101,10 +101,10 @@ impl Connector {
         }
     }
 
-    /// Sets how long a connection stays usable after its instance was deregistered, lost the tag,
-    /// or a rule or a failover led elsewhere: 30 s by default. With zero, pools follow the
-    /// primary of a database within a second. With [`Duration::MAX`], connections never end for
-    /// this reason.
+    /// Sets how long a connection stays usable after its instance was deregistered, went into
+    /// maintenance or lost the tag, or a rule or a failover led elsewhere: 30 s by default. With
+    /// zero, pools follow the primary of a database within a second. With [`Duration::MAX`],
+    /// connections never end for this reason.
     #[must_use]
     pub fn removed_grace(self, removed_grace: Duration) -> Self {
         Self {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::handle::WatchHandle;
 use super::service_loop::publish;
 use super::service_state::{Origin, ServiceState};
-use crate::endpoint::{Endpoint, Proxied};
+use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::net::Tasks;
 use crate::snapshot::Snapshot;
 
@@ -137,7 +137,20 @@ fn endpoints(instances: &Snapshot, declared: &Snapshot) -> Vec<Endpoint> {
         is_native || (is_of_sdk && !has_proxy(instance, &proxied))
     });
 
-    proxies.chain(direct).cloned().collect()
+    let proxies = proxies.map(|proxy| with_maintenance_of_instance(proxy, instances));
+    proxies.chain(direct.cloned()).collect()
+}
+
+/// Copies a proxy. The maintenance of its instance shows in its own row only as a critical check.
+fn with_maintenance_of_instance(proxy: &Endpoint, instances: &Snapshot) -> Endpoint {
+    let mut proxy = proxy.clone();
+    if proxy.health() == Health::Critical
+        && let Some(Proxied::Id(id)) = proxy.proxied.as_deref()
+        && let Some(instance) = instances.find(id, proxy.node())
+    {
+        proxy.is_in_maintenance |= instance.endpoint().is_in_maintenance;
+    }
+    proxy
 }
 
 fn endpoints_of(snapshot: &Snapshot) -> impl Iterator<Item = &Endpoint> {

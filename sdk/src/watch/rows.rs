@@ -76,13 +76,14 @@ fn addressed(entry: &ServiceEntry) -> Endpoint {
 }
 
 /// Adds the weights and the health of a row.
-fn with_status(endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
+fn with_status(mut endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
     let health = match entry.status() {
         AggregatedStatus::Status(CheckStatus::Passing) => Health::Passing,
         AggregatedStatus::Status(CheckStatus::Warning) => Health::Warning,
         AggregatedStatus::Status(CheckStatus::Critical) => Health::Critical,
         // Maintenance is deliberate. A weight of zero excludes the endpoint even from panic mode.
         AggregatedStatus::Maintenance => {
+            endpoint.is_in_maintenance = true;
             return endpoint.weighted(0, 0).with_health(Health::Critical);
         }
     };

@@ -166,8 +166,8 @@ pub(crate) struct CallsLayer {
     /// `timeouts.keepalive`.
     #[schemars(with = "Option<String>")]
     keepalive: Option<Time>,
-    /// Time after which TCP connections and tunnels to an instance that left the upstream are
-    /// closed. Default: `timeouts.removed_grace`.
+    /// Time after which TCP connections and tunnels to an instance that left the upstream or went
+    /// into maintenance are closed. Default: `timeouts.removed_grace`.
     #[schemars(with = "Option<String>")]
     removed_grace: Option<Time>,
     /// With `protocol = "tcp"`: begins each connection to an instance with the client's address,

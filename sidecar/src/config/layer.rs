@@ -225,8 +225,8 @@ pub(crate) struct TimeoutsLayer {
     /// probes: `1s` to `9h`, or `0s` for none. Default: `1m`.
     #[schemars(with = "Option<String>")]
     pub(crate) keepalive: Option<Time>,
-    /// Time after which TCP connections and tunnels to an instance that left their upstream are
-    /// closed. Default: `30s`.
+    /// Time after which TCP connections and tunnels to an instance that left their upstream or went
+    /// into maintenance are closed. Default: `30s`.
     #[schemars(with = "Option<String>")]
     pub(crate) removed_grace: Option<Time>,
     /// After SIGUSR2: time for which the old process serves its connections. It ends at most

@@ -281,7 +281,8 @@ pub struct Timeouts {
     pub tunnel_idle: Duration,
     /// The idle time of TCP connections and tunnels before keepalive probes; zero sends none.
     pub keepalive: Duration,
-    /// How long TCP connections and tunnels stay open after their instance has left the upstream.
+    /// How long TCP connections and tunnels stay open after their instance has left the upstream
+    /// or gone into maintenance.
     pub removed_grace: Duration,
     /// How long a process that was replaced serves its connections before it drains.
     pub handover: Duration,

@@ -23,7 +23,7 @@ use crate::config::Timeouts;
 pub(crate) enum CloseReason {
     #[error("idle for {0:?}")]
     Idle(Duration),
-    #[error("the instance left the upstream {0:?} ago")]
+    #[error("the instance left the upstream or went into maintenance {0:?} ago")]
     Removed(Duration),
     #[error("one side does not acknowledge data or keepalive probes")]
     Unreachable,
@@ -140,8 +140,9 @@ impl Tunnels {
     }
 
     /// Closes the tunnels that have been idle for too long, whose instance has been out of their
-    /// upstream for `removed_grace`, or that are quiet at a port that is `closed`. Stops tracking those, and the tunnels that have ended by
-    /// themselves. The worker calls this once a second, so that tunnels need no timers.
+    /// upstream or in maintenance for `removed_grace`, or that are quiet at a port that is `closed`.
+    /// Stops tracking those, and the tunnels that have ended by themselves. The worker calls this
+    /// once a second, so that tunnels need no timers.
     pub(crate) fn sweep(&self, closed: &ClosedPorts) {
         let now = Instant::now();
         // Many tunnels share an upstream, so cache its timeouts and its instances for this sweep.

@@ -100,19 +100,20 @@ fn has_keepalive(port: u16) -> bool {
 fn connections_to_an_instance_that_left_end_after_the_grace() -> io::Result<()> {
     let node = Node::dev();
     let tagged = instance(&node, "pg", "pg", &["primary"]);
-    for name in ["gone", "ruled", "edited", "stays"] {
+    for name in ["gone", "ruled", "edited", "drained", "stays"] {
         instance(&node, name, name, &[]);
     }
     let settings = r#"
         outbound = 0
         timeouts.removed_grace = "1s"
-        upstreams = ["pg=0,tag=primary", "gone=0", "ruled=0", "edited=0", "stays=0", "gone=0,name=patient,removed-grace=1h"]"#;
+        upstreams = ["pg=0,tag=primary", "gone=0", "ruled=0", "edited=0", "drained=0", "stays=0", "gone=0,name=patient,removed-grace=1h"]"#;
     let sidecar = Sidecar::start(&node, settings).ready();
     let ending = [
         connected(&sidecar, "primary.pg")?,
         connected(&sidecar, "gone")?,
         connected(&sidecar, "ruled")?,
         connected(&sidecar, "edited")?,
+        connected(&sidecar, "drained")?,
         Lines::tunnel(
             sidecar.port("outbound"),
             "CONNECT gone.service.consul:1 HTTP/1.1",
@@ -134,8 +135,10 @@ fn connections_to_an_instance_that_left_end_after_the_grace() -> io::Result<()> 
     let _ = node.http.put("/v1/agent/service/deregister/gone", "").ok();
     let _ = node
         .http
-        .put("/v1/agent/service/maintenance/stays?enable=true", "")
+        .put("/v1/agent/service/maintenance/drained?enable=true", "")
         .ok();
+    let failing = r#"{"Name": "failing", "ServiceID": "stays", "TTL": "1h", "Status": "critical"}"#;
+    let _ = node.http.put("/v1/agent/check/register", failing).ok();
     resolve_to_tag(&node, "ruled", "other");
     let edited = settings
         .replace("edited=0", "edited=0,name=edited,tag=other")
@@ -150,7 +153,7 @@ fn connections_to_an_instance_that_left_end_after_the_grace() -> io::Result<()> 
             .stderr()
             .matches("left the upstream")
             .count()
-            == 6
+            == 7
     });
     assert_eq!([stays.ask("?")?, patient.ask("?")?], ["stays", "gone"]);
     Ok(())

@@ -10,6 +10,7 @@ mod connect;
 mod first_call;
 #[cfg(feature = "hyper")]
 mod hyper_client;
+mod maintenance;
 #[cfg(feature = "metrics")]
 mod metrics_facade;
 #[cfg(feature = "reqwest")]
