@@ -70,8 +70,16 @@ fn block<'a>(page: &'a str, language: &str) -> &'a str {
 /// Builds a project from the page, and returns its program. `source` replaces [`PATH`], and `more`
 /// is added to the manifest.
 fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
-    let page =
-        std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page");
+    build_program(folder, name, source, more, block(&page(), "rust"))
+}
+
+fn page() -> String {
+    std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page")
+}
+
+/// As [`build`], with the dependencies of the page and another program.
+fn build_program(folder: &Path, name: &str, source: &str, more: &str, program: &str) -> PathBuf {
+    let page = page();
     let (before, after) = block(&page, "toml")
         .split_once(PATH)
         .expect("the page names the SDK by its path");
@@ -81,7 +89,7 @@ fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
         format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
     let manifest = format!("{package}\n{before}{source}{after}\n{more}");
     std::fs::write(project.join("Cargo.toml"), manifest).expect("writing succeeds");
-    std::fs::write(project.join("src/main.rs"), block(&page, "rust")).expect("writing succeeds");
+    std::fs::write(project.join("src/main.rs"), program).expect("writing succeeds");
     // The projects share their dependencies.
     let built = workspace().join("target/quickstart/build");
     succeed(
@@ -105,6 +113,36 @@ fn the_program_of_the_crate_page_runs_when_pasted() {
     std::os::unix::fs::symlink(workspace(), folder.path().join("callboard"))
         .expect("creating a link succeeds");
     greets(&build(folder.path(), "from-path", PATH, ""));
+}
+
+/// Only a project of its own lacks the feature `tls`, which the tests of the workspace enable.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "downloads and compiles crates: cargo verify"]
+async fn a_program_without_tls_learns_what_the_mesh_needs() {
+    const PROGRAM: &str = r#"
+        #[tokio::main]
+        async fn main() -> Result<(), callboard::Error> {
+            let client = callboard::Client::from_env()?;
+            println!("{}", client.service("web")?.get("/").send().await.unwrap_err());
+            Ok(())
+        }"#;
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
+    std::os::unix::fs::symlink(workspace(), folder.path().join("callboard"))
+        .expect("creating a link succeeds");
+    let program = build_program(folder.path(), "without-tls", PATH, "", PROGRAM);
+
+    let registry = callboard::testing::Registry::start();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let _web = callboard::axum::serve(listener, axum::Router::new())
+        .mesh()
+        .register(&registry.client().unwrap(), callboard::Service::new("web"))
+        .start()
+        .await
+        .unwrap();
+
+    let address = registry.listen().await.unwrap().to_string();
+    let error = succeed(Command::new(program).env("CONSUL_HTTP_ADDR", address));
+    assert!(error.contains("enable the feature `tls`"), "{error}");
 }
 
 #[test]

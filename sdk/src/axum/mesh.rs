@@ -4,6 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -21,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio_util::either::Either;
 
 use super::accept::PlainListener;
+use super::plaintext_count::PlaintextCount;
 use crate::call::is_grpc;
 use crate::error::{Cause, chain};
 use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
@@ -32,8 +34,14 @@ const GRPC_PERMISSION_DENIED: &str = "7";
 pub(crate) struct MeshListener {
     plain: PlainListener,
     mesh: Mesh,
-    plaintext: Plaintext,
+    plaintext: Arc<CountedPlaintext>,
     handshakes: JoinSet<Result<Accepted, Cause>>,
+}
+
+/// The rules for callers without a certificate, and the count of their requests.
+pub(crate) struct CountedPlaintext {
+    rules: Plaintext,
+    count: PlaintextCount,
 }
 
 /// A connection of a [`MeshListener`].
@@ -46,7 +54,7 @@ pub(crate) struct Accepted {
 #[derive(Clone)]
 pub(crate) enum Peer {
     Authenticated(Caller),
-    Anonymous(SocketAddr, Plaintext),
+    Anonymous(SocketAddr, Arc<CountedPlaintext>),
 }
 
 impl Peer {
@@ -59,11 +67,12 @@ impl Peer {
 }
 
 impl MeshListener {
-    pub(super) fn new(plain: PlainListener, mesh: Mesh, plaintext: Plaintext) -> Self {
+    pub(super) fn new(plain: PlainListener, mesh: Mesh, rules: Plaintext) -> Self {
+        let count = PlaintextCount::new(rules.service());
         Self {
             plain,
             mesh,
-            plaintext,
+            plaintext: Arc::new(CountedPlaintext { rules, count }),
             handshakes: JoinSet::new(),
         }
     }
@@ -74,10 +83,10 @@ async fn open(
     stream: TcpStream,
     address: SocketAddr,
     mesh: Mesh,
-    plaintext: Plaintext,
+    plaintext: Arc<CountedPlaintext>,
 ) -> Result<Accepted, Cause> {
     let is_http = true;
-    if plaintext.accepts(&stream, is_http).await? {
+    if plaintext.rules.accepts(&stream, is_http).await? {
         return Ok(Accepted {
             peer: Peer::Anonymous(address, plaintext),
             stream: Either::Right(stream),
@@ -100,7 +109,8 @@ impl Listener for MeshListener {
             tokio::select! {
                 (stream, address) = self.plain.accept() => {
                     let mesh = self.mesh.clone();
-                    self.handshakes.spawn(open(stream, address, mesh, self.plaintext.clone()));
+                    let plaintext = Arc::clone(&self.plaintext);
+                    self.handshakes.spawn(open(stream, address, mesh, plaintext));
                 }
                 Some(Ok(handshake)) = self.handshakes.join_next() => match handshake {
                     Ok(accepted) => {
@@ -169,9 +179,12 @@ pub(crate) async fn enforce(
     // served only in permissive mode or on an exposed path.
     let caller = match peer {
         Peer::Authenticated(caller) => caller,
-        Peer::Anonymous(_, plaintext) => {
-            if !plaintext.admit(&mut request) {
+        Peer::Anonymous(address, plaintext) => {
+            if !plaintext.rules.admit(&mut request) {
                 return deny(Plaintext::REFUSAL.to_owned(), is_grpc);
+            }
+            if !plaintext.rules.exposes(&request) {
+                plaintext.count.add(address);
             }
             return next.run(request).await;
         }

@@ -8,6 +8,8 @@
 mod accept;
 #[cfg(feature = "tls")]
 pub(crate) mod mesh;
+#[cfg(feature = "tls")]
+mod plaintext_count;
 mod probes;
 mod serve;
 mod subscriptions;

@@ -13,6 +13,7 @@ use tracing::Instrument as _;
 
 use super::classify::record_failure;
 use super::deadline::Deadline;
+use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
 use super::span::CallSpan;
 use super::target_weight::usable;
@@ -48,6 +49,8 @@ pub(crate) struct AttemptLog<'a> {
     reason: Reason,
     /// Whether the budget refused another attempt.
     budget_spent: bool,
+    /// Whether an attempt went to an instance in the mesh.
+    met_mesh: bool,
 }
 
 /// An attempt that has begun.
@@ -99,6 +102,7 @@ impl<'a> AttemptLog<'a> {
             // This stays the reason if the first pick finds nothing.
             reason: Reason::NoEndpoint,
             budget_spent: false,
+            met_mesh: false,
         };
 
         if plan.limits.deadline.is_some_and(Deadline::has_passed) {
@@ -295,6 +299,10 @@ impl<'a> AttemptLog<'a> {
         let span = self.plan.span.attempt(picked.endpoint(), self.attempts());
         self.begun += 1;
 
+        let endpoint = picked.endpoint();
+        self.met_mesh |= endpoint.mesh_service.is_some();
+        self.plan.destination.mesh.warn_of_plaintext(endpoint);
+
         OpenAttempt {
             picked,
             span,
@@ -417,6 +425,7 @@ impl<'a> AttemptLog<'a> {
         let balancer = self.target.balancer;
         let snapshot = balancer.snapshot();
         let deadline = self.plan.limits.deadline;
+        let cause = self.explain_plaintext().or_else(|| balancer.explain());
         Box::new(CallError {
             reason: self.reason,
             service: snapshot.service().clone(),
@@ -429,7 +438,20 @@ impl<'a> AttemptLog<'a> {
             attempts: std::mem::take(&mut self.failed),
             budget_spent: self.budget_spent,
             deadline_left: deadline.map(|deadline| deadline.left().unwrap_or_default()),
-            cause: balancer.explain(),
+            cause,
         })
+    }
+
+    /// Returns the likely cause if the call was in plaintext, and an instance in the mesh has ended
+    /// its connection.
+    fn explain_plaintext(&self) -> Option<Cause> {
+        // An HTTP/2 connection can end before it has taken the request, which then counts as unsent.
+        let was_ended = self
+            .failed
+            .iter()
+            .any(|attempt| attempt.reason == Reason::Broken || attempt.cause.is::<hyper::Error>());
+
+        let call = self.plan.destination.mesh.plaintext()?;
+        (self.met_mesh && was_ended).then(|| NeedsMutualTls(call).into())
     }
 }

@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::endpoint::Endpoint;
 use crate::net::Dialer;
 
 /// The identity of a client in the mesh.
@@ -22,35 +21,17 @@ pub(crate) struct CallerIdentity {
     pub(crate) needed: Arc<Notify>,
     /// Cancelled after the first attempt. Calls wait for no later one.
     pub(crate) tried: CancellationToken,
-    /// Set when the log has said that the caller has no name.
-    pub(crate) warned: OnceLock<()>,
 }
 
 impl CallerIdentity {
-    /// Returns the dialer for an endpoint and the service in its certificate; none if it is called
-    /// in plaintext.
-    pub(super) async fn dialer_for<'a>(
-        identity: Option<&'a Self>,
-        endpoint: &'a Endpoint,
-    ) -> Option<(&'a Dialer, &'a str)> {
-        let identity = identity?;
-        let service = endpoint.mesh_service.as_deref()?;
-
+    /// Returns the dialer with the certificate; none if the client has none.
+    pub(super) async fn dialer(&self) -> Option<&Dialer> {
         // Only a caller with a name can get a certificate.
-        if identity.name.get().is_none() {
-            identity.warned.get_or_init(|| {
-                tracing::warn!(
-                    service,
-                    hint = "name it with --service, or with ClientBuilder::caller",
-                    "this caller has no name and so no certificate; calling the mesh in plaintext"
-                );
-            });
-        } else if identity.dialer.get().is_none() {
-            identity.needed.notify_one();
+        if self.dialer.get().is_none() && self.name.get().is_some() {
+            self.needed.notify_one();
             // Boxed, to keep the future of other calls small.
-            Box::pin(identity.tried.cancelled()).await;
+            Box::pin(self.tried.cancelled()).await;
         }
-
-        Some((identity.dialer.get()?, service))
+        self.dialer.get()
     }
 }

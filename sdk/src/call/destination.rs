@@ -4,7 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::caller_identity::CallerIdentity;
+use super::mesh_access::{MeshAccess, PlaintextCall};
 use super::resolved_rules::{ResolvedRules, TargetView};
 use super::rules_watch::{RulesState, ServiceRules};
 use super::stats::CallStats;
@@ -22,9 +22,10 @@ pub(crate) trait CallSource: Send + Sync {
     fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>>;
     /// Returns the balancer with the same settings over the endpoints of the service in the mesh.
     fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error>;
-    /// Returns the identity for endpoints that declare mutual TLS; none if calls do not follow
-    /// that.
-    fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>>;
+    /// Returns whether a balancer is one over the endpoints in the mesh.
+    fn is_in_mesh(&self, balancer: &Balancer) -> bool;
+    /// Returns what calls without settings for TLS do at endpoints that declare mutual TLS.
+    fn mesh_access(&self) -> MeshAccess;
     /// Returns the counters of the calls over a balancer.
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
 }
@@ -36,11 +37,11 @@ pub(crate) struct Destination {
     pub(crate) budget: Arc<RetryBudget>,
     pub(super) rules: Option<Arc<ServiceRules>>,
     pub(super) stats: Arc<CallStats>,
-    pub(super) identity: Option<Arc<CallerIdentity>>,
+    pub(crate) mesh: MeshAccess,
 }
 
 impl Destination {
-    pub(crate) fn new(balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
+    fn new(balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
         let source = balancer.owner::<Box<dyn CallSource>>();
         let rules = source.and_then(|source| source.rules(&balancer));
         let stats = source
@@ -51,7 +52,7 @@ impl Destination {
             budget,
             rules,
             stats,
-            identity: None,
+            mesh: MeshAccess::Configured,
         }
     }
 
@@ -63,13 +64,33 @@ impl Destination {
             Some(source) if dialer.is_mesh() => {
                 Self::new(mesh_balancer(&**source, &balancer), budget)
             }
+            _ if !matches!(dialer, Dialer::Tcp) || is_in_mesh(&balancer) => {
+                Self::new(balancer, budget)
+            }
             // The settings say nothing about TLS, so calls follow an instance into the mesh.
-            Some(source) if matches!(dialer, Dialer::Tcp) => Self {
-                identity: source.identity(&balancer),
+            Some(source) => Self {
+                mesh: source.mesh_access(),
                 ..Self::new(balancer, budget)
             },
-            _ => Self::new(balancer, budget),
+            None => Self {
+                mesh: MeshAccess::Plaintext(PlaintextCall::NoClient),
+                ..Self::new(balancer, budget)
+            },
         }
+    }
+
+    /// Builds the destination of an adapter that leaves the connections to another library.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn of_adapter(
+        adapter: PlaintextCall,
+        balancer: Balancer,
+        budget: Arc<RetryBudget>,
+    ) -> Self {
+        let mut destination = Self::new(balancer, budget);
+        if !is_in_mesh(&destination.balancer) {
+            destination.mesh = MeshAccess::Plaintext(adapter);
+        }
+        destination
     }
 
     /// Counts a new call, and returns the rules for it. The first calls wait for the registry.
@@ -129,6 +150,14 @@ impl Destination {
         (!is_unknown).then(|| self.targets())
     }
 
+    /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
+    pub(super) fn visit_active(&self, mut visit: impl FnMut(&Balancer)) {
+        match self.resolved_rules() {
+            Some(resolved) => resolved.visit_active(|target| visit(resolved.balancer(target))),
+            None => visit(&self.balancer),
+        }
+    }
+
     /// Returns where calls go: the targets of the rules, or else the service itself.
     pub(super) fn targets(&self) -> Vec<TargetView> {
         if let Some(rules) = self.resolved_rules() {
@@ -142,6 +171,13 @@ impl Destination {
             is_active: true,
         }]
     }
+}
+
+/// Returns whether a balancer is one over the endpoints in the mesh, to which an application opens
+/// TLS itself.
+fn is_in_mesh(balancer: &Balancer) -> bool {
+    let source = balancer.owner::<Box<dyn CallSource>>();
+    source.is_some_and(|source| source.is_in_mesh(balancer))
 }
 
 /// Returns a balancer over the endpoints of the same service in the mesh. If they cannot be

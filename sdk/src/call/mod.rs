@@ -17,6 +17,7 @@ mod caller_identity;
 mod capacity_refusals;
 mod classify;
 mod deadline;
+mod declared_protocol;
 mod destination;
 mod fault;
 mod hedge;
@@ -27,6 +28,7 @@ mod limit;
 mod limiter;
 #[cfg(feature = "tower")]
 mod load_shed;
+mod mesh_access;
 mod normalize_request;
 #[cfg(feature = "opentelemetry")]
 mod otel;
@@ -56,6 +58,8 @@ mod upstream;
 pub(crate) use caller_identity::CallerIdentity;
 pub use classify::{ResponseClassifier, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
+#[doc(hidden)]
+pub use declared_protocol::{Declared, DeclaredProtocol};
 pub(crate) use destination::CallSource;
 pub use hedge::HedgeSettings;
 #[doc(hidden)]
@@ -67,6 +71,7 @@ pub use limit::{Gradient, LatencyWindow};
 pub use limiter::{Limiter, Permit};
 #[cfg(feature = "tower")]
 pub use load_shed::{LoadShed, LoadShedLayer};
+pub(crate) use mesh_access::{MeshAccess, PlaintextCall};
 pub use plan::HashKey;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
@@ -94,13 +99,13 @@ pub(crate) use self::{
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use self::{
     destination::Destination,
+    fault::Fault,
     judged_body::JudgedBody,
     plan::{CallPlan, Subject},
     time_limits::TimeLimits,
 };
 #[cfg(feature = "reqwest")]
 pub(crate) use self::{
-    fault::Fault,
     normalize_request::BoxedRequest,
     transport::{Connection, SendFailure, Transport},
     upstream::Upstream,

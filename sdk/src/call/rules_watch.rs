@@ -120,6 +120,11 @@ impl ServiceRules {
         self.resolved.load().as_ref().map(Arc::clone)
     }
 
+    /// Returns what services declare; none after the client has ended.
+    pub(super) fn declarations(&self) -> Option<Declarations> {
+        Some(self.rules_watch.upgrade()?.declarations())
+    }
+
     pub(super) fn state(&self) -> watch::Receiver<RulesState> {
         self.state.subscribe()
     }

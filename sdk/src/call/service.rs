@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use http::header::UPGRADE;
 use http::request::Parts;
-use http::{HeaderName, Request, Response};
+use http::{HeaderName, Method, Request, Response};
 use hyper::body::Incoming;
 use parking_lot::RwLock;
 
 use super::attempt::AttemptObserver;
 use super::attempt_log::AttemptLog;
-use super::caller_identity::CallerIdentity;
+use super::declared_protocol::{Declared, DeclaredProtocol};
 use super::destination::Destination;
 use super::fault::Fault;
 use super::limiter::Limiter;
@@ -35,7 +36,7 @@ use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
 use crate::net::{
     Bounds, ConnectError, Peer, Pool, PoolSettings, PooledConnection, Protocol, ReplayBody,
-    RequestBody, Upload,
+    RequestBody, Upload, has_header,
 };
 use crate::retry::RetryBudget;
 use crate::snapshot::Member;
@@ -58,7 +59,15 @@ use crate::snapshot::Member;
 /// ```
 pub struct HttpService<B> {
     shared: Arc<Shared<B>>,
+    /// None if all calls use the protocol of the settings.
+    declared_http2: Option<Arc<DeclaredHttp2<B>>>,
     hash_header: Option<HeaderName>,
+}
+
+/// The connections for the time in which the service declares HTTP/2.
+struct DeclaredHttp2<B> {
+    protocol: DeclaredProtocol,
+    shared: Shared<B>,
 }
 
 struct Shared<B> {
@@ -75,6 +84,7 @@ impl<B> Clone for HttpService<B> {
     fn clone(&self) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
+            declared_http2: self.declared_http2.clone(),
             hash_header: self.hash_header.clone(),
         }
     }
@@ -97,23 +107,56 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Builds a client over a balancer, with settings and a retry budget that may be shared.
     #[must_use]
-    pub fn with(balancer: Balancer, mut settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
-        if settings.pool.protocol == Protocol::Http2 {
-            settings.pool.dialer.offer_http2();
-        }
-
+    pub fn with(balancer: Balancer, settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
         let destination = Destination::dialed_by(&settings.pool.dialer, balancer, budget);
-        let upstream = Upstream::new(&settings, Pool::new(settings.pool.clone()));
-        let shared = Shared {
-            destination,
-            upstream,
-            other_upstreams: RwLock::default(),
-            settings,
-        };
         Self {
-            shared: Arc::new(shared),
+            shared: Arc::new(Shared::new(destination, settings)),
+            declared_http2: None,
             hash_header: None,
         }
+    }
+
+    /// Makes calls use HTTP/2 while the service declares it.
+    pub(crate) fn follow_declared_protocol(mut self) -> Self {
+        let destination = &self.shared.destination;
+        let mut settings = self.shared.settings.clone();
+
+        // A declaration is about the main port of the instances.
+        let snapshot = destination.balancer.snapshot();
+        let (_, named_port) = callboard_proto::ports::split(snapshot.service());
+        if named_port.is_some() || settings.pool.protocol == Protocol::Http2 {
+            return self;
+        }
+
+        settings.pool.protocol = Protocol::Http2;
+        let rules = destination.rules.as_ref();
+        self.declared_http2 = Some(Arc::new(DeclaredHttp2 {
+            protocol: DeclaredProtocol::new(rules.and_then(|rules| rules.declarations())),
+            shared: Shared::new(destination.clone(), settings),
+        }));
+        self
+    }
+
+    /// Returns the connections and the settings for a request.
+    fn shared_for(&self, head: &Parts) -> &Shared<B> {
+        let Some(http2) = &self.declared_http2 else {
+            return &self.shared;
+        };
+
+        // An upgrade and a tunnel need HTTP/1.1.
+        let needs_http1 = head.method == Method::CONNECT || has_header(&head.headers, &UPGRADE);
+        if !needs_http1 && self.declared(&http2.protocol) == Declared::Http2 {
+            &http2.shared
+        } else {
+            &self.shared
+        }
+    }
+
+    /// Returns the protocol that the instances declare to which calls go now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn declared(&self, protocol: &DeclaredProtocol) -> Declared {
+        protocol.of(&self.shared.destination)
     }
 
     /// Hashes each call by the value of a request header, for hash policies. A [`HashKey`] in the
@@ -163,11 +206,8 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
     #[doc(hidden)]
-    pub fn visit_active(&self, mut visit: impl FnMut(&Balancer)) {
-        match self.shared.destination.resolved_rules() {
-            Some(resolved) => resolved.visit_active(|target| visit(resolved.balancer(target))),
-            None => visit(self.balancer()),
-        }
+    pub fn visit_active(&self, visit: impl FnMut(&Balancer)) {
+        self.shared.destination.visit_active(visit);
     }
 
     /// Returns a connector for other protocols with the same rules, settings, retry budget and
@@ -325,11 +365,12 @@ impl<B: RequestBody> HttpService<B> {
         hash: Option<u64>,
         observer: Option<AttemptObserver<'_>>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let shared = &*self.shared;
-
         // The limits come first, because they also bound the wait for the registry.
-        let limits = TimeLimits::new(&shared.settings, Some(&request.0));
-        let rules = shared.destination.begin(&limits).await;
+        let limits = TimeLimits::new(&self.shared.settings, Some(&request.0));
+        let rules = self.shared.destination.begin(&limits).await;
+
+        // Only now are the instances and their declarations known.
+        let shared = self.shared_for(&request.0);
         let plan = CallPlan::new(
             &shared.destination,
             rules.as_deref(),
@@ -380,6 +421,19 @@ fn close_removed<B: RequestBody>(upstream: &PooledUpstream<B>, balancer: &Balanc
 }
 
 impl<B: RequestBody> Shared<B> {
+    fn new(destination: Destination, mut settings: HttpSettings) -> Self {
+        if settings.pool.protocol == Protocol::Http2 {
+            settings.pool.dialer.offer_http2();
+        }
+
+        Self {
+            destination,
+            upstream: Upstream::new(&settings, Pool::new(settings.pool.clone())),
+            other_upstreams: RwLock::default(),
+            settings,
+        }
+    }
+
     /// Returns the upstream of another service, built by the first call to it.
     fn other_upstream(&self, service: &Arc<str>) -> Arc<PooledUpstream<B>> {
         if let Some(upstream) = self.other_upstreams.read().get(service) {
@@ -422,7 +476,7 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         let pool = &other_upstream.as_deref().unwrap_or(&self.upstream).pool;
 
         let endpoint = member.endpoint();
-        let mesh = CallerIdentity::dialer_for(self.destination.identity.as_deref(), endpoint).await;
+        let mesh = self.destination.mesh.dialer_for(endpoint).await;
         let peer = Peer {
             authority: endpoint.authority(),
             socket: endpoint.socket(),

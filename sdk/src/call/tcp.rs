@@ -15,9 +15,9 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::attempt_log::AttemptLog;
-use super::caller_identity::CallerIdentity;
 use super::deadline::Deadline;
 use super::destination::Destination;
+use super::mesh_access::{NeedsMutualTls, PlaintextCall};
 use super::plan::{CallPlan, CallTarget, Subject};
 use super::removal::REMOVED_GRACE;
 use super::removal_signal::{Half, RemovalSignal};
@@ -151,7 +151,9 @@ impl Connector {
             Arc::clone(picked.member()),
             self.removed_grace,
         );
+        let is_in_mesh = picked.endpoint().mesh_service.is_some();
         Ok(ServiceStream {
+            plaintext: self.destination.mesh.plaintext().filter(|_| is_in_mesh),
             stream,
             picked,
             removal,
@@ -219,10 +221,9 @@ impl Connector {
         endpoint: &Endpoint,
     ) -> Result<Stream, ConnectError> {
         let configured = &self.settings.pool.dialer;
-        let identity = self.destination.identity.as_deref();
 
         // With TLS, the dialer must expect the certificate of the service that gets the call.
-        let adapted = match CallerIdentity::dialer_for(identity, endpoint).await {
+        let adapted = match self.destination.mesh.dialer_for(endpoint).await {
             Some((mesh_dialer, service)) => Some(mesh_dialer.for_service(service)),
             None => target
                 .other_service
@@ -250,6 +251,9 @@ pub struct ServiceStream {
     /// Whether the application has written to the stream.
     written: bool,
     recorded: Recorded,
+    /// Set while an instance in the mesh may still refuse the stream for being in plaintext: until
+    /// the first read.
+    plaintext: Option<PlaintextCall>,
 }
 
 /// The outcome that was recorded for the endpoint.
@@ -299,6 +303,26 @@ impl ServiceStream {
         }
     }
 
+    /// Fails if an instance in the mesh has refused the stream for being in plaintext. Otherwise the
+    /// application would take the refusal for data of its own protocol.
+    fn poll_plaintext_admitted(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let (Some(call), Stream::Tcp(stream)) = (self.plaintext, &self.stream) else {
+            return Poll::Ready(Ok(()));
+        };
+
+        let mut first = [0; TLS_ALERT_START_BYTES];
+        let mut first = ReadBuf::new(&mut first);
+        let peeked = ready!(stream.poll_peek(cx, &mut first));
+        self.plaintext = None;
+
+        let kind = match peeked {
+            Ok(_) if is_tls_alert(first.filled()) => io::ErrorKind::ConnectionReset,
+            Ok(_) => return Poll::Ready(Ok(())),
+            Err(error) => error.kind(),
+        };
+        self.record_error(Err(io::Error::new(kind, NeedsMutualTls(call))))
+    }
+
     /// Passes on the result of a read or write. The first error is a failure of the endpoint, also
     /// after a success.
     fn record_error<T>(&mut self, result: io::Result<T>) -> Poll<io::Result<T>> {
@@ -327,6 +351,7 @@ impl AsyncRead for ServiceStream {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.removal.check(Half::Read, cx)?;
+        ready!(this.poll_plaintext_admitted(cx))?;
 
         let filled_before = buf.filled().len();
         let has_room = buf.remaining() > 0;
@@ -340,6 +365,15 @@ impl AsyncRead for ServiceStream {
         }
         this.record_error(read)
     }
+}
+
+/// How many bytes [`is_tls_alert`] needs.
+const TLS_ALERT_START_BYTES: usize = 6;
+
+/// Returns whether the first bytes of a stream are a fatal alert of TLS (RFC 8446 section 5.1).
+fn is_tls_alert(bytes: &[u8]) -> bool {
+    // The type of the record, its version, its length of two bytes, and the level.
+    matches!(bytes, [21, 3, _, 0, 2, 2])
 }
 
 impl AsyncWrite for ServiceStream {

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 
 use super::handle::Client;
 use crate::balance::{Balancer, BalancerSettings};
-use crate::call::{CallSource, CallStats, CallerIdentity, ServiceRules};
+use crate::call::{CallSource, CallStats, MeshAccess, PlaintextCall, ServiceRules};
 use crate::error::Error;
 use crate::watch::Listing;
 
@@ -91,19 +91,22 @@ impl CallSource for ClientCallSource {
         )
     }
 
-    fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>> {
-        let Client { base, started, .. } = &self.client;
-        if !cfg!(feature = "tls") || self.mesh_mode == MeshMode::Plaintext {
-            return None;
+    fn is_in_mesh(&self, balancer: &Balancer) -> bool {
+        self.client.started.watched.listing_of(balancer) == Listing::Mesh
+    }
+
+    fn mesh_access(&self) -> MeshAccess {
+        let base = &self.client.base;
+        if self.mesh_mode == MeshMode::Plaintext {
+            return MeshAccess::Plaintext(PlaintextCall::Chosen);
         }
-        // Over the endpoints of the mesh, an application opens TLS itself.
-        if started.watched.listing_of(balancer) == Listing::Mesh {
-            return None;
+        if !cfg!(feature = "tls") {
+            return MeshAccess::Plaintext(PlaintextCall::NoFeature);
         }
 
         // The task asks for the certificate only when an instance in the mesh is seen.
         #[cfg(feature = "tls")]
-        started.certificate.get_or_init(|| {
+        self.client.started.certificate.get_or_init(|| {
             let _runtime = self.runtime.as_ref().map(Handle::enter);
             let end = base.registry.shutdown().child_token();
             let obtain = super::own_certificate::obtain(Arc::clone(base));
@@ -111,7 +114,7 @@ impl CallSource for ClientCallSource {
             end.drop_guard()
         });
 
-        Some(Arc::clone(&base.identity))
+        MeshAccess::Follow(Arc::clone(&base.identity))
     }
 
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {

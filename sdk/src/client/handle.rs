@@ -151,7 +151,8 @@ impl Client {
 
     /// Returns an HTTP client of a service, with default settings and its own connections. Its
     /// calls follow the registry's rules, unless [`ClientBuilder::follow_rules`] says
-    /// otherwise. The calls of one service with one policy are counted together.
+    /// otherwise. They use HTTP/2 while the service declares it. The calls of one service with one
+    /// policy are counted together.
     ///
     /// # Errors
     /// As [`Self::watch`].
@@ -160,11 +161,12 @@ impl Client {
         service: &str,
         settings: impl Into<BalancerSettings>,
     ) -> Result<HttpService<B>, Error> {
-        self.http_with(service, settings, HttpSettings::default(), Arc::default())
+        let http = self.http_with(service, settings, HttpSettings::default(), Arc::default())?;
+        Ok(http.follow_declared_protocol())
     }
 
     /// Returns an HTTP client as [`Self::http`], with settings and a retry budget that may be
-    /// shared.
+    /// shared. It speaks the protocol of the settings, whatever the service declares.
     ///
     /// # Errors
     /// As [`Self::watch`].

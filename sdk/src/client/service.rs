@@ -30,7 +30,8 @@ impl Client {
 
     /// Returns an HTTP client of a service with its own settings and connections; keep it for many
     /// calls. If the policy is not a hash policy, calls with a hash key use
-    /// [`Policy::DX_HASH`], with connections and limits of their own.
+    /// [`Policy::DX_HASH`], with connections and limits of their own. So do the calls with HTTP/2
+    /// while the service declares it.
     ///
     /// # Errors
     /// As [`Self::watch`].
@@ -48,6 +49,7 @@ impl Client {
             settings.clone(),
             Arc::clone(&budget),
         )?;
+        let http = http.follow_declared_protocol();
         if balancer.policy.may_hash() {
             return Ok(http.into());
         }
@@ -59,7 +61,8 @@ impl Client {
         let name = name.to_owned();
         let make_hashed = Box::new(move || {
             let budget = Arc::clone(&budget);
-            client.http_with(&name, balancer.clone(), settings.clone(), budget)
+            let http = client.http_with(&name, balancer.clone(), settings.clone(), budget)?;
+            Ok(http.follow_declared_protocol())
         });
 
         let target = Target::new(http, Some(make_hashed));

@@ -28,8 +28,8 @@ pub struct Plaintext {
 
 impl Plaintext {
     /// The text for a caller whose request is refused.
-    pub const REFUSAL: &str =
-        "this service accepts only mutual TLS; the caller needs a service name and a certificate";
+    pub const REFUSAL: &str = "this service accepts only mutual TLS; the caller needs a service name \
+        and a certificate: use a sidecar, or Client::service of the SDK with the feature `tls`";
 
     /// Waits until the mode of the service is known.
     pub async fn new(declarations: Declarations, service: &str, exposed: &[String]) -> Self {
@@ -39,6 +39,12 @@ impl Plaintext {
             service: service.into(),
             exposed: exposed.into(),
         }
+    }
+
+    /// Returns the service of the port.
+    #[must_use]
+    pub fn service(&self) -> &str {
+        &self.service
     }
 
     /// Returns whether a new connection is served in plaintext. Otherwise the TLS handshake decides

@@ -34,6 +34,9 @@ pub const IN_FLIGHT: &str = "callboard_client_in_flight";
 pub const ENDPOINTS: &str = "callboard_client_endpoints";
 /// Gauge by `service` and `policy`: seconds since the registry last confirmed the snapshot.
 pub const SNAPSHOT_AGE: &str = "callboard_client_snapshot_age_seconds";
+/// Counter by `service`: requests without a certificate that a server of the mesh has served only
+/// because of permissive mode. The server records it at once.
+pub const PLAINTEXT: &str = "callboard_server_plaintext_total";
 
 /// Registers the help texts and units of the SDK's metrics with the installed `metrics` recorder,
 /// for exporters such as Prometheus. [`super::Reporter::new`] calls this.
@@ -72,6 +75,11 @@ pub fn describe() {
         CALL_DURATION,
         Unit::Seconds,
         "time until a call had its response headers or failed"
+    );
+
+    describe_counter!(
+        PLAINTEXT,
+        "requests without a certificate that only permissive mode has admitted"
     );
 
     describe_gauge!(IN_FLIGHT, "calls in flight");

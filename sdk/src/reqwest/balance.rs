@@ -21,7 +21,9 @@ use reqwest_middleware::{Error, Middleware, Next, Result};
 use super::proxy::Proxies;
 use super::transport::Sender;
 use crate::balance::{Balancer, PickRequest};
-use crate::call::{CallPlan, Deadline, Destination, HttpSettings, Subject, TimeLimits, Upstream};
+use crate::call::{
+    CallPlan, Deadline, Destination, HttpSettings, PlaintextCall, Subject, TimeLimits, Upstream,
+};
 use crate::directory::Directory;
 use crate::error::{CallError, Reason};
 use crate::net::{Dialer, Protocol, ReplayBody};
@@ -174,7 +176,8 @@ impl Balance {
             .directory
             .balancer(service)
             .map_err(Error::middleware)?;
-        let destination = Destination::new(balancer, Arc::clone(&self.budget));
+        let budget = Arc::clone(&self.budget);
+        let destination = Destination::of_adapter(PlaintextCall::Reqwest, balancer, budget);
 
         // With `address_as_host`, reqwest derives `Host` from the endpoint's address, unless the
         // caller has set the header. Check that now, because `take_parts` adds a missing `Host`.

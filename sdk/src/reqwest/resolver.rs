@@ -7,7 +7,9 @@ use std::sync::Arc;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 use crate::balance::{Balancer, PickRequest};
-use crate::call::{CallPlan, Destination, HttpSettings, Subject, TimeLimits};
+use crate::call::{
+    CallPlan, Destination, HttpSettings, MeshAccess, PlaintextCall, Subject, TimeLimits,
+};
 use crate::directory::Directory;
 use crate::endpoint::EndpointKey;
 use crate::error::{Cause, Reason};
@@ -76,7 +78,7 @@ impl Resolve for Resolver {
 
 /// Returns addresses of the target that the registry's rules lead to.
 async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
-    let destination = Destination::new(balancer, Arc::default());
+    let destination = Destination::of_adapter(PlaintextCall::Reqwest, balancer, Arc::default());
     let settings = HttpSettings::without_timeout(1);
     let limits = TimeLimits::new(&settings, None);
     let rules = destination.begin(&limits).await;
@@ -89,7 +91,7 @@ async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
         PickRequest::any(),
     );
 
-    let result = addresses(plan.target.balancer).await;
+    let result = addresses(plan.target.balancer, &destination.mesh).await;
     match &result {
         Ok(_) => plan.answered(None),
         Err(_) => plan.failed(Reason::NoEndpoint),
@@ -99,7 +101,7 @@ async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
 
 /// Returns the addresses that reqwest tries in turn to connect to a service: those of up to
 /// `ENDPOINTS_MAX` different endpoints, in the order in which the balancer picks them.
-async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
+async fn addresses(balancer: &Balancer, mesh: &MeshAccess) -> Result<Vec<SocketAddr>, Cause> {
     let mut picked: Vec<EndpointKey> = Vec::new();
     let mut found = Vec::new();
     let mut failure: Option<Cause> = None;
@@ -115,6 +117,7 @@ async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
         picked.push(member.stats().key());
 
         let endpoint = member.endpoint();
+        mesh.warn_of_plaintext(endpoint);
         match endpoint.socket() {
             Some(socket) => found.push(socket),
             None => match tokio::net::lookup_host(endpoint.authority()).await {

@@ -23,8 +23,8 @@ use tracing::Instrument as _;
 use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::call::{
-    AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt, Subject,
-    TimeLimits,
+    AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt,
+    PlaintextCall, Subject, TimeLimits,
 };
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
@@ -37,6 +37,9 @@ use crate::snapshot::{Member, Snapshot};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Balances over the services of a maker (`Service<Arc<Endpoint>>`).
+///
+/// The layer adds no TLS. Instances in the mesh refuse plaintext unless their service is in
+/// permissive mode, and the error of the call then says so.
 ///
 /// ```
 /// use callboard::balance::Policy;
@@ -94,7 +97,7 @@ impl<K> BalanceLayer<K> {
             Duration::MAX
         };
         Self {
-            destination: Destination::new(balancer, Arc::default()),
+            destination: Destination::of_adapter(PlaintextCall::Tower, balancer, Arc::default()),
             settings: Arc::new(settings),
             keep: PhantomData,
         }
@@ -132,7 +135,11 @@ impl<K, C> BalanceLayer<K, C> {
             balancer, budget, ..
         } = self.destination;
         Self {
-            destination: Destination::new(client.adopt(balancer), budget),
+            destination: Destination::of_adapter(
+                PlaintextCall::Tower,
+                client.adopt(balancer),
+                budget,
+            ),
             ..self
         }
     }

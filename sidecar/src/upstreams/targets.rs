@@ -1,19 +1,17 @@
 //! The instances of an upstream at one moment: those that its selection and the registry's rules
 //! lead to.
 //!
-//! Status pages, metrics and the choice of the protocol are based on them.
+//! Status pages and metrics are based on them.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use callboard::call::{Declarations, TargetView};
+use callboard::call::TargetView;
 use callboard::catalog::{Member, Snapshot};
 use callboard::endpoint::Health;
 use serde::Serialize;
 
-use crate::config::Protocol;
 use crate::telemetry::metrics::InstanceView;
-use crate::telemetry::record::INBOUND_PREFIX;
 
 /// The targets of an upstream, each with its snapshot.
 pub(crate) struct Targets {
@@ -88,20 +86,6 @@ impl Targets {
             .unwrap_or_default()
     }
 
-    /// Returns the protocol that every instance declares, by its metadata or else by its service;
-    /// otherwise HTTP/1.1.
-    pub(super) fn protocol(&self, declarations: Option<&Declarations>) -> Protocol {
-        let mut protocols = self
-            .members()
-            .filter(|(view, ..)| view.is_active)
-            .map(|(view, _, member)| declared_protocol(view, member, declarations));
-
-        match protocols.next() {
-            Some(first) if protocols.all(|other| other == first) => first,
-            _ => Protocol::Http1,
-        }
-    }
-
     /// Describes every target.
     pub(crate) fn states(&self) -> Vec<TargetState> {
         let states = self.all.iter().map(|(view, _)| TargetState {
@@ -138,26 +122,5 @@ impl Targets {
             }
         });
         instances.collect()
-    }
-}
-
-/// Returns the protocol that one instance declares, by its metadata or else by its service.
-fn declared_protocol(
-    target: &TargetView,
-    member: &Member,
-    declarations: Option<&Declarations>,
-) -> Protocol {
-    // The registry knows the local application by its name without the prefix.
-    let service = target
-        .service
-        .strip_prefix(INBOUND_PREFIX)
-        .unwrap_or(&target.service);
-    let by_instance = member.endpoint().meta().get("protocol").cloned();
-    let name = by_instance.or_else(|| declarations?.protocol(service));
-
-    match name.as_deref() {
-        Some("h2" | "http2" | "h2c" | "grpc") => Protocol::Http2,
-        Some("tcp") => Protocol::Tcp,
-        _ => Protocol::Http1,
     }
 }

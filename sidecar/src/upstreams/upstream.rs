@@ -12,8 +12,8 @@ use std::time::Duration;
 use callboard::Error as SdkError;
 use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
-    BreakerSettings, CallTotals, Declarations, HedgeSettings, HttpService, HttpSettings,
-    LimitSettings, ResponseBody, RetryBudget, RetryPolicy, RulesState,
+    BreakerSettings, CallTotals, Declarations, Declared, DeclaredProtocol, HedgeSettings,
+    HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget, RetryPolicy, RulesState,
 };
 use callboard::catalog::Member;
 use callboard::connect::Connector;
@@ -21,12 +21,13 @@ use callboard::http::{Dialer, PoolSettings, Protocol as PoolProtocol, Tls};
 use callboard::watch::Watch;
 use callboard_proto::api::traffic::Durations;
 use http::Request;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
 use super::targets::Targets;
 use crate::clients::request_body::RequestBody;
 use crate::config::{CallConfig, Hash, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
 use crate::telemetry::metrics::{self, Counters, UpstreamView};
+use crate::telemetry::record::INBOUND_PREFIX;
 
 /// The body of an instance's response.
 pub(crate) type UpstreamBody = ResponseBody<RequestBody>;
@@ -199,10 +200,9 @@ impl Upstream {
             shared: Arc::clone(self),
             worker,
             port: OnceLock::new(),
-            declared: Mutex::new(DeclaredProtocol {
-                inputs_hash: u64::MAX,
-                protocol: Protocol::Http1,
-            }),
+            // The registry knows the local application by its name without the prefix.
+            declared: DeclaredProtocol::new(self.declarations.clone())
+                .without_prefix(INBOUND_PREFIX),
             knows_protocol: AtomicBool::new(!self.detects_tcp()),
         });
         handles.map(Arc::new).collect()
@@ -423,16 +423,9 @@ pub(crate) struct WorkerUpstream {
     worker: usize,
     /// The target of its port, which a reload may replace.
     port: OnceLock<Weak<RwLock<Arc<WorkerUpstream>>>>,
-    declared: Mutex<DeclaredProtocol>,
+    declared: DeclaredProtocol,
     /// Whether the protocol is set, or the instances that decide it are known.
     knows_protocol: AtomicBool,
-}
-
-/// The cached protocol that a service declares.
-struct DeclaredProtocol {
-    /// A hash of the targets and declarations from which it was derived.
-    inputs_hash: u64,
-    protocol: Protocol,
 }
 
 /// Idle connections are closed earlier than most servers would close them: usually after 60 s or
@@ -494,7 +487,7 @@ impl WorkerUpstream {
             // An upgrade needs HTTP/1.1; an instance with HTTP/2 only will refuse it.
             Protocol::Http1 | Protocol::Tcp => false,
             Protocol::Auto | Protocol::Http => {
-                needs_http2 || (!wants_upgrade && self.declared() == Protocol::Http2)
+                needs_http2 || (!wants_upgrade && self.declared() == Declared::Http2)
             }
         };
         (
@@ -508,33 +501,14 @@ impl WorkerUpstream {
     pub(crate) fn is_tcp(&self) -> bool {
         match self.shared.settings.protocol {
             Protocol::Tcp => true,
-            Protocol::Auto => self.declared() == Protocol::Tcp,
+            Protocol::Auto => self.declared() == Declared::Tcp,
             Protocol::Http | Protocol::Http1 | Protocol::Http2 => false,
         }
     }
 
-    /// The protocol that the service declares; recomputed when the declarations, the targets or
-    /// their snapshots change.
-    fn declared(&self) -> Protocol {
-        let declarations = self.shared.declarations.as_ref();
-
-        // This runs for each request, so it hashes versions instead of visiting every instance.
-        let mut inputs_hash = declarations.map_or(0, Declarations::version) << 32;
-        self.shared.services[self.worker][0].visit_active(|balancer| {
-            let snapshot = balancer.snapshot();
-            let only = balancer.settings().only.as_ref();
-            let selection = only.map_or(0, |only| hash::key(only.name().as_bytes()));
-            let target =
-                hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();
-            inputs_hash = hash::key(&u64::to_le_bytes(inputs_hash ^ target));
-        });
-
-        let mut declared = self.declared.lock();
-        if declared.inputs_hash != inputs_hash {
-            declared.protocol = self.shared.targets().protocol(declarations);
-            declared.inputs_hash = inputs_hash;
-        }
-        declared.protocol
+    /// The protocol that the service declares.
+    fn declared(&self) -> Declared {
+        self.shared.services[self.worker][0].declared(&self.declared)
     }
 
     /// Closes unused HTTP connections to removed instances.

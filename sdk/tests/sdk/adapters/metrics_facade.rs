@@ -10,7 +10,7 @@ use callboard::balance::{PickRequest, Policy};
 use callboard::endpoint::{Health, Outcome};
 use callboard::metrics::{
     ABANDONED, CALL_DURATION, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT,
-    OUTCOMES_FAILED, PICKS, RESPONSES, RETRIES, Reporter, SNAPSHOT_AGE, TRIES_FAILED,
+    OUTCOMES_FAILED, PICKS, PLAINTEXT, RESPONSES, RETRIES, Reporter, SNAPSHOT_AGE, TRIES_FAILED,
 };
 use callboard::tower::HttpService;
 use http::Request;
@@ -19,6 +19,7 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 use parking_lot::Mutex;
 
 use crate::adapters::backend::{catalog, closed_port, echo, endpoints};
+use crate::adapters::into_the_mesh::{Front, get, shop, web};
 use callboard::testing::Registry;
 
 /// Keeps the value of each metric as `name{label=value,…}`; gauges as the bits of their value.
@@ -265,4 +266,25 @@ async fn calls_are_counted_by_result_after_their_service_was_dropped() {
     client.shutdown().await;
     reporting.await.unwrap();
     assert_eq!(counts(), [4, 4, 0]);
+}
+
+#[tokio::test]
+async fn a_server_counts_the_requests_that_strict_mode_would_refuse() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let registry = Registry::start();
+    let _web = web(&registry, "permissive", &["/metrics"]).await;
+    let counter = format!("{PLAINTEXT}{{service=web}}");
+    assert!(recorded.0.lock().contains_key(&counter), "it starts at 0");
+
+    let client = shop(&registry);
+    for (front, path, count) in [
+        (Front::Builder, "/", 0),
+        (Front::Reqwest, "/metrics", 0),
+        (Front::Reqwest, "/", 1),
+        (Front::Tower, "/", 2),
+    ] {
+        assert_eq!(get(front, &client, path).await.unwrap(), 200);
+        assert_eq!(recorded.count(PLAINTEXT, "service=web"), count);
+    }
 }

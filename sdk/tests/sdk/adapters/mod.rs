@@ -7,9 +7,11 @@ mod axum_server;
 pub(crate) mod backend;
 mod combined;
 mod connect;
+mod declared_protocol;
 mod first_call;
 #[cfg(feature = "hyper")]
 mod hyper_client;
+mod into_the_mesh;
 mod maintenance;
 #[cfg(feature = "metrics")]
 mod metrics_facade;
