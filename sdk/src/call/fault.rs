@@ -59,6 +59,23 @@ impl Fault {
         }
     }
 
+    /// Returns whether the error of another library's client says that an HTTP/2 server has not
+    /// processed the request: it refused the stream, or shuts down gracefully.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn is_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
+        let mut causes = std::iter::successors(Some(error), |&error| error.source());
+        let Some(http2) = causes.find_map(|cause| cause.downcast_ref::<h2::Error>()) else {
+            return false;
+        };
+
+        let refusal = if http2.is_go_away() {
+            h2::Reason::NO_ERROR
+        } else {
+            h2::Reason::REFUSED_STREAM
+        };
+        http2.is_remote() && http2.reason() == Some(refusal)
+    }
+
     /// Returns the outcome for the endpoint; none if it is not at fault.
     pub(super) fn outcome(self) -> Option<Outcome> {
         match self {

@@ -19,6 +19,7 @@ use reqwest::{Body, Request, Response, Url};
 use reqwest_middleware::{Error, Middleware, Next, Result};
 
 use super::proxy::Proxies;
+use super::redirect::service_of;
 use super::transport::Sender;
 use crate::balance::{Balancer, PickRequest};
 use crate::call::{
@@ -48,8 +49,15 @@ use crate::retry::RetryBudget;
 ///   [`Self::address_as_host`].
 /// - A redirect that needs the body again, such as 307, is followed within the endpoint regardless
 ///   of the client's policy. One to another host is returned.
+/// - reqwest asks the DNS for the host of a redirect, also for that of the service. If that fails, a
+///   GET or HEAD is sent once more to read the location, which is followed within the endpoint.
+///   Status 303, and other methods unless they keep a body, need a relative `Location` or
+///   [`Self::address_as_host`].
 /// - reqwest applies `no_proxy` to the endpoint's address. If the variable exempts only the name of
-///   the service, the request is refused unless there is a [`Self::direct_client`].
+///   the service, a client with default settings sends the request, and a warning says so once. It
+///   lacks your default headers and timeouts, unless you set a [`Self::direct_client`].
+/// - Instances in the mesh are called in plaintext, which needs permissive mode. In strict mode the
+///   call fails, and its error says so.
 ///
 /// ```
 /// use callboard::catalog::Catalog;
@@ -293,14 +301,6 @@ fn unsupported_setting(settings: &HttpSettings) -> Option<(&'static str, &'stati
     } else {
         None
     }
-}
-
-/// Returns the service that a URL names. Only `http://` URLs are balanced.
-fn service_of(url: &Url) -> Option<&str> {
-    if url.scheme() != "http" {
-        return None;
-    }
-    Directory::service_of(url.host_str()?)
 }
 
 /// Returns `host[:port]` as in the URL.

@@ -7,6 +7,7 @@
 mod balance;
 mod progress;
 mod proxy;
+mod redirect;
 mod resolver;
 mod transport;
 

@@ -1,11 +1,11 @@
 //! Sends one attempt of a call through the remaining middlewares and reqwest's client.
 
 use std::io;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{HOST, LOCATION};
-use http::{Extensions, Method};
+use http::Extensions;
+use http::header::HOST;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::MapErr;
@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use reqwest::{Body, Request, Response, ResponseBuilderExt, Url};
 use reqwest_middleware::{Error, Next};
 
-use super::progress::{Progress, Stage, observe};
+use super::progress::{Progress, Stage, Wakeups, observe};
 use super::proxy::Proxies;
+use super::redirect::{self, REDIRECTS_MAX};
 use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport};
 use crate::error::Cause;
 use crate::load;
@@ -114,7 +115,7 @@ impl Transport<Body> for Sender<'_> {
         if final_url != lease.url {
             load::take_hop_headers(&mut response);
             if !self.host_from_url && final_url.origin() != lease.url.origin() {
-                warn_of_stale_host_header(&final_url);
+                redirect::warn_of_stale_host_header(&final_url);
             }
         }
 
@@ -150,35 +151,80 @@ impl Sender<'_> {
         let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
         *request.body_mut() = Some(Body::wrap(body));
 
+        let wakeups = Wakeups::of(&progress);
         let result = tokio::select! {
-            result = self.execute(request) => result,
+            result = wakeups.count(self.execute(request)) => result,
             Some(timeout) = connect_timed_out(&mut progress, lease.connect_timeout) => {
                 let stage = progress.final_stage().await;
                 return Err(connect_timeout_failure(lease, timeout, stage));
             }
         };
 
+        let mut stage = match &result {
+            Ok(_) => Stage::Redirected,
+            Err(Error::Middleware(_)) => progress.stage(),
+            Err(Error::Reqwest(_)) => progress.final_stage().await,
+        };
+        // A request that was sent needs no further connection, unless it was redirected.
+        let connects_again = result.as_ref().is_err_and(Error::is_connect);
+        if stage == Stage::Sending && (connects_again || wakeups.may_be_redirected()) {
+            stage = Stage::Redirected;
+        }
+
+        let is_middleware_error = matches!(result, Err(Error::Middleware(_)));
+        let result = match (copy, stage) {
+            // The copy has no observer, so its failure is never taken for `Unreachable`.
+            (Some(copy), Stage::Middleware) if is_middleware_error => self.execute(copy).await,
+            (Some(copy), Stage::Redirected) => self.follow_redirects(copy, result).await,
+            _ => result,
+        };
+        result.map_err(|error| classify_failure(error, stage, upload))
+    }
+
+    /// Follows the redirects that reqwest has left or failed at, as long as they stay within the
+    /// endpoint. `result` is that of `request`, which was sent.
+    async fn follow_redirects(
+        &self,
+        mut request: Request,
+        mut result: Result<Response, Error>,
+    ) -> Result<Response, Error> {
+        for _ in 0..REDIRECTS_MAX {
+            let Some(location) = self.location(&request, &result).await else {
+                break;
+            };
+            *request.url_mut() = location;
+
+            // Without a body, reqwest follows further redirects by the client's policy.
+            let next = match request.body() {
+                Some(_) => redirect::with_streamed_body(&request),
+                None => request.try_clone(),
+            };
+            let Some(next) = next else { break };
+            result = self.execute(next).await;
+        }
+
+        if result.as_ref().is_err_and(Error::is_connect) {
+            redirect::warn_of_unreachable_location(self.template.url());
+        }
+        result
+    }
+
+    /// Returns the URL at the same endpoint to which the result of a request leads, if reqwest did
+    /// not get there.
+    async fn location(&self, request: &Request, result: &Result<Response, Error>) -> Option<Url> {
+        let called = self.template.url();
         match result {
-            Ok(response) => match copy.and_then(|copy| request_for_redirect(copy, &response)) {
-                // The endpoint has received the first request, however far this one comes.
-                Some(redirected) => self
-                    .execute(redirected)
-                    .await
-                    .map_err(|error| classify_failure(error, Stage::Sending, upload)),
-                None => Ok(response),
-            },
-            Err(error @ Error::Middleware(_)) => match copy {
-                // The copy has no observer, so its failure is never taken for `Unreachable`.
-                Some(copy) if progress.stage() == Stage::Middleware => self
-                    .execute(copy)
-                    .await
-                    .map_err(|error| classify_failure(error, Stage::Middleware, upload)),
-                _ => Err(classify_failure(error, progress.stage(), upload)),
-            },
-            Err(error) => {
-                let stage = progress.final_stage().await;
-                Err(classify_failure(error, stage, upload))
+            Ok(response) if request.body().is_some() => {
+                redirect::within_endpoint(called, request, response)
             }
+            // The client's policy has allowed a redirect, but the error does not tell its location.
+            // A safe request may be sent again to read it. If that fails, the first error stands.
+            Err(error) if error.is_connect() && request.method().is_safe() => {
+                let again = redirect::with_streamed_body(request)?;
+                let response = self.execute(again).await.ok()?;
+                redirect::within_endpoint(called, request, &response)
+            }
+            _ => None,
         }
     }
 
@@ -186,7 +232,7 @@ impl Sender<'_> {
     /// application's client would use a proxy for the endpoint.
     async fn execute(&self, request: Request) -> Result<Response, Error> {
         if let Some(proxies) = self.proxies
-            && let Some(direct) = proxies.bypass(request.url()).map_err(Error::middleware)?
+            && let Some(direct) = proxies.bypass(request.url())?
         {
             return Ok(direct.execute(request).await?);
         }
@@ -207,48 +253,6 @@ async fn connect_timed_out(progress: &mut Progress, timeout: Option<Duration>) -
         .await
         .is_err()
         .then_some(timeout)
-}
-
-/// Returns the request for a redirect that needs the body again and stays within the endpoint.
-/// A redirect to another host is not followed, because it would get the client's default headers.
-fn request_for_redirect(mut request: Request, response: &Response) -> Option<Request> {
-    let keeps_body = match response.status().as_u16() {
-        301 | 302 => request.method() != Method::POST,
-        status => matches!(status, 307 | 308),
-    };
-    let was_redirected = response.url() != request.url();
-    if !keeps_body || request.body().is_none() || was_redirected {
-        return None;
-    }
-
-    let location = response.headers().get(LOCATION)?.to_str().ok()?;
-    let location = request.url().join(location).ok()?;
-
-    // The server may name itself by the `Host` that it received, which is the service.
-    let names_service = location.scheme() == "http"
-        && request
-            .headers()
-            .get(HOST)
-            .is_some_and(|host| host == location.authority());
-    if !names_service && location.origin() != request.url().origin() {
-        return None;
-    }
-
-    request.url_mut().set_path(location.path());
-    request.url_mut().set_query(location.query());
-    Some(request)
-}
-
-fn warn_of_stale_host_header(url: &Url) {
-    static WARNED: Once = Once::new();
-    let host = url.host_str();
-    WARNED.call_once(|| {
-        tracing::warn!(
-            host,
-            "a redirect to another host kept the service's Host header; use \
-             Balance::address_as_host"
-        );
-    });
 }
 
 /// Builds the failure of an attempt that was cancelled because it got no connection in time.
@@ -275,7 +279,10 @@ fn connect_timeout_failure(lease: &Lease, after: Duration, stage: Stage) -> Send
 /// 1. `Caller`, which is not the endpoint's fault: a middleware or a redirect has failed, the
 ///    request is invalid, or the caller's own request body (`upload`) has failed.
 /// 2. `Unreachable`: reqwest was still waiting for a connection, so nothing was sent.
-/// 3. `Timeout` or `Connection`: the endpoint may have received the request.
+/// 3. `Refused`: the endpoint has said that it did not process the request. reqwest would repeat
+///    that by itself, but not with the observed body. After a redirect, the refusal is that of a
+///    later request, and the first one was processed.
+/// 4. `Timeout` or `Connection`: the endpoint may have received the request.
 fn classify_failure(
     error: Error,
     stage: Stage,
@@ -283,7 +290,8 @@ fn classify_failure(
 ) -> SendFailure<Body> {
     // A connect error after the request was sent cannot concern the endpoint: reqwest was
     // connecting to the target of a redirect.
-    let is_redirect_error = error.is_redirect() || (stage == Stage::Sending && error.is_connect());
+    let is_redirect_error =
+        error.is_redirect() || (stage == Stage::Redirected && error.is_connect());
     let may_concern_endpoint = !is_redirect_error && !error.is_builder();
     let error = match error {
         Error::Reqwest(error) if may_concern_endpoint => error,
@@ -300,6 +308,8 @@ fn classify_failure(
         Fault::Caller
     } else if stage == Stage::Connecting {
         Fault::Unreachable
+    } else if stage == Stage::Sending && Fault::is_refusal(&error) {
+        Fault::Refused
     } else if error.is_timeout() {
         Fault::Timeout
     } else {

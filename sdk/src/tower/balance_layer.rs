@@ -23,7 +23,7 @@ use tracing::Instrument as _;
 use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::call::{
-    AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt,
+    AttemptLog, CallPlan, CallTarget, Deadline, Destination, Fault, HttpSettings, OpenAttempt,
     PlaintextCall, Subject, TimeLimits,
 };
 use crate::client::Client;
@@ -104,9 +104,9 @@ impl<K> BalanceLayer<K> {
     }
 
     /// Sends a request to another endpoint when its response is marked as
-    /// [`crate::call::Undelivered`], whatever its method. Requests must implement [`Clone`], as
-    /// an HTTP request does whose body is in memory. For streamed bodies
-    /// use [`super::HttpService`].
+    /// [`crate::call::Undelivered`] or an HTTP/2 server refuses it unprocessed, whatever its
+    /// method. Requests must implement [`Clone`], as an HTTP request does whose body is in memory.
+    /// For streamed bodies use [`super::HttpService`].
     pub fn retry_undelivered(self) -> BalanceLayer<K, Cloned> {
         self.converted()
     }
@@ -381,7 +381,8 @@ where
 
         loop {
             // `connect` makes the retries of step 1 itself. Without a pick, it fails the call.
-            let (mut service, attempt) = attempts.connect(next_pick, &mut ready_service).await?;
+            let (mut service, mut attempt) =
+                attempts.connect(next_pick, &mut ready_service).await?;
 
             // Copy first, so that a retry does not inherit the headers of this attempt.
             let copy = C::copy(&request);
@@ -398,11 +399,18 @@ where
                     }
                 }
                 Some(Err(error)) => {
-                    attempts.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
-
-                    // The service failed after it received the request, which may have taken
-                    // effect. So retry only a request that is safe to repeat.
-                    let may_retry = plan.repeatable && plan.retry.on_broken;
+                    let error: Cause = error.into();
+                    let may_retry = if Fault::is_refusal(&*error) {
+                        // The server has not processed the request, and is not at fault.
+                        attempt.picked.expect_no_response();
+                        attempts.note(&attempt, Reason::Connect, error);
+                        plan.retry.on_connect
+                    } else {
+                        // The service failed after it received the request, which may have taken
+                        // effect. So retry only a request that is safe to repeat.
+                        attempts.fail(attempt, Outcome::Failed, Reason::Broken, error);
+                        plan.repeatable && plan.retry.on_broken
+                    };
                     match copy {
                         Some(copy) if may_retry => (copy, attempts.pick_again()),
                         _ => return Err(attempts.take_error().into()),

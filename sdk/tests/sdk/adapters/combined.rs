@@ -319,21 +319,19 @@ async fn reqwest_applies_no_proxy_to_the_name_of_the_service() {
             ("NO_PROXY", ".consul"),
             ("no_proxy", ".consul"),
         ]);
-        assert!(callboard_tests::process::succeed(&mut child).contains("1 passed"));
+        let output = callboard_tests::process::succeed(&mut child);
+        assert!(output.contains("1 passed"), "{output}");
+        assert_eq!(output.matches("default headers").count(), 1, "{output}");
         return;
     }
+    tracing_subscriber::fmt().init();
+
     let balance = Balance::new(&catalog(&[echo().await.0]));
-    let refusal = middleware(balance.clone())
-        .get("http://users.service.consul/")
-        .send()
-        .await
-        .unwrap_err();
-    assert!(
-        refusal
-            .to_string()
-            .contains("no_proxy: names the service but not its address 127.0.0.1"),
-        "{refusal}"
-    );
+    for _ in 0..3 {
+        let request = middleware(balance.clone()).get("http://users.service.consul/");
+        assert_eq!(request.send().await.unwrap().status(), 200);
+    }
+
     let client =
         middleware(balance.direct_client(reqwest::Client::builder().no_proxy().build().unwrap()));
     assert_eq!(

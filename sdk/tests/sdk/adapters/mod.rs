@@ -15,6 +15,7 @@ mod into_the_mesh;
 mod maintenance;
 #[cfg(feature = "metrics")]
 mod metrics_facade;
+mod refused_streams;
 #[cfg(feature = "reqwest")]
 mod reqwest_client;
 mod reqwest_settings;

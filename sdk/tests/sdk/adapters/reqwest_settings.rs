@@ -4,7 +4,8 @@ use std::pin::Pin;
 
 use callboard::balance::Policy;
 use callboard::reqwest::Balance;
-use http::{Extensions, HeaderMap, Response};
+use http::{Extensions, HeaderMap, Method, Response};
+use reqwest::redirect;
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Next};
 
 use crate::adapters::backend::{Frames, catalog, closed_port, echo, failures, server};
@@ -110,6 +111,72 @@ async fn a_body_follows_a_redirect_within_its_endpoint_only() {
         .await
         .unwrap();
     assert_eq!((response.status().as_u16(), received.counts().1), (307, 0));
+}
+
+/// A resolver that knows no name, as on a host without the registry's DNS.
+struct NoNames;
+
+impl reqwest::dns::Resolve for NoNames {
+    fn resolve(&self, _: reqwest::dns::Name) -> reqwest::dns::Resolving {
+        Box::pin(async { Err("unknown name".into()) })
+    }
+}
+
+fn client_without_dns(balance: Balance, policy: redirect::Policy) -> ClientWithMiddleware {
+    let client = reqwest::Client::builder()
+        .dns_resolver(NoNames)
+        .redirect(policy);
+    ClientBuilder::new(client.build().unwrap())
+        .with(balance)
+        .build()
+}
+
+#[tokio::test]
+async fn a_get_follows_a_redirect_to_its_own_service() {
+    let catalog = catalog(&[server(redirect).await.0]);
+    for balance in [
+        Balance::new(&catalog),
+        Balance::new(&catalog).address_as_host(),
+    ] {
+        let client = client_without_dns(balance, redirect::Policy::default());
+        for path in [
+            "301?http://users/items/",
+            "302?http://users/items/",
+            "307?http://users:8080/items/",
+            "308?http://users.service.consul/items/",
+            "302?/307?http://users/301?http://users/items/",
+        ] {
+            for method in [Method::GET, Method::HEAD] {
+                let request = client.request(method, format!("http://users/{path}"));
+                let response = request.bearer_auth("own").send().await.unwrap();
+                assert_eq!(response.url().path(), "/items/", "{path}");
+                assert_eq!(response.headers()["got-authorization"], "Bearer own");
+                assert!(!response.headers().contains_key("got-transfer-encoding"));
+            }
+        }
+
+        let twice = "http://users/307?http://users/308?http://users/items/";
+        let response = client.post(twice).body("pay").send().await.unwrap();
+        assert_eq!(response.headers()["got-content-length"], "3");
+    }
+    assert_eq!(failures(&catalog.balancer("users", Policy::default())), 0);
+}
+
+#[tokio::test]
+async fn a_redirect_is_not_followed_against_the_policy_to_other_services_or_for_ever() {
+    let (address, received) = server(redirect).await;
+    let balance = Balance::new(&catalog(&[address]));
+    let client = client_without_dns(balance.clone(), redirect::Policy::none());
+    let response = client.get("http://users/301?http://users/").send().await;
+    assert_eq!(response.unwrap().status(), 301);
+    assert_eq!(received.counts().1, 1);
+
+    let client = client_without_dns(balance, redirect::Policy::default());
+    let response = client.get("http://users/301?http://orders/").send().await;
+    assert!(response.unwrap_err().is_connect());
+
+    let long_chain = "http://users/301?".repeat(12) + "/";
+    client.get(long_chain).send().await.unwrap_err();
 }
 
 #[tokio::test]
