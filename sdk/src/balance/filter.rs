@@ -11,7 +11,7 @@ use super::endpoint_set::EndpointSet;
 use super::hash;
 use super::request::PickRequest;
 use super::slow_start::SlowStartState;
-use crate::endpoint::EndpointLoad;
+use crate::endpoint::{EndpointLoad, EndpointStats};
 use crate::snapshot::{Member, Snapshot};
 
 /// Makes the slow-start draw independent of other uses of a turn.
@@ -26,7 +26,9 @@ pub(super) enum EjectionRule {
     Respect,
     /// The same, but lowered weights do not count, because no other endpoint is left.
     IgnoreWeights,
-    /// Panic mode or overload: only endpoints that refuse connections stay out.
+    /// Overload: soft ejections and lowered weights count only for endpoints that fail quickly.
+    IgnoreSlow,
+    /// Panic mode: only endpoints that refuse connections stay out.
     IgnoreSoft,
     /// Only ejected endpoints are left; calling one is better than calling none.
     IgnoreAll,
@@ -102,7 +104,7 @@ impl<'a> Filter<'a> {
         {
             return false;
         }
-        if self.rule == EjectionRule::Respect && self.loses_weight_draw(set, position) {
+        if self.respects_weight(set, position) && self.loses_weight_draw(set, position) {
             return false;
         }
 
@@ -117,6 +119,16 @@ impl<'a> Filter<'a> {
         // `newest` is set if `set` belongs to an older snapshot, so the endpoint may have left
         // since. This test comes last because it needs a search.
         self.newest.is_none() || self.find(set, position).is_some()
+    }
+
+    fn respects_weight(&self, set: &EndpointSet, position: usize) -> bool {
+        match self.rule {
+            EjectionRule::Respect => true,
+            EjectionRule::IgnoreSlow => fails_quickly(set, position),
+            EjectionRule::IgnoreWeights | EjectionRule::IgnoreSoft | EjectionRule::IgnoreAll => {
+                false
+            }
+        }
     }
 
     /// Reports whether the weight from outlier detection turns this call away from an endpoint. A
@@ -144,7 +156,8 @@ impl<'a> Filter<'a> {
     pub(super) fn ignores_ejection(&self, set: &EndpointSet, position: usize) -> bool {
         match self.rule {
             EjectionRule::Respect | EjectionRule::IgnoreWeights => false,
-            EjectionRule::IgnoreSoft => {
+            EjectionRule::IgnoreSlow if fails_quickly(set, position) => false,
+            EjectionRule::IgnoreSlow | EjectionRule::IgnoreSoft => {
                 // A critical endpoint whose calls fail stays out, even in panic mode.
                 let registry_weight = set.snapshot().weights().get(position);
                 let is_healthy = registry_weight.is_some_and(|weight| *weight > 0);
@@ -156,6 +169,11 @@ impl<'a> Filter<'a> {
             EjectionRule::IgnoreAll => true,
         }
     }
+}
+
+fn fails_quickly(set: &EndpointSet, position: usize) -> bool {
+    set.stats(position)
+        .is_some_and(EndpointStats::fails_quickly)
 }
 
 /// Returns the row of an endpoint in a newer snapshot; `None` when it left, moved to another

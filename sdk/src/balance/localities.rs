@@ -261,13 +261,15 @@ impl Localities {
         let snapshot = newer.unwrap_or(self.first.set().snapshot());
         let ejections = snapshot.ejections();
 
-        // In panic mode (too many endpoints are ejected) and under overload (calls time out
-        // everywhere), every reachable endpoint is needed from the first search on.
+        // In panic mode (too many endpoints are ejected), every reachable endpoint is needed from
+        // the first search on. Under overload (calls time out everywhere), every slow one is.
         let eligible = u64::from(snapshot.eligible_len());
         let not_ejected = eligible.saturating_sub(ejections.marked().into());
         let is_panic = not_ejected * 100 < eligible * u64::from(self.panic_threshold);
-        let rule = if is_panic || ejections.is_overloaded() {
+        let rule = if is_panic {
             EjectionRule::IgnoreSoft
+        } else if ejections.is_overloaded() {
+            EjectionRule::IgnoreSlow
         } else {
             EjectionRule::Respect
         };

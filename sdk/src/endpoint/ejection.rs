@@ -11,7 +11,7 @@ use std::time::Duration;
 use callboard_proto::api::traffic::FailureLog;
 
 use super::clock::{Clock, millis};
-use super::failure::Failure;
+use super::failure::{Class, Failure};
 use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
 use super::recent_calls::{OutlierCandidate, PeerComparison, RecentCalls};
@@ -174,8 +174,8 @@ impl EjectionState {
         self.bad_calls.load(Relaxed)
     }
 
-    /// Reports whether calls timed out everywhere lately. Then every endpoint is needed: if those
-    /// that recover first got all calls, they would be overloaded again, and so on in turns.
+    /// Reports whether calls timed out everywhere lately. Then every slow endpoint is needed: if
+    /// those that recover first got all calls, they would be overloaded again, and so on in turns.
     pub(crate) fn is_overloaded(&self) -> bool {
         self.clock.coarse() < self.overloaded_until_ms.load(Relaxed)
     }
@@ -183,7 +183,7 @@ impl EjectionState {
     /// Notes a call that an endpoint in use left unanswered. If the calls to all other endpoints
     /// fail too, the service counts as overloaded.
     pub(super) fn note_unanswered(&self, now_ms: u64) {
-        if self.eligible.load(Relaxed) > 1 && self.recent.fails_everywhere() {
+        if self.eligible.load(Relaxed) > 1 && self.recent.detect_stall(Class::Failed) {
             self.overloaded_until_ms
                 .store(now_ms + OVERLOAD_LASTS_MS, Relaxed);
         }

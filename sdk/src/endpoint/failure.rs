@@ -41,6 +41,11 @@ pub(crate) enum Class {
 }
 
 impl Failure {
+    /// Reports whether the caller stopped waiting, as it does at an overloaded endpoint.
+    pub(super) fn is_unanswered(self) -> bool {
+        matches!(self, Self::Timeout | Self::Cancelled)
+    }
+
     /// Returns its class; none for a refusal by Callboard itself, which says nothing about an
     /// endpoint.
     pub(crate) fn class(self) -> Option<Class> {

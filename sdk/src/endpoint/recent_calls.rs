@@ -46,6 +46,8 @@ const BUCKETS: usize = 256;
 #[derive(Debug)]
 pub(super) struct RecentCalls {
     count: AtomicU64,
+    /// The `count` from which the ring buffer holds no call of the last stall.
+    stall_kept_until: AtomicU64,
     /// The mean time to a good response; 0 before the first.
     latency_us: AtomicU32,
     entries: [AtomicU32; KEPT],
@@ -87,7 +89,8 @@ struct PeerCalls {
 /// The calls to the peers, with which an endpoint is compared.
 struct Baseline {
     all: PeerCalls,
-    /// The rate of bad calls among all calls or among the last [`WINDOW`], whichever is higher.
+    /// The rate of bad calls among all calls or among the last [`WINDOW`], whichever is higher. It
+    /// is 0 once the peers have recovered from a stall.
     rate: f32,
     /// The calls to the peers since each of the endpoint's last calls, newest first.
     since: [PeerCalls; u64::BITS as usize],
@@ -97,6 +100,7 @@ impl Default for RecentCalls {
     fn default() -> Self {
         Self {
             count: AtomicU64::new(0),
+            stall_kept_until: AtomicU64::new(0),
             latency_us: AtomicU32::new(0),
             entries: [const { AtomicU32::new(0) }; KEPT],
         }
@@ -234,11 +238,16 @@ impl RecentCalls {
             *since_older_call = all;
         }
 
-        Baseline {
-            all,
-            rate: all.rate().max(latest_rate),
-            since,
-        }
+        // A stall that is over must not excuse an endpoint that fails after it. `since` still
+        // excuses its calls during the stall.
+        let holds_stall = self.count.load(Relaxed) < self.stall_kept_until.load(Relaxed);
+        let has_recovered = holds_stall && all.calls >= WINDOW && latest_rate == 0.0;
+        let rate = if has_recovered {
+            0.0
+        } else {
+            all.rate().max(latest_rate)
+        };
+        Baseline { all, rate, since }
     }
 
     /// Returns which of the other endpoints (the peers) outlier detection leaves out when it judges
@@ -289,13 +298,23 @@ impl RecentCalls {
         }
     }
 
-    /// Reports whether the last calls to every endpoint failed.
-    pub(super) fn fails_everywhere(&self) -> bool {
+    /// Looks for a *stall* after a call without a response: the last calls to every endpoint ended
+    /// in its class. Returns whether there is one.
+    pub(super) fn detect_stall(&self, class: Class) -> bool {
+        let is_stall = self.is_broken_everywhere(class);
+        if is_stall {
+            let until = self.count.load(Relaxed) + KEPT as u64;
+            self.stall_kept_until.store(until, Relaxed);
+        }
+        is_stall
+    }
+
+    fn is_broken_everywhere(&self, class: Class) -> bool {
         let mut is_seen = [false; BUCKETS];
         for entry in self.newest_first() {
             let is_newest = !is_seen[entry.bucket()];
             is_seen[entry.bucket()] = true;
-            if is_newest && !entry.was_broken_with(Class::Failed) {
+            if is_newest && !entry.was_broken_with(class) {
                 return false;
             }
         }

@@ -112,6 +112,9 @@ struct OutlierState {
     is_suspect: AtomicBool,
     /// Whether the last call since the registry's verdict was good.
     is_cleared: AtomicBool,
+    /// Whether it was last penalized for a call that it ended itself, and has left no call
+    /// unanswered since.
+    fails_quickly: AtomicBool,
 }
 
 impl EndpointStats {

@@ -43,6 +43,7 @@ struct BadCall {
     /// A bit for each of the endpoint's recent calls, set if it had this class. Bit 0 is this call.
     calls_of_class: u64,
     has_hash_key: bool,
+    is_unanswered: bool,
     /// The endpoint's failures in a row, with this one; 0 if this call is not counted among them.
     consecutive_failures: u32,
 }
@@ -81,6 +82,12 @@ impl EndpointStats {
     /// Reports whether the endpoint gets hardly any calls.
     pub(crate) fn is_avoided(&self, now_ms: u64) -> bool {
         self.is_ejected(now_ms) || self.weight(now_ms) < Weight::USABLE
+    }
+
+    /// Reports whether its ejection or lowered weight is for failures that overload does not
+    /// explain: it ended calls badly while its peers served theirs.
+    pub(crate) fn fails_quickly(&self) -> bool {
+        self.outlier.fails_quickly.load(Relaxed)
     }
 
     /// Reports whether the registry suspects the endpoint, and the last call did not refute that.
@@ -139,13 +146,18 @@ impl EndpointStats {
         // a call unanswered while the last calls to every endpoint have failed. It then needs all
         // of its endpoints, so none is penalized for an unanswered call.
         let now_ms = self.clock().exact();
-        if matches!(failure, Failure::Timeout | Failure::Cancelled) {
+        if call.is_unanswered {
+            self.outlier.fails_quickly.store(false, Relaxed);
             if mark_before == EjectionMark::NONE {
                 service.note_unanswered(now_ms);
             }
             if service.is_overloaded() {
                 return true;
             }
+        }
+        // A proxy for TCP sees a stall as connections without data.
+        if class == Class::Silent {
+            service.recent().detect_stall(class);
         }
 
         self.judge_beside_peers(call, mark_before, now_ms)
@@ -178,6 +190,7 @@ impl EndpointStats {
             class,
             calls_of_class,
             has_hash_key: key_hash.is_some(),
+            is_unanswered: failure.is_unanswered(),
             consecutive_failures,
         })
     }
@@ -216,7 +229,7 @@ impl EndpointStats {
             && service.rule().compares()
             && !may_be_due_to_keys
         {
-            self.penalize(WORSE_THAN_PEERS, weight, mark, now_ms);
+            self.penalize(call, WORSE_THAN_PEERS, weight, mark, now_ms);
             return true;
         }
 
@@ -234,7 +247,7 @@ impl EndpointStats {
             }
         } else if is_trial || call.consecutive_failures >= service.rule().failures_max {
             let no_weight = 0.0;
-            self.penalize(FAILURES_IN_ROW, no_weight, mark, now_ms);
+            self.penalize(call, FAILURES_IN_ROW, no_weight, mark, now_ms);
         }
         true
     }
@@ -242,7 +255,11 @@ impl EndpointStats {
     /// Takes calls away from the endpoint. Tries to eject it if it was on trial or `weight` is
     /// below [`Weight::USABLE`]; an endpoint that stays in use gets `weight` instead. `mark` is the
     /// one that it had when the bad call ended.
-    fn penalize(&self, cause: u64, weight: f32, mark: EjectionMark, now_ms: u64) {
+    fn penalize(&self, call: BadCall, cause: u64, weight: f32, mark: EjectionMark, now_ms: u64) {
+        self.outlier
+            .fails_quickly
+            .store(!call.is_unanswered, Relaxed);
+
         if mark.has(EjectionMark::TRIAL) || weight < Weight::USABLE {
             self.eject(cause);
         }

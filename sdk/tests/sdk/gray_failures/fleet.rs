@@ -121,7 +121,8 @@ impl Fleet {
             (_, "/tail") => (200, LATENCY.div_f64(fastrand::f64().max(0.001))),
             (_, "/poll") => (200, Duration::from_secs(14).mul_f64(fastrand::f64())),
             (_, "/shed") if queued > LATENCY * 20 => (503, Duration::ZERO),
-            (_, "/queue" | "/shed") => (
+            (_, "/shed-late") if queued > LATENCY * 80 => (503, Duration::ZERO),
+            (_, "/queue" | "/shed" | "/shed-late") => (
                 200,
                 *instance
                     .busy_until

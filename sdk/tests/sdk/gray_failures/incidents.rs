@@ -153,9 +153,11 @@ fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
 
 #[test]
 fn overload_ends_when_the_load_does() {
+    // With `/shed-late`, timeouts and quick failures come together.
     for (instances, path) in [2, 3, 5, 10]
         .into_iter()
         .flat_map(|n| [(n, "/queue"), (n, "/shed")])
+        .chain([(2, "/shed-late"), (5, "/shed-late")])
     {
         run(|| async move {
             let caller = Caller::start(Front::Tower, &vec![1; instances as usize], false).await;

@@ -6,6 +6,7 @@
 
 mod fleet;
 mod incidents;
+mod stalls;
 
 use std::time::Duration;
 
