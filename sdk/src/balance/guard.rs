@@ -3,23 +3,31 @@
 //! The guard counts its call as in flight from the pick until it is dropped, and classifies the
 //! call's outcome. A call is a success, a failure, or unanswered: it timed out, or its guard was
 //! dropped before the response. Only a success measures the endpoint's latency; the time of any
-//! other call is a lower bound.
+//! other call is a lower bound. A pick that was never used is no call at all.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use callboard_proto::api::traffic::CallRoute;
+
 use crate::endpoint::{CallLabel, Class, Endpoint, EndpointKey, EndpointStats, Failure, Outcome};
 use crate::snapshot::Member;
 
 /// Counts one call at an endpoint. Keep it until the call is over, its body included.
+///
+/// A guard that is dropped without an outcome counts as an unanswered call only if it was held
+/// longer than the service usually takes to respond. Otherwise the pick counts as unused. To ask
+/// which instance owns a key, use [`crate::watch::Ownership`] instead.
 #[derive(Debug)]
 #[must_use = "the call is counted in flight only while this is held"]
 pub struct PickGuard {
     member: Arc<Member>,
     progress: Progress,
     pub(crate) label: CallLabel,
+    /// Whether a call is known to have begun. An application does not say so.
+    is_used: bool,
     /// Set when another attempt of the same call has its response.
     is_superseded: Option<Arc<AtomicBool>>,
 }
@@ -47,8 +55,16 @@ impl PickGuard {
             member,
             progress: Progress::Waiting { begun_us },
             label: CallLabel::default(),
+            is_used: false,
             is_superseded: None,
         }
+    }
+
+    /// Notes that a call to the endpoint begins, so that it counts however soon it is cancelled.
+    #[inline]
+    pub(crate) fn begin_call(&mut self, route: CallRoute) {
+        self.is_used = true;
+        self.label.route = route;
     }
 
     /// Returns the endpoint to call.
@@ -129,9 +145,7 @@ impl PickGuard {
     }
 
     /// Records that the call got no response in the time allowed. It counts as unanswered, and
-    /// towards an ejection as a failure does. A guard that is dropped before the response
-    /// counts as unanswered too, but counts against the endpoint only if calls to the service
-    /// usually have their response by then.
+    /// towards an ejection as a failure does.
     pub fn timed_out(&mut self) {
         self.end(Some(Failure::Timeout));
     }
@@ -184,6 +198,14 @@ impl PickGuard {
             return;
         };
 
+        // A caller that gives up early, or panics, is no evidence of a slow endpoint.
+        let waited_us = elapsed_us(begun_us, self.stats().clock().micros());
+        let is_overdue = self.stats().is_overdue(waited_us) && !std::thread::panicking();
+        if !self.is_used && !is_overdue {
+            self.end_without_call();
+            return;
+        }
+
         // The slower attempt of a hedged call is cancelled on purpose.
         let flag = self.is_superseded.as_ref();
         let is_superseded = flag.is_some_and(|flag| flag.load(Relaxed));
@@ -191,9 +213,7 @@ impl PickGuard {
             self.stats().count_cancelled(&self.label);
         }
 
-        // A caller that gives up early, or panics, is no evidence of a slow endpoint.
-        let waited_us = elapsed_us(begun_us, self.stats().clock().micros());
-        if self.stats().is_overdue(waited_us) && !std::thread::panicking() {
+        if is_overdue {
             self.end(Some(Failure::Cancelled));
         } else {
             self.expect_no_response();
@@ -203,6 +223,13 @@ impl PickGuard {
 
     /// Ends the guard of a call that was not made.
     pub fn release(mut self) {
+        self.end_without_call();
+    }
+
+    fn end_without_call(&mut self) {
+        if !self.is_used && matches!(self.progress, Progress::Waiting { .. }) {
+            self.stats().count_unused();
+        }
         self.expect_no_response();
         self.progress = Progress::Recorded;
     }
@@ -346,7 +373,8 @@ mod tests {
         clock.advance(Duration::from_millis(10));
         picked.finish(Outcome::Success);
         let after = |millis| {
-            let picked = PickGuard::new(Arc::clone(&member));
+            let mut picked = PickGuard::new(Arc::clone(&member));
+            picked.begin_call(CallRoute::default());
             clock.advance(Duration::from_millis(millis));
             picked
         };

@@ -295,7 +295,7 @@ impl<'a> AttemptLog<'a> {
 impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
-        picked.label.route = self.plan.route;
+        picked.begin_call(self.plan.route);
         let span = self.plan.span.attempt(picked.endpoint(), self.attempts());
         self.begun += 1;
 

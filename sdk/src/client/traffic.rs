@@ -64,6 +64,7 @@ struct EndpointBaseline {
     errors: u64,
     unanswered: u64,
     refused: u64,
+    unused: u64,
     bad: u64,
     response_times_cursor: u64,
 }
@@ -295,7 +296,8 @@ impl EndpointBaseline {
 
         // A refusal is a failure of the service, and no call to the instance.
         let refusals = increase(&mut self.refused, total_refused);
-        row.calls = increase(&mut self.calls, stats.calls()).saturating_sub(refusals);
+        let unused = increase(&mut self.unused, stats.unused());
+        row.calls = increase(&mut self.calls, stats.calls()).saturating_sub(refusals + unused);
         row.errors = increase(&mut self.errors, stats.errors());
         row.unanswered = increase(&mut self.unanswered, stats.unanswered());
         service.calls += row.calls + refusals;
@@ -373,6 +375,7 @@ mod tests {
     use callboard_proto::api::traffic::EjectionCause;
 
     use super::*;
+    use crate::balance::{Balancer, PickRequest, Policy};
     use crate::endpoint::{Endpoint, Outcome};
 
     /// A service whose endpoints were called once each.
@@ -398,6 +401,18 @@ mod tests {
             traffic.summarize(&watched_again, &mut seen).services[0].calls,
             3
         );
+    }
+
+    #[test]
+    fn an_unused_pick_is_in_no_summary() {
+        let rows = [Endpoint::new("web-1", "127.0.0.1", 1)];
+        let web = Arc::new(Snapshot::empty("web").next(rows, 1));
+        let balancer = Balancer::new(Policy::DX_HASH, Arc::clone(&web));
+        drop(balancer.pick(&PickRequest::key(b"job-1")).unwrap());
+        balancer.pick(&PickRequest::any()).unwrap().release();
+
+        let summary = Traffic::default().summarize(&[web], &mut HashMap::new());
+        assert_eq!(summary.services, []);
     }
 
     #[test]

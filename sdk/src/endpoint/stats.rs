@@ -94,6 +94,8 @@ struct Counts {
     timeouts: AtomicU32,
     cancelled: AtomicU32,
     abandoned: AtomicU32,
+    /// Picks that led to no call.
+    unused: AtomicU32,
     /// Calls that an intention or a rate limit refused.
     refused: AtomicU32,
     /// Calls that the registry compares between endpoints.
@@ -287,6 +289,16 @@ impl EndpointStats {
     /// Counts a call that ended without an outcome.
     pub(crate) fn abandon(&self) {
         self.counts.abandoned.fetch_add(1, Relaxed);
+    }
+
+    /// Counts a pick that led to no call.
+    pub(crate) fn count_unused(&self) {
+        self.counts.unused.fetch_add(1, Relaxed);
+    }
+
+    /// Returns how many of [`Self::calls`] were only picks; wraps after 2^32.
+    pub(crate) fn unused(&self) -> u64 {
+        self.counts.unused.load(Relaxed).into()
     }
 
     /// Reports whether a call that has waited this long would usually have its response.

@@ -255,7 +255,7 @@ async fn traffic_summaries_go_only_where_they_are_wanted() {
             balancer
                 .pick(&callboard::balance::PickRequest::any())
                 .unwrap()
-                .release();
+                .finish(callboard::endpoint::Outcome::Success);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         tokio::time::sleep(Duration::from_secs(60)).await;
