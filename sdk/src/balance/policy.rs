@@ -8,6 +8,7 @@ mod adaptive_rotation;
 mod alias_table;
 mod bounded;
 mod dx_hash;
+mod dx_walk;
 mod envoy_ring;
 mod ketama;
 mod least_request;
@@ -16,9 +17,11 @@ mod maglev;
 mod parallel;
 mod peak_ewma;
 mod prequal;
+mod race;
 mod random;
 mod rendezvous;
 mod ring;
+mod ring_by_id;
 #[cfg(test)]
 mod ring_tests;
 mod rotation;
@@ -77,10 +80,10 @@ pub enum Policy {
     /// are about equal.
     PeakEwma,
     /// The same endpoint for the same key, over the slots that the registry assigns: shares are
-    /// even, and an endpoint that joins or leaves moves no keys but its own. Without slots
-    /// (Consul, or rows written by hand), or where two endpoints have one slot, it hashes id
-    /// and node instead: by rendezvous hashing up to 32 endpoints, beyond that on a ring; there
-    /// keys move when the service grows or shrinks past 32.
+    /// even, and an endpoint that joins, leaves or changes its weight moves no keys but its own.
+    /// Without slots (Consul, or rows written by hand), or where two endpoints have one slot, it
+    /// hashes id and node instead: by rendezvous hashing up to 32 endpoints, beyond that on a ring;
+    /// there keys move when the service grows or shrinks past 32.
     DxHash,
     /// The same endpoint for the same key, by the best draw of all endpoints; for small services.
     Rendezvous,
@@ -274,7 +277,7 @@ fn dx_hash_or_fallback(set: &EndpointSet) -> Option<Box<dyn Picker>> {
     if set.len() <= RENDEZVOUS_MAX {
         return Some(Box::new(rendezvous::Rendezvous::new(set)));
     }
-    Some(Box::new(envoy_ring::ring_by_id(set)?))
+    ring_by_id::picker(set)
 }
 
 impl Default for Policy {

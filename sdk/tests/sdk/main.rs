@@ -20,6 +20,7 @@ mod kit;
 mod lock_simulation;
 mod locks;
 mod mesh;
+mod moved_keys;
 mod peers;
 mod probes;
 mod quality;

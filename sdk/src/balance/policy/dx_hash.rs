@@ -37,19 +37,18 @@
 //!   time (from 0), bit l of word i says whether to stop; level 0 always stops. The place there is
 //!   `word i × MULTIPLIERS[l]`, with `MULTIPLIERS[l]` being `mix(l + 1) | 1`. The slot is the first
 //!   of the level plus `below(high half of the place, size of the level)`.
-//! - A slot of weight w accepts if the leading b bits of `mix(place)` are below w, where 2^b is the
-//!   least power of two that is not below the highest weight. So doubling all weights changes
-//!   nothing, and a changed weight moves keys from or to its own endpoint; others move only where
-//!   the highest weight passes a power of two.
-//! - After [`STEPS_MAX`] steps without success, rendezvous hashing decides, over keys
+//! - Among equal weights, the first endpoint in the sequence owns the key. Otherwise the one with
+//!   the lowest time per weight does (`race`), with the times of `dx_walk`. So only the ratios of
+//!   weights count, and a changed weight moves keys only from or to its own endpoint.
+//! - After [`STEPS_MAX`] steps without an endpoint, rendezvous hashing decides, over keys
 //!   `mix(slot + 1)`. That happens where fewer than one in fifty slots is used; those keys move
 //!   when the array doubles.
 //!
 //! # The cost
 //!
-//! A step without success costs about 5 ns. There are on average (size of the array × highest
-//! weight) / (sum of weights) steps, both rounded up to powers of two: below 2 where slots have no
-//! gaps and weights are equal.
+//! A step without success costs about 5 ns. There are on average (size of the array) / (number of
+//! endpoints) steps: below 2 where slots have no gaps. If the first endpoint is not one of the
+//! heaviest, the walk is repeated with times, which takes a few hundred coins more.
 //!
 //! [`DxHash::walk`] follows the layout literally. The first steps have a shortcut with the same
 //! result: one word holds a coin for every level, so the level that stops is its highest set bit.
@@ -58,13 +57,15 @@ use super::super::endpoint_set::EndpointSet;
 use super::super::hash::{self, Score};
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
+use super::dx_walk::{Walk, word};
+use super::race::{self, Arrival};
 
 /// The exclusive upper bound of slots. This hash cannot be used if an endpoint has a larger slot,
 /// or none.
 const SLOTS_MAX: u32 = 1 << 20;
 /// The number of levels of an array with `SLOTS_MAX` slots.
 const LEVELS: usize = 21;
-/// The maximum number of steps for one key.
+/// The maximum number of steps to the first endpoint of a key.
 const STEPS_MAX: u8 = 250;
 /// Steps taken without going down level by level; one key in 50 takes more where slots have no
 /// gaps.
@@ -90,19 +91,17 @@ const fn multipliers() -> [u64; LEVELS] {
 pub(super) struct DxHash {
     /// Positions by slot.
     slots: Box<[u32]>,
-    /// Weights by slot; empty when all weights are 1.
+    /// Weights by position; empty when all weights are equal.
     weights: Box<[u32]>,
+    highest_weight: u32,
     /// One bit for each level, up to the highest one with an endpoint.
     level_mask: u32,
-    /// Shifts a random word down to the range of the weights.
-    weight_shift: u32,
 }
 
 impl DxHash {
     /// Builds the lookup table of this consistent hash: an array from slot to endpoint. A slot is a
     /// small number that the registry assigns to an instance, so all clients build the same array.
-    /// In a lookup, a key visits its own random sequence of slots until it finds an endpoint. An
-    /// endpoint accepts the key with a probability in proportion to its weight.
+    /// In a lookup, a key visits its own random sequence of slots until it finds an endpoint.
     ///
     /// Returns `None` if the set is empty, or if an endpoint has no slot, a slot that is too large,
     /// or the same slot as another one.
@@ -125,41 +124,54 @@ impl DxHash {
         // land on any slot of the highest level, so the size is rounded up to a power of two.
         let size = (highest_slot as usize + 1).next_power_of_two();
         let mut slots = vec![EMPTY; size];
-        let has_weights = highest_weight > 1;
-        let mut weights = vec![0; if has_weights { size } else { 0 }];
-        for (position, weight) in set.weighted() {
+        for (position, _) in set.weighted() {
             let slot = snapshot.slot(position as usize)? as usize;
             let is_taken = slots[slot] != EMPTY;
             if is_taken {
                 return None;
             }
             slots[slot] = position;
-            if has_weights {
-                weights[slot] = weight;
-            }
         }
 
+        let weights = if set.is_equal() { &[] } else { set.weights() };
         let highest_level = bit_width(highest_slot);
-        let weight_bits = bit_width(highest_weight - 1);
         Some(Self {
             slots: slots.into(),
             weights: weights.into(),
+            highest_weight,
             // One bit for each level in use.
             level_mask: (1 << (highest_level + 1)) - 1,
-            // An endpoint accepts a key if a random `u64`, shifted by this, is below its weight.
-            // Without weights there is no such test, so a shift by 64 is never made.
-            weight_shift: u64::BITS - weight_bits,
         })
+    }
+
+    /// Returns the position of the key's owner among the endpoints that `allows` accepts.
+    #[inline]
+    fn owner(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+        let Some(first) = self.first(key, &allows) else {
+            return self.rendezvous(key, allows);
+        };
+
+        // Only a heavier endpoint can overtake the first.
+        if self.weight(first) == self.highest_weight {
+            return Some(first);
+        }
+        self.race(key, allows).or(Some(first))
+    }
+
+    #[inline]
+    fn weight(&self, position: usize) -> u32 {
+        let weight = self.weights.get(position);
+        weight.copied().unwrap_or(self.highest_weight)
     }
 
     /// Returns the position of the first endpoint in the key's sequence that `allows` accepts.
     #[inline]
-    fn owner(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+    fn first(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
         // The first step succeeds for most keys where slots have no gaps. It is the first visit to
         // every level, so all its coins are in word 0.
         let first_word = word(key, 0);
         let level = self.stopping_level(first_word as u32);
-        if let Some(position) = self.accepting_endpoint(level, first_word)
+        if let Some(position) = self.endpoint_at(level, first_word)
             && allows(position)
         {
             return Some(position);
@@ -168,10 +180,9 @@ impl DxHash {
         self.quick_steps(key, allows)
     }
 
-    /// Returns the position of the endpoint that owns `key`: the first one in the key's
-    /// pseudo-random sequence of slots that accepts the key and that `allows` permits. This is an
-    /// optimization of [`Self::walk`] and must return the same result, or clients would disagree
-    /// about the owner.
+    /// Returns the position of the first endpoint in the key's pseudo-random sequence of slots that
+    /// `allows` permits. This is an optimization of [`Self::walk`] and must return the same result,
+    /// or clients would disagree about the owner.
     ///
     /// The slots are grouped into *levels* of doubling size (slot 0, 1, 2-3, 4-7, …). One *step*
     /// chooses one slot: it *visits* the levels from the top down, and stops at the first whose
@@ -179,7 +190,7 @@ impl DxHash {
     /// hash `word(key, n)`. `walk` tosses the coins one at a time. This function gathers the coins
     /// of all levels in one integer, whose highest set bit is the level that stops.
     ///
-    /// Never inlined, so that [`Self::owner`], which settles most keys in one step, stays small.
+    /// Never inlined, so that [`Self::first`], which settles most keys in one step, stays small.
     #[inline(never)]
     fn quick_steps(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
         let mut words = [0; QUICK_STEPS];
@@ -189,7 +200,7 @@ impl DxHash {
         let mut visited_thrice = 0u32;
 
         for step in 0..QUICK_STEPS {
-            words[step] = word(key, step as u8);
+            words[step] = word(key, step as u32);
 
             // A level with n visits so far takes its coin from `words[n]`.
             let coins = (words[0] as u32 & !visited_once)
@@ -201,7 +212,7 @@ impl DxHash {
                 + ((visited_twice >> level) & 1)
                 + ((visited_thrice >> level) & 1);
             // The hash that supplied the coin also selects the slot within the level.
-            if let Some(position) = self.accepting_endpoint(level, words[visits as usize])
+            if let Some(position) = self.endpoint_at(level, words[visits as usize])
                 && allows(position)
             {
                 return Some(position);
@@ -221,18 +232,39 @@ impl DxHash {
     /// Follows the key's sequence from the beginning, level by level.
     #[inline(never)]
     fn walk(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        let highest_level = self.level_mask.ilog2();
-        let mut visits = [0; LEVELS];
+        let mut walk = Walk::new(key, self.level_mask.ilog2());
         for _ in 0..STEPS_MAX {
-            let (level, word) = descend(highest_level, &mut visits, key);
-            if let Some(position) = self.accepting_endpoint(level, word)
+            let (level, word) = walk.step();
+            if let Some(position) = self.endpoint_at(level, word)
                 && allows(position)
             {
                 return Some(position);
             }
         }
+        None
+    }
 
-        self.rendezvous(key, allows)
+    /// Follows the key's sequence until no heavier endpoint can win any more.
+    #[inline(never)]
+    fn race(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+        let mut walk = Walk::new(key, self.level_mask.ilog2());
+        let arrivals = std::iter::from_fn(|| self.next_arrival(&mut walk));
+        race::winner(arrivals, self.highest_weight, allows)
+    }
+
+    /// Walks on to the next slot with an endpoint.
+    fn next_arrival(&self, walk: &mut Walk) -> Option<Arrival> {
+        while !walk.is_exhausted() {
+            let (level, word) = walk.step();
+            if let Some(position) = self.endpoint_at(level, word) {
+                return Some(Arrival {
+                    position,
+                    time: walk.time(),
+                    weight: self.weight(position),
+                });
+            }
+        }
+        None
     }
 
     /// Returns the level at which a step stops, given the coin of level l in bit l.
@@ -243,24 +275,16 @@ impl DxHash {
     }
 
     /// Returns the position of the endpoint at which a word stops on a level. `None` if that slot
-    /// is empty, or declines the key for its low weight.
+    /// is empty.
     #[inline]
-    fn accepting_endpoint(&self, level: u32, word: u64) -> Option<usize> {
+    fn endpoint_at(&self, level: u32, word: u64) -> Option<usize> {
         let place = word.wrapping_mul(MULTIPLIERS[level as usize]);
-        let slot = slot_on(level, place);
-        let position = self.slots[slot];
-        if position == EMPTY {
-            return None;
-        }
-
-        let accepts = match self.weights.get(slot) {
-            Some(weight) => (hash::mix(place) >> self.weight_shift) < u64::from(*weight),
-            None => true,
-        };
-        accepts.then_some(position as usize)
+        let position = self.slots[slot_on(level, place)];
+        (position != EMPTY).then_some(position as usize)
     }
 
     /// Decides by rendezvous hashing, for a key whose walk met no endpoint. Visits all slots.
+    #[inline(never)]
     fn rendezvous(&self, key: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
         let mut best: Option<(Score, u32)> = None;
         for (slot, &position) in self.slots.iter().enumerate() {
@@ -270,7 +294,7 @@ impl DxHash {
 
             let score = Score {
                 draw: hash::mix(key ^ hash::mix(slot as u64 + 1)),
-                weight: self.weights.get(slot).copied().unwrap_or(1),
+                weight: self.weight(position as usize),
             };
             let is_better = best.is_none_or(|(best_score, _)| score.beats(best_score));
             if is_better && allows(position as usize) {
@@ -292,29 +316,6 @@ impl Picker for DxHash {
         let key = request.hashed().unwrap_or_else(|| context.random());
         self.owner(key, |position| context.allows(set, request, position))
     }
-}
-
-/// Takes one step: goes down from the highest level until a coin says stop, and counts a visit to
-/// each level on the way. Returns the level that stops, and the word of that visit.
-#[inline]
-fn descend(highest_level: u32, visits: &mut [u8], key: u64) -> (u32, u64) {
-    let mut level = highest_level;
-    loop {
-        let word = word(key, visits[level as usize]);
-        visits[level as usize] += 1;
-
-        let coin = (word >> level) & 1;
-        if level == 0 || coin == 1 {
-            return (level, word);
-        }
-        level -= 1;
-    }
-}
-
-/// Returns the key's random word for a visit to a level. The first visit is number 0.
-#[inline]
-fn word(key: u64, visit: u8) -> u64 {
-    hash::mix(key.wrapping_add((u64::from(visit) + 1).wrapping_mul(hash::GOLDEN)))
 }
 
 /// Returns the slot of a place on a level.

@@ -1,9 +1,8 @@
-//! Tests of `dx_hash`: golden owners, and which keys a change moves.
+//! Tests of `dx_hash`: golden owners and shares. `tests/sdk/moved_keys.rs` shows which keys a
+//! change moves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use proptest::prelude::*;
 
 use super::*;
 use crate::endpoint::Endpoint;
@@ -54,10 +53,6 @@ fn golden_owners() {
     );
     assert_eq!(text(&even([900_000])), "900000 ".repeat(24).trim());
     assert_eq!(text(&even([900_000, 900_001, 900_002])), RENDEZVOUS);
-    assert_eq!(
-        text(&BTreeMap::from([(0, 1), (1, 5), (2, 2), (6, 100), (9, 1)])),
-        "6 1 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6 6"
-    );
 }
 
 const RENDEZVOUS: &str = "900001 900000 900000 900002 900000 900000 900002 900002 900002 900002 \
@@ -79,36 +74,6 @@ fn endpoints_without_slots_of_their_own_are_refused() {
     assert!(build(&[Some(0), None]).is_none());
     assert!(build(&[Some(4), Some(4)]).is_none());
     assert!(build(&[Some(SLOTS_MAX)]).is_none());
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
-
-    /// Changing one endpoint's weight below the highest weight (0 removes it) moves keys only from
-    /// or to that endpoint, even if the array grows or shrinks.
-    #[test]
-    fn a_change_moves_keys_of_one_endpoint_only(
-        rows in prop_oneof![
-            proptest::collection::btree_map(0u32..200, Just(1u32), 100..150),
-            proptest::collection::btree_map(0u32..200, 1u32..9, 100..150),
-        ],
-        slot in 0u32..400, weight in 0u32..9,
-    ) {
-        let normal = |rows: &BTreeMap<u32, u32>| rows.values().max().map(|weight| weight.next_power_of_two());
-        let before = owners(&rows, 500);
-        let mut changed = rows.clone();
-        let old = changed.insert(slot, weight).unwrap_or(0);
-        changed.retain(|_, weight| *weight > 0);
-        if normal(&changed) != normal(&rows) {
-            changed.entry(slot).and_modify(|weight| *weight = 1);
-        }
-        let weight = changed.get(&slot).copied().unwrap_or(0);
-        prop_assume!(normal(&changed) == normal(&rows));
-        for (old_owner, new_owner) in before.into_iter().zip(owners(&changed, 500)) {
-            let due = if weight > old { new_owner } else { old_owner };
-            prop_assert!(old_owner == new_owner || due == slot);
-        }
-    }
 }
 
 #[test]
@@ -146,21 +111,21 @@ fn the_first_steps_are_those_of_the_walk() {
         let dx = DxHash::new(&set).unwrap();
         for key in (0..3000).map(hash::mix) {
             let due = dx.walk(key, |_| true);
-            assert_eq!(dx.owner(key, |_| true), due);
+            assert_eq!(dx.first(key, |_| true), due);
         }
     }
 }
 
 #[test]
-fn doubled_weights_change_nothing() {
+fn only_the_ratios_of_weights_count() {
     let rows: BTreeMap<u32, u32> = (0..40).map(|n| (n * 2, 1 + n % 7)).collect();
-    let doubled = rows
+    let scaled = rows
         .iter()
-        .map(|(slot, weight)| (*slot, weight * 16))
+        .map(|(slot, weight)| (*slot, weight * 10))
         .collect();
-    assert_eq!(owners(&rows, 2000), owners(&doubled, 2000));
+    assert_eq!(owners(&rows, 2000), owners(&scaled, 2000));
     let same = |weight| (0..40).map(|slot| (slot, weight)).collect();
-    assert_eq!(owners(&same(1), 2000), owners(&same(64), 2000));
+    assert_eq!(owners(&same(1), 2000), owners(&same(100), 2000));
 }
 
 #[test]

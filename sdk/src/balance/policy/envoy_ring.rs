@@ -3,17 +3,13 @@
 //! Point j of `host:port` on a ring of 64 bits is XXH64, seed 0, over those bytes, `_` and the
 //! digits of j. The lightest endpoint has a whole number of points, the least with which the ring
 //! has its minimum size; the others have points in proportion to their weights, counted in the
-//! order of id and node. Hashing over slots falls back to the same ring by id and node instead of
-//! the address.
+//! order of id and node.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
 use super::parallel;
 use super::ring::{POINTS_MAX, Ring};
 use crate::endpoint::Endpoint;
-
-/// Points per endpoint of a ring by id: its balance and disruption are those of nginx's ring.
-const POINTS_BY_ID: u64 = 160;
 
 /// Builds the ring with the given minimum and maximum number of points; `None` for an empty set.
 pub(super) fn envoy_ring(set: &EndpointSet, points_min: u32, points_max: u32) -> Option<Ring> {
@@ -23,21 +19,8 @@ pub(super) fn envoy_ring(set: &EndpointSet, points_min: u32, points_max: u32) ->
     })
 }
 
-/// Builds a ring by id and node, with a zero byte between them.
-pub(super) fn ring_by_id(set: &EndpointSet) -> Option<Ring> {
-    lay_out(
-        set,
-        u64::from(set.len()) * POINTS_BY_ID,
-        POINTS_MAX,
-        |endpoint| {
-            let (id, node) = endpoint.identity();
-            [id.as_bytes(), &[0], node.as_bytes()].concat()
-        },
-    )
-}
-
 /// Builds a ring on which the points of an endpoint are hashes of its `name`.
-fn lay_out(
+pub(super) fn lay_out(
     set: &EndpointSet,
     points_min: u64,
     points_max: u64,

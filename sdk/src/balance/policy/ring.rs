@@ -182,6 +182,16 @@ impl Ring {
         self.owner(self.key_of(hash))
     }
 
+    /// Returns the points of one round from a call's hash, as distance and owner's position.
+    pub(super) fn round(&self, hash: u64) -> impl Iterator<Item = (u64, usize)> {
+        let key = self.key_of(hash);
+        let first = self.points.first_from(key);
+        (first..first + self.points.len()).map(move |number| {
+            let (point, owner) = self.points.at(number);
+            (point.wrapping_sub(key), owner as usize)
+        })
+    }
+
     /// Returns where a call's hash lies on the ring. A ring of 32 bits uses its low half.
     #[inline]
     fn key_of(&self, hash: u64) -> u64 {

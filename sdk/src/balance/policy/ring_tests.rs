@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
-use super::envoy_ring::{envoy_ring, ring_by_id};
+use super::envoy_ring::envoy_ring;
 use super::ketama::ketama;
 use super::ring::Ring;
+use super::ring_by_id::ring_by_id;
 use crate::endpoint::Endpoint;
 use crate::snapshot::Snapshot;
 
