@@ -12,6 +12,7 @@
 //! | send a part of the calls to a new version | [`route::guide`] |
 //! | limit the requests that an instance serves | [`rate_limit`] |
 //! | change settings without a restart | [`watch::guide`] |
+//! | divide work among the instances of a service | [`watch::Ownership`] |
 //! | locks, elections, semaphores | [`lock::guide`] |
 //! | test an application without a registry | `testing::guide` (feature `testing`) |
 //! | move from another client library | [`migrate`] |

@@ -3,7 +3,7 @@
 //! | Module | Subject |
 //! | --- | --- |
 //! | `contract` | the same cases against the testing kit, a control node, Consul and an external server |
-//! | `application`, `examples`, `traces` | applications with the SDK |
+//! | `application`, `examples`, `shards`, `traces` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
 //! | `one_command` | `run` with chosen ports, callers without a port, outside services, and a start that waits |
@@ -36,6 +36,7 @@ mod presence;
 mod rate_limits;
 mod release;
 mod replacement;
+mod shards;
 mod sidecar;
 mod traces;
 mod upstreams;

@@ -6,9 +6,10 @@
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
+use std::time::Duration;
 
 use callboard::Client;
-use callboard::balance::{Balancer, NoEndpoint, PickRequest, Policy};
+use callboard::watch::Ownership;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -16,28 +17,31 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .nth(1)
         .unwrap_or_else(|| "greeter".to_owned());
     let client = Client::from_env()?;
-    let workers = client.balancer(&name, Policy::DX_HASH)?;
+    let workers = follow(&client, &name).await?;
     for job in 0..10 {
         let job = format!("job-{job}");
-        println!("{job}: {}", owner(&workers, &job).await?);
+        let id = owner(&workers, &job).ok_or("no instance is healthy")?;
+        println!("{job}: {id}");
     }
     client.shutdown().await;
     Ok(())
 }
 
+/// Waits until a service has an instance, and follows the owners of its jobs from then on.
+async fn follow(client: &Client, service: &str) -> Result<Ownership, callboard::Error> {
+    let mut watch = client.watch(service)?;
+    watch.ready(1, Duration::from_secs(5)).await?;
+    Ok(watch.ownership())
+}
+
 /// Returns the ID of the instance that owns a job. When an instance leaves, only its jobs get other
 /// owners.
-async fn owner(workers: &Balancer, job: &str) -> Result<String, NoEndpoint> {
-    let picked = workers
-        .pick_ready(&PickRequest::key(job.as_bytes()))
-        .await?;
-    Ok(picked.endpoint().id().to_owned())
+fn owner(workers: &Ownership, job: &str) -> Option<String> {
+    Some(workers.current().of(job)?.id().to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use callboard::testing::{Fault, Registry};
 
     use super::*;
@@ -49,13 +53,13 @@ mod tests {
             registry.add("workers", id, port);
         }
         let client = registry.client().unwrap();
-        let workers = client.balancer("workers", Policy::DX_HASH).unwrap();
-        let before = owner(&workers, "job-1").await.unwrap();
+        let workers = follow(&client, "workers").await.unwrap();
+        let before = owner(&workers, "job-1").unwrap();
 
         registry.fault("", "/", Fault::Status(500, "No cluster leader"));
         tokio::time::sleep(Duration::from_secs(600)).await;
 
-        assert_eq!(owner(&workers, "job-1").await.unwrap(), before);
+        assert_eq!(owner(&workers, "job-1").unwrap(), before);
         client.shutdown().await;
     }
 }

@@ -43,6 +43,7 @@ mod localities;
 mod locality;
 #[cfg(test)]
 mod locality_tests;
+mod owners;
 mod picker;
 mod policy;
 mod probe_targets;
@@ -63,6 +64,7 @@ pub use balancer::Balancer;
 pub use counter::PickCounter;
 pub use endpoint_set::EndpointSet;
 pub use guard::{NoEndpoint, PickGuard};
+pub use owners::Owners;
 #[allow(deprecated, reason = "re-exports a type of earlier releases")]
 pub use picker::Follower;
 pub use picker::{PickContext, Picker};

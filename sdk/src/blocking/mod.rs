@@ -35,4 +35,4 @@ mod watch;
 pub use client::Client;
 pub use registered::Registered;
 pub use request::{RequestBuilder, Response, ServiceClient};
-pub use watch::{Watch, WatchedValue};
+pub use watch::{Ownership, Watch, WatchedValue};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::runtime::Runtime;
-use crate::balance::{Balancer, BalancerSettings};
+use crate::balance::{Balancer, BalancerSettings, Owners};
 use crate::error::Error;
 use crate::snapshot::Snapshot;
 use crate::watch::{Value, Values};
@@ -61,6 +61,15 @@ impl Watch {
             .enter(|_| self.inner.balancer(settings))
             .keeping(Arc::new(self.clone()))
     }
+
+    /// Follows which instance of this service owns each key. It keeps the watch running.
+    #[must_use]
+    pub fn ownership(&self) -> Ownership {
+        Ownership {
+            inner: self.inner.ownership(),
+            runtime: Arc::clone(&self.runtime),
+        }
+    }
 }
 
 impl Deref for Watch {
@@ -68,6 +77,39 @@ impl Deref for Watch {
 
     fn deref(&self) -> &Self::Target {
         &self.inner
+    }
+}
+
+/// Follows which instance of a service owns each key, as [`crate::watch::Ownership`] does.
+#[derive(Debug, Clone)]
+pub struct Ownership {
+    inner: crate::watch::Ownership,
+    runtime: Arc<Runtime>,
+}
+
+impl Ownership {
+    /// Returns the present owners. No key has one before the instances are known.
+    #[must_use]
+    pub fn current(&self) -> Owners {
+        self.inner.current()
+    }
+
+    /// Waits for owners that differ from those that this method returned last.
+    ///
+    /// # Errors
+    /// As [`crate::watch::Ownership::changed`].
+    pub fn changed(&mut self) -> Result<Owners, Error> {
+        self.runtime.block_on(self.inner.changed())
+    }
+
+    /// Waits as [`Self::changed`] does; none after the timeout.
+    ///
+    /// # Errors
+    /// As [`crate::watch::Ownership::changed`].
+    pub fn changed_within(&mut self, timeout: Duration) -> Result<Option<Owners>, Error> {
+        self.runtime
+            .block_within(timeout, self.inner.changed())
+            .transpose()
     }
 }
 

@@ -16,6 +16,7 @@ use callboard_proto::api::query::{ReadOptions, escape};
 use callboard_proto::check::TTL_EXPIRED;
 use tracing::warn;
 
+use super::own_row::OwnRow;
 use super::service::{META_MAX, Service};
 use crate::error::Error;
 use crate::registry::Api;
@@ -91,6 +92,15 @@ impl Identity {
             address: AddressSource::of(service, has_node),
             local: None,
             is_address_checked: false,
+        }
+    }
+
+    /// Returns the means to find this registration among the instances of its service.
+    pub(super) fn own_row(&self, service: &Service) -> OwnRow {
+        OwnRow {
+            service: service.name().to_owned(),
+            mark: self.owner.clone(),
+            has_given_id: !self.shares_id,
         }
     }
 

@@ -12,6 +12,7 @@ mod identity;
 mod in_flight;
 mod in_process_check;
 mod observed_state;
+mod own_row;
 mod quiet_stream;
 mod reconcile;
 mod reconcile_plan;

@@ -86,6 +86,7 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     // copies it.
     service.add_start_time();
     let identity = Identity::new(&mut service, context.node.is_some());
+    let own_row = identity.own_row(&service);
 
     let checks = std::mem::take(&mut service.probes);
     let state = Arc::new(SharedState::new(&service, &checks));
@@ -123,7 +124,7 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
         let run = watch_runtime(Handle::current(), state.clone(), watchdog);
         thread.spawn_until(&end, run);
     }
-    Registered::new(state, end)
+    Registered::new(state, own_row, end)
 }
 
 async fn run_check(check: InProcessCheck, position: usize, state: Arc<SharedState>) {

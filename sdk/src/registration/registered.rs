@@ -8,7 +8,9 @@ use callboard_proto::definition::Figures;
 use tokio_util::sync::CancellationToken;
 
 use super::in_flight::InFlight;
+use super::own_row::OwnRow;
 use super::state::{Phase, RegistrationState, SharedState};
+use crate::balance::Owners;
 use crate::error::Error;
 
 /// The longest time that a drain waits for the registry to confirm the critical status.
@@ -51,12 +53,17 @@ pub struct Drained {
 #[must_use = "dropping the guard deregisters the instance"]
 pub struct Registered {
     state: Arc<SharedState>,
+    own_row: OwnRow,
     end: CancellationToken,
 }
 
 impl Registered {
-    pub(super) fn new(state: Arc<SharedState>, end: CancellationToken) -> Self {
-        Self { state, end }
+    pub(super) fn new(state: Arc<SharedState>, own_row: OwnRow, end: CancellationToken) -> Self {
+        Self {
+            state,
+            own_row,
+            end,
+        }
     }
 
     /// Returns the ID of the instance. It changes when another process on the node has the same
@@ -64,6 +71,16 @@ impl Registered {
     #[must_use]
     pub fn id(&self) -> &str {
         self.state.instance()
+    }
+
+    /// Reports whether this instance owns a key. See [`crate::watch::Ownership`].
+    ///
+    /// A process with an ID from [`super::Service::id`] has the keys of the earlier process with
+    /// that ID even before the registry has confirmed it, unless several nodes use the ID.
+    #[must_use]
+    pub fn owns(&self, owners: &Owners, key: impl AsRef<[u8]>) -> bool {
+        let owner = owners.of(key);
+        owner.is_some_and(|owner| self.own_row.is(owner, self.id(), owners.snapshot()))
     }
 
     /// Returns the state of the registration.

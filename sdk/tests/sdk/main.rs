@@ -21,6 +21,7 @@ mod lock_simulation;
 mod locks;
 mod mesh;
 mod moved_keys;
+mod ownership;
 mod peers;
 mod probes;
 mod quality;

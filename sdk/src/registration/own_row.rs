@@ -1,0 +1,44 @@
+//! Recognizes the instance of this process in a snapshot of its service.
+//!
+//! The ID alone does not tell: it is unique only on a node, and by default the same on every node.
+//! So the mark that `identity` puts into the metadata of each registration decides.
+
+use callboard_proto::api::agent::OWNER_META;
+
+use crate::endpoint::Endpoint;
+use crate::snapshot::Snapshot;
+
+/// What tells one registration from all others.
+#[derive(Debug)]
+pub(super) struct OwnRow {
+    pub(super) service: String,
+    /// The value of [`OWNER_META`]. That of a later process is greater.
+    pub(super) mark: String,
+    /// Whether the application chose the ID.
+    pub(super) has_given_id: bool,
+}
+
+impl OwnRow {
+    /// Reports whether `row`, which `snapshot` lists, stands for this process. `id` is its present
+    /// ID.
+    pub(super) fn is(&self, row: &Endpoint, id: &str, snapshot: &Snapshot) -> bool {
+        if row.id() != id {
+            return false;
+        }
+
+        match row.meta().get(OWNER_META) {
+            Some(mark) if *mark == self.mark => true,
+            // A later process has taken over.
+            Some(mark) if *mark > self.mark => false,
+            // After a restart, the row is that of the earlier process until the registry has
+            // replaced it. In an outage that takes long, and no other instance takes its keys.
+            Some(_) | None => self.has_given_id && self.is_only_row(id, snapshot),
+        }
+    }
+
+    fn is_only_row(&self, id: &str, snapshot: &Snapshot) -> bool {
+        let members = snapshot.members().iter();
+        let rows = members.filter(|member| member.endpoint().id() == id);
+        snapshot.service().eq_ignore_ascii_case(&self.service) && rows.count() == 1
+    }
+}
