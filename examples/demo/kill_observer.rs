@@ -7,8 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::catalog::Member;
-use callboard::watch::Watch;
+use callboard::watch::{Member, Watch};
 use parking_lot::Mutex;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;

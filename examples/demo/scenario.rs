@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::catalog::{Member, Snapshot};
-use callboard::endpoint::Health;
+use callboard::balance::Health;
+use callboard::watch::{Member, Snapshot};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 

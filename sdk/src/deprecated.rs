@@ -7,6 +7,9 @@
 #![allow(missing_docs, reason = "each note names the documented item")]
 #![allow(deprecated, reason = "the former items refer to one another")]
 
+mod blocking_client;
+mod client;
+
 /// Former names in [`crate::http`].
 pub(crate) mod http {
     pub use crate::net::Chunk as Piece;

@@ -62,7 +62,7 @@ pub enum Health {
 /// Describes one instance as it can be dialled; never changes after it was built.
 ///
 /// ```
-/// use callboard::endpoint::{Endpoint, Health};
+/// use callboard::balance::{Endpoint, Health};
 /// let endpoint = Endpoint::new("web-1", "10.0.0.7", 8080)
 ///     .on_node("n1")
 ///     .weighted(3, 1);

@@ -1,103 +1,108 @@
 //! Service registration, discovery and client-side load balancing.
 #![doc = include_str!("../README.md")]
 //!
-//! | Task | Page |
-//! | --- | --- |
-//! | register an instance, drain, watch a service | [`guide`] |
-//! | call a service over HTTP | [`ServiceClient`] |
-//! | do all that without async | [`blocking`] |
-//! | call with reqwest, hyper, tonic, tower or plain TCP; serve with axum or tonic | [`guide`], "Adapters" |
-//! | retries, deadlines, hedging, limits | [`call::guide`] |
-//! | choose a policy, hash by key, zones, subsets | [`balance::guide`] |
-//! | send a part of the calls to a new version | [`route::guide`] |
-//! | limit the requests that an instance serves | [`rate_limit`] |
-//! | change settings without a restart | [`watch::guide`] |
-//! | divide work among the instances of a service | [`watch::Ownership`] |
-//! | locks, elections, semaphores | [`lock::guide`] |
-//! | test an application without a registry | `testing::guide` (feature `testing`) |
-//! | move from another client library | [`migrate`] |
+//! # Where to go next
 //!
-//! The modules, each importing only those above it:
+//! Everything begins at a [`Client`].
 //!
-//! - [`endpoint`], [`catalog`] and [`balance`]: the instances of a service, the local copy of what
-//!   the registry lists, and the choice among them. No I/O.
-//! - [`route`]: the registry's rules for calls (routes, splits, resolvers). No I/O.
-//! - [`load`]: how busy a server is, reported and probed.
-//! - [`http`]: connection settings, TLS, and raw responses of the registry.
-//! - [`watch`], [`registration`], [`lock`] and `check` (feature): live copies of the registry, the
-//!   registration of this process, locks and elections, health checks.
-//! - [`call`]: calls to services, with retries, deadlines, hedging and limits; [`connect`] for
-//!   plain TCP; `mesh` (feature `tls`) for mutual TLS with certificates from the registry's CA.
-//! - [`request`]: the request builder.
-//! - [`client`] and [`config`]: the handle from which all of it is obtained, and its settings;
-//!   [`blocking`] wraps it.
-//! - [`tower`], `axum`, `hyper`, `reqwest`, `tonic` and `metrics` (features): adapters; `testing`
-//!   (feature): a registry in memory for the tests of applications.
+//! | To | Call | Read |
+//! | --- | --- | --- |
+//! | register an instance, and drain it | [`Client::register`] | [`guide`] |
+//! | call a service over HTTP | [`Client::service`] | [`call::guide`]: retries and deadlines |
+//! | connect to a database, or over other TCP | [`Client::connect`] | [`guide`] |
+//! | choose a policy, hash by key, prefer a zone | [`Client::service_with`] | [`balance::guide`] |
+//! | follow the instances of a service | [`Client::watch`] | [`guide`] |
+//! | divide work among the instances | [`Client::watch`] | [`watch::Ownership`] |
+//! | read keys, change settings without a restart | [`Client::kv`] | [`watch::guide`] |
+//! | take a lock, elect a leader | [`Client::lock`], [`Client::election`] | [`lock::guide`] |
+//! | do all that without async | [`blocking::Client`] | [`blocking`] |
+//! | serve with axum or tonic; call with tonic, reqwest, hyper or tower | the module of that name | [`guide`], "Adapters" |
+//! | send a part of the calls to a new version | | [`call::route::guide`] |
+//! | test without a registry | | `testing::guide` (feature `testing`) |
+//! | move from another client library | | [`guide::migrate`] |
 
 // Marks each item with the features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc = include_str!("../docs/guide.md")]
-pub mod guide {}
-
-#[doc = include_str!("../docs/migrate.md")]
-pub mod migrate {}
+pub mod guide {
+    #[doc = include_str!("../docs/migrate.md")]
+    pub mod migrate {}
+}
 
 #[cfg(feature = "axum")]
 pub mod axum;
 pub mod balance;
 pub mod blocking;
 pub mod call;
-#[cfg(feature = "check")]
-pub mod check;
 pub mod client;
-pub mod config;
-mod deprecated;
-#[cfg(any(feature = "hyper", feature = "reqwest"))]
-pub mod directory;
-pub mod endpoint;
-pub mod error;
 #[cfg(feature = "hyper")]
 pub mod hyper;
-pub mod load;
 pub mod lock;
 #[cfg(feature = "tls")]
 pub mod mesh;
 #[cfg(feature = "metrics")]
 pub mod metrics;
-#[doc(hidden)]
-pub mod name;
-mod net;
-pub mod peers;
-pub mod rate_limit;
 pub mod registration;
-mod registry;
-pub mod request;
 #[cfg(feature = "reqwest")]
 pub mod reqwest;
-mod retry;
-pub mod route;
 pub mod signal;
-mod snapshot;
 #[cfg(feature = "testing")]
 pub mod testing;
-#[doc(hidden)]
-pub mod token_bucket;
 #[cfg(feature = "tonic")]
 pub mod tonic;
 pub mod tower;
 pub mod watch;
 
-/// The wait between attempts after failures.
+mod deprecated;
+mod net;
+mod registry;
+mod retry;
+mod snapshot;
+
+// Only for our own programs.
+#[doc(hidden)]
+pub mod name;
+#[doc(hidden)]
+pub mod token_bucket;
+
+// The documentation shows the items of these modules in those above. Their own paths are those of
+// earlier releases. cargo-semver-checks skips what is hidden, so it is given `show_former_paths`.
+#[cfg(feature = "check")]
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod check;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod config;
+#[cfg(any(feature = "hyper", feature = "reqwest"))]
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod directory;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod endpoint;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod error;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod load;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod peers;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod rate_limit;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod request;
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod route;
+
+/// The former path of [`guide::migrate`].
+#[cfg_attr(not(show_former_paths), doc(hidden))]
+pub mod migrate {}
+
+/// The former path of [`call::Backoff`].
+#[cfg_attr(not(show_former_paths), doc(hidden))]
 pub mod backoff {
     pub use crate::retry::Backoff;
 }
 
-/// The application's copy of the registry: one immutable [`Snapshot`](catalog::Snapshot) per
-/// service, and what changed between two.
-///
-/// [`Catalog::fixed`](catalog::Catalog::fixed) replaces a registry in tests and where the endpoints
-/// are known beforehand.
+/// The former path of the snapshots in [`watch`].
+#[cfg_attr(not(show_former_paths), doc(hidden))]
 pub mod catalog {
     pub use crate::snapshot::{Change, Member, Members, Snapshot};
     pub use crate::watch::fixed_catalog::Catalog;
@@ -105,12 +110,13 @@ pub mod catalog {
     pub use crate::watch::last_good_file::{LastGood, Store, StoreError};
 }
 
-/// TCP connections to the endpoints of a service, for every protocol that is not HTTP.
+/// The former path of the TCP connections in [`call`].
+#[cfg_attr(not(show_former_paths), doc(hidden))]
 pub mod connect {
     pub use crate::call::{ConnectSettings, Connector, ServiceStream};
 }
 
-/// HTTP connections: their settings, TLS, and raw responses of the registry.
+/// HTTP: the requests and responses of [`ServiceClient`], the settings of connections, and TLS.
 pub mod http {
     #[doc(hidden)]
     pub use crate::deprecated::http::*;
@@ -121,6 +127,10 @@ pub mod http {
         TlsOptions, UploadStalled, memory,
     };
     pub use crate::registry::{ApiResponse, StreamedResponse};
+    #[doc(inline)]
+    pub use crate::request::{Body, RequestBuilder, Response};
+    #[doc(no_inline)]
+    pub use crate::request::{HeaderMap, Method, StatusCode, header};
 
     // Internals, public for the other crates of this workspace and for programs written for earlier
     // releases.
@@ -134,11 +144,25 @@ pub mod http {
     };
 }
 
+/// What a server does beside its registration: report its load, limit its requests, check its
+/// health. The adapters for axum and tonic do the first two by themselves.
+pub mod server {
+    #[cfg(feature = "check")]
+    #[doc(inline)]
+    pub use crate::check;
+    #[doc(inline)]
+    pub use crate::{load, rate_limit};
+}
+
 /// The types of the registry's API that appear in signatures of this crate.
 pub use callboard_proto as proto;
 pub use callboard_proto::{CheckStatus, Index};
-pub use client::Client;
-pub use config::ClientBuilder;
-pub use error::Error;
-pub use registration::{Drain, Registered, Service};
-pub use request::ServiceClient;
+
+#[doc(inline)]
+pub use self::{
+    client::Client,
+    config::ClientBuilder,
+    error::{Cause, Error},
+    registration::{Drain, Registered, Service},
+    request::ServiceClient,
+};

@@ -52,16 +52,16 @@ fn with_consul(case: impl AsyncFnOnce(&Consul, &Client)) {
 fn the_catalog_and_its_health_are_decoded() {
     with_consul(async |_, client| {
         let any = &ReadOptions::default();
-        assert_eq!(client.catalog_datacenters().await.unwrap(), ["dc1"]);
-        assert_eq!(client.catalog_nodes(any).await.unwrap().value.len(), 3);
-        assert!(client.catalog_services(any).await.unwrap().value["bare"].is_empty());
+        assert_eq!(client.catalog().datacenters().await.unwrap(), ["dc1"]);
+        assert_eq!(client.catalog().nodes(any).await.unwrap().value.len(), 3);
+        assert!(client.catalog().services(any).await.unwrap().value["bare"].is_empty());
 
         for (service, instances, checks) in [("web", 1, 1), ("bare", 1, 0), ("none", 0, 0)] {
-            let listed = client.catalog_service(service, any).await.unwrap();
+            let listed = client.catalog().service(service, any).await.unwrap();
             assert_eq!(listed.value.len(), instances, "{service}");
-            let healthy = client.health_service(service, true, any).await.unwrap();
+            let healthy = client.health().service(service, true, any).await.unwrap();
             assert_eq!(healthy.value.len(), instances, "{service}");
-            let checked = client.health_checks(service, any).await.unwrap();
+            let checked = client.health().checks(service, any).await.unwrap();
             assert_eq!(checked.value.len(), checks, "{service}");
         }
 
@@ -71,14 +71,14 @@ fn the_catalog_and_its_health_are_decoded() {
             ("empty", Some(0), 0),
             ("none", None, 0),
         ] {
-            let listed = client.catalog_node(node, any).await.unwrap().value;
+            let listed = client.catalog().node(node, any).await.unwrap().value;
             assert_eq!(listed.map(|node| node.services.len()), services, "{node}");
-            let checked = client.health_node(node, any).await.unwrap();
+            let checked = client.health().node(node, any).await.unwrap();
             assert_eq!(checked.value.len(), checks, "{node}");
         }
 
         for (state, checks) in [("any", 2), ("critical", 0)] {
-            let checked = client.health_state(state, any).await.unwrap();
+            let checked = client.health().state(state, any).await.unwrap();
             assert_eq!(checked.value.len(), checks, "{state}");
         }
     });
@@ -88,18 +88,18 @@ fn the_catalog_and_its_health_are_decoded() {
 #[ignore = "needs Consul: cargo verify"]
 fn the_agent_is_decoded() {
     with_consul(async |_, client| {
-        assert_eq!(client.agent_self().await.unwrap()["Member"]["Name"], "n1");
-        assert_eq!(client.agent_members().await.unwrap().len(), 1);
+        assert_eq!(client.agent().info().await.unwrap()["Member"]["Name"], "n1");
+        assert_eq!(client.agent().members().await.unwrap().len(), 1);
         assert!(
-            client.agent_services().await.unwrap()["web"]
+            client.agent().services().await.unwrap()["web"]
                 .tags
                 .is_empty()
         );
-        let checks = client.agent_checks().await.unwrap();
+        let checks = client.agent().checks().await.unwrap();
         assert!(checks["service:web"].service_tags.is_empty());
 
-        let leader = client.status_leader().await.unwrap();
-        assert_eq!(client.status_peers().await.unwrap(), [leader]);
+        let leader = client.status().leader().await.unwrap();
+        assert_eq!(client.status().peers().await.unwrap(), [leader]);
     });
 }
 
@@ -118,7 +118,7 @@ fn an_audit_decodes_the_registration() {
         // Only an audit that has decoded the agent's copy can find the other port.
         let changed = json!({"Name": "own", "Port": 83});
         consul.http.put_json("/v1/agent/service/register", &changed);
-        while client.agent_services().await.unwrap()["own"].port != 82 {
+        while client.agent().services().await.unwrap()["own"].port != 82 {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         client.shutdown().await;
@@ -159,11 +159,12 @@ fn watches_and_prepared_queries_are_decoded() {
 fn keys_and_events_are_decoded() {
     with_consul(async |_, client| {
         let any = &ReadOptions::default();
-        assert!(client.kv_get("a/", any).await.unwrap().value.is_none());
-        assert!(client.kv_list("", any).await.unwrap().value.is_empty());
+        assert!(client.kv().get("a/", any).await.unwrap().value.is_none());
+        assert!(client.kv().list("", any).await.unwrap().value.is_empty());
         assert!(
             client
-                .kv_keys("", None, any)
+                .kv()
+                .keys("", None, any)
                 .await
                 .unwrap()
                 .value
@@ -171,20 +172,28 @@ fn keys_and_events_are_decoded() {
         );
 
         client
-            .kv_put("a/empty", "", &KvPut::default())
+            .kv()
+            .put("a/empty", "", &KvPut::default())
             .await
             .unwrap();
-        client.kv_put_as("a/one", &1).await.unwrap();
-        let empty = client.kv_get("a/empty", any).await.unwrap().value.unwrap();
+        client.kv().put_as("a/one", &1).await.unwrap();
+        let empty = client
+            .kv()
+            .get("a/empty", any)
+            .await
+            .unwrap()
+            .value
+            .unwrap();
         assert!(empty.bytes().unwrap().is_empty());
-        assert_eq!(client.kv_list("a/", any).await.unwrap().value.len(), 2);
+        assert_eq!(client.kv().list("a/", any).await.unwrap().value.len(), 2);
         assert_eq!(
-            client.kv_keys("", Some("/"), any).await.unwrap().value,
+            client.kv().keys("", Some("/"), any).await.unwrap().value,
             ["a/"]
         );
         assert_eq!(
             client
-                .kv_get_as::<u32>("a/one")
+                .kv()
+                .get_as::<u32>("a/one")
                 .await
                 .unwrap()
                 .unwrap()
@@ -192,21 +201,31 @@ fn keys_and_events_are_decoded() {
             1
         );
 
-        let mut key = client.watch_key::<u32>("a/one").unwrap();
+        let mut key = client.kv().watch::<u32>("a/one").unwrap();
         assert_eq!(*key.ready(LIMIT).await.unwrap(), 1);
         let mut prefix = client
+            .kv()
             .watch_prefix_with("a/", |bytes| Ok(bytes.len()))
             .unwrap();
         assert_eq!(*prefix.ready(LIMIT).await.unwrap().values["a/empty"], 0);
 
-        assert!(client.event_list("e", any).await.unwrap().value.is_empty());
-        let mut events = client.watch_events("e").await.unwrap();
+        assert!(
+            client
+                .events()
+                .list("e", any)
+                .await
+                .unwrap()
+                .value
+                .is_empty()
+        );
+        let mut events = client.events().watch("e").await.unwrap();
         let fired = client
-            .event_fire("e", "", &EventFilter::default())
+            .events()
+            .fire("e", "", &EventFilter::default())
             .await
             .unwrap();
         assert_eq!(events.next().await.unwrap()[0].id, fired.id);
-        assert_eq!(client.event_list("e", any).await.unwrap().value.len(), 1);
+        assert_eq!(client.events().list("e", any).await.unwrap().value.len(), 1);
     });
 }
 
@@ -215,19 +234,35 @@ fn keys_and_events_are_decoded() {
 fn sessions_and_locks_are_decoded() {
     with_consul(async |_, client| {
         let any = &ReadOptions::default();
-        assert!(client.session_list(any).await.unwrap().value.is_empty());
+        assert!(client.sessions().list(any).await.unwrap().value.is_empty());
 
         let without_checks = SessionRequest {
             checks: Some(Vec::new()),
             node_checks: Some(Vec::new()),
             ..SessionRequest::default()
         };
-        let id = client.session_create(&without_checks).await.unwrap();
-        assert!(client.session_info(&id, any).await.unwrap().value.is_some());
-        assert!(client.session_renew(&id).await.unwrap().is_some());
-        assert_eq!(client.session_list(any).await.unwrap().value.len(), 1);
-        client.session_destroy(&id).await.unwrap();
-        assert!(client.session_info(&id, any).await.unwrap().value.is_none());
+        let id = client.sessions().create(&without_checks).await.unwrap();
+        assert!(
+            client
+                .sessions()
+                .info(&id, any)
+                .await
+                .unwrap()
+                .value
+                .is_some()
+        );
+        assert!(client.sessions().renew(&id).await.unwrap().is_some());
+        assert_eq!(client.sessions().list(any).await.unwrap().value.len(), 1);
+        client.sessions().destroy(&id).await.unwrap();
+        assert!(
+            client
+                .sessions()
+                .info(&id, any)
+                .await
+                .unwrap()
+                .value
+                .is_none()
+        );
 
         let election = client.election("leader");
         let _leading = election.campaign("").await.unwrap();
@@ -255,13 +290,24 @@ fn config_entries_and_rules_are_decoded() {
         ] {
             let kind = entry["Kind"].as_str().unwrap();
             let name = entry["Name"].as_str().unwrap();
-            let before = client.config_list::<ConfigShown>(kind, any).await.unwrap();
+            let before = client
+                .config_entries()
+                .list::<ConfigShown>(kind, any)
+                .await
+                .unwrap();
             assert_eq!(before.value, [], "{kind}");
 
             consul.http.put_json("/v1/config", &entry);
-            let mut watch = client.watch_config::<ConfigShown>(kind, name).unwrap();
+            let mut watch = client
+                .config_entries()
+                .watch::<ConfigShown>(kind, name)
+                .unwrap();
             let watched = watch.ready(LIMIT).await.unwrap();
-            let listed = client.config_list::<ConfigShown>(kind, any).await.unwrap();
+            let listed = client
+                .config_entries()
+                .list::<ConfigShown>(kind, any)
+                .await
+                .unwrap();
             assert_eq!(listed.value, [(*watched).clone()], "{kind}");
         }
 

@@ -332,7 +332,8 @@ impl Api {
             Some(name) => Ok(name.clone()),
             None => Ok(self
                 .client
-                .catalog_datacenters()
+                .catalog()
+                .datacenters()
                 .await?
                 .into_iter()
                 .next()
@@ -373,6 +374,7 @@ impl Api {
         let target = self.full(target, method == Method::GET);
         let answer = self
             .client
+            .raw()
             .request_within(method, &target, body, patience)
             .await?;
         // Warn only once, because some commands send many requests.

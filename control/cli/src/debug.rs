@@ -194,6 +194,7 @@ async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
     );
     let mut answer = api
         .client
+        .raw()
         .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
         .await?;
     if !answer.status.is_success() {

@@ -30,6 +30,7 @@ pub(crate) async fn run(monitor: Monitor) -> CommandResult {
     let target = api.full(target, true);
     let mut answer = api
         .client
+        .raw()
         .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
         .await?;
     if !answer.status.is_success() {

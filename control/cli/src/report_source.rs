@@ -18,6 +18,7 @@ impl Source for Api {
     async fn fetch(&self, target: Target) -> Result<Result<Response<Bytes>, String>, Failure> {
         let answer = self
             .client
+            .raw()
             .request_within(
                 Method::GET,
                 &self.full(target, false),

@@ -115,6 +115,7 @@ async fn save(flags: Saved) -> CommandResult {
     let doing = "Error saving snapshot";
     let mut answer = api
         .client
+        .raw()
         .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
         .await?;
     if !answer.status.is_success() {
@@ -259,6 +260,7 @@ async fn upload(
     );
     Ok(api
         .client
+        .raw()
         .upload(
             &api.full(target, false),
             StreamBody::new(pieces),

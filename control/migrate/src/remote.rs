@@ -122,6 +122,7 @@ impl Remote {
                 }
                 None => {
                     self.client
+                        .raw()
                         .request_within(method.clone(), target.as_str(), body.clone(), limit)
                         .await
                 }

@@ -182,7 +182,7 @@ async fn fetch(source: &JwksUrl) -> Result<PublicKeys, String> {
     let client = builder.server(server).build();
     let client = client.map_err(|error| chain(&error))?;
 
-    let response = client.request(Method::GET, &target, "").await;
+    let response = client.raw().request(Method::GET, &target, "").await;
     let response = response.map_err(|error| chain(&error))?;
     // The body stays out of the reason, which a caller without a token gets.
     if !response.status.is_success() {

@@ -171,6 +171,7 @@ impl Kubernetes {
     async fn ask(&self, method: Method, path: &str, body: String) -> Result<Value, Error> {
         let response = self
             .client
+            .raw()
             .request(method, path, body)
             .await?
             .success(path)?;

@@ -27,7 +27,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let response = client.service("greeter")?.get("/hello").send()?;
     print!("{}", response.error_for_status()?.text()?);
 
-    let runs = client.kv_update("batch/runs", |runs: Option<u64>| runs.unwrap_or(0) + 1)?;
+    let runs = client
+        .kv()
+        .update("batch/runs", |runs: Option<u64>| runs.unwrap_or(0) + 1)?;
     println!("run number {runs}");
 
     // This instance has no callers that need time to notice.

@@ -88,6 +88,7 @@ fn split(v1: u32, v2: u32) -> Value {
 
 async fn write(client: &Client, entry: Value) -> Result<(), Box<dyn Error>> {
     let response = client
+        .raw()
         .request(Method::PUT, "/v1/config", entry.to_string())
         .await?;
     if !response.status.is_success() {

@@ -8,8 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use callboard::Client;
-use callboard::catalog::{Change, Member, Snapshot};
-use callboard::watch::Watch;
+use callboard::watch::{Change, Member, Snapshot, Watch};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Keys may be secret, so only those with this prefix are written to the cache directory.
     let client = ClientBuilder::from_env().cache_keys("app/").build()?;
 
-    let mut watch = client.watch_key::<Settings>("app/settings")?;
+    let mut watch = client.kv().watch::<Settings>("app/settings")?;
     let mut settings = watch.ready(Duration::from_secs(10)).await?;
     println!("started with {} requests", settings.requests_max);
 

@@ -31,7 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let far = Client::builder().server(other).build()?;
 
     // A control node lists its own datacenter first, so this is the name of the remote one.
-    let datacenters = far.catalog_datacenters().await?;
+    let datacenters = far.catalog().datacenters().await?;
     let far_datacenter = datacenters.first().ok_or("no datacenter is listed")?;
 
     let first_local = instance(&near, "near").await?;
@@ -75,6 +75,7 @@ async fn spill_over_to(client: &Client, datacenter: &str) -> Result<(), Box<dyn 
         "Meta": {"callboard-spill-instances": "2", "callboard-spill-return-seconds": "3"},
     });
     let response = client
+        .raw()
         .request(Method::PUT, "/v1/config", resolver.to_string())
         .await?;
     if !response.status.is_success() {

@@ -35,8 +35,7 @@ const COUNTERS: RangeInclusive<usize> = 16..=128;
 ///
 /// ```no_run
 /// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
-/// use callboard::balance::{PickRequest, Policy};
-/// use callboard::endpoint::Outcome;
+/// use callboard::balance::{Outcome, PickRequest, Policy};
 /// # async fn connect(_: &str) -> std::io::Result<()> { Ok(()) }
 ///
 /// let caches = client.balancer("cache", Policy::DX_HASH)?;

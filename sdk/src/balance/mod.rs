@@ -7,9 +7,8 @@
 //! protocol and no registry. How to use it: [`guide`].
 //!
 //! ```
-//! use callboard::balance::{Balancer, PickRequest, Policy};
-//! use callboard::catalog::Snapshot;
-//! use callboard::endpoint::{Endpoint, Outcome};
+//! use callboard::balance::{Balancer, Endpoint, Outcome, PickRequest, Policy};
+//! use callboard::watch::Snapshot;
 //! use std::sync::Arc;
 //!
 //! let empty = Snapshot::empty("web");
@@ -81,3 +80,8 @@ pub use zone::ZoneSpillover;
 #[doc(hidden)]
 #[allow(deprecated, reason = "re-exports the names of earlier releases")]
 pub use crate::deprecated::balance::*;
+#[doc(inline)]
+pub use crate::endpoint::{
+    Clock, Ejection, Endpoint, EndpointKey, EndpointLoad, EndpointStats, Health, Latency, Load,
+    Outcome, Outliers, Report,
+};

@@ -125,7 +125,7 @@ impl Client {
         })
     }
 
-    /// Runs any other operation of the async client: `client.run(|client| client.agent_members())`.
+    /// Runs any other operation of the async client: `client.run(|client| client.agent().members())`.
     /// Async handles that it returns work only while this client exists.
     pub fn run<'a, F: Future>(
         &'a self,

@@ -15,127 +15,142 @@ use crate::client::{KvPut, KvRemove, Read, Versioned};
 use crate::error::Error;
 use crate::watch::{Value, Values};
 
+/// The key store, as [`crate::client::KvApi`] with methods that block. [`Client::kv`] returns it.
+#[derive(Debug, Clone, Copy)]
+#[must_use = "it does nothing until a method is called"]
+pub struct KvApi<'a> {
+    client: &'a Client,
+}
+
 impl Client {
+    /// Reads, writes and watches keys.
+    pub fn kv(&self) -> KvApi<'_> {
+        KvApi { client: self }
+    }
+}
+
+impl KvApi<'_> {
     /// Reads a key; none when it does not exist.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_get`].
-    pub fn kv_get(&self, key: &str, options: &ReadOptions) -> Result<Read<Option<KvShown>>, Error> {
-        self.run(|client| client.kv_get(key, options))
+    /// As [`crate::client::KvApi::get`].
+    pub fn get(self, key: &str, options: &ReadOptions) -> Result<Read<Option<KvShown>>, Error> {
+        self.client.run(|client| client.kv().get(key, options))
     }
 
     /// Reads all keys with a prefix, in order.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_list`].
-    pub fn kv_list(
-        &self,
-        prefix: &str,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<KvShown>>, Error> {
-        self.run(|client| client.kv_list(prefix, options))
+    /// As [`crate::client::KvApi::list`].
+    pub fn list(self, prefix: &str, options: &ReadOptions) -> Result<Read<Vec<KvShown>>, Error> {
+        self.client.run(|client| client.kv().list(prefix, options))
     }
 
     /// Lists the names of all keys with a prefix, up to a separator.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_keys`].
-    pub fn kv_keys(
-        &self,
+    /// As [`crate::client::KvApi::keys`].
+    pub fn keys(
+        self,
         prefix: &str,
         separator: Option<&str>,
         options: &ReadOptions,
     ) -> Result<Read<Vec<String>>, Error> {
-        self.run(|client| client.kv_keys(prefix, separator, options))
+        self.client
+            .run(|client| client.kv().keys(prefix, separator, options))
     }
 
     /// Writes a key; false when a condition of `how` did not hold.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_put`].
-    pub fn kv_put(&self, key: &str, value: impl Into<Bytes>, how: &KvPut) -> Result<bool, Error> {
-        self.run(|client| client.kv_put(key, value, how))
+    /// As [`crate::client::KvApi::put`].
+    pub fn put(self, key: &str, value: impl Into<Bytes>, how: &KvPut) -> Result<bool, Error> {
+        self.client.run(|client| client.kv().put(key, value, how))
     }
 
     /// Deletes keys; false when the condition did not hold.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_delete`].
-    pub fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
-        self.run(|client| client.kv_delete(key, what))
+    /// As [`crate::client::KvApi::delete`].
+    pub fn delete(self, key: &str, what: KvRemove) -> Result<bool, Error> {
+        self.client.run(|client| client.kv().delete(key, what))
     }
 
     /// Reads a key as JSON; none when it does not exist.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_get_as`].
-    pub fn kv_get_as<T: DeserializeOwned + 'static>(
-        &self,
+    /// As [`crate::client::KvApi::get_as`].
+    pub fn get_as<T: DeserializeOwned + 'static>(
+        self,
         key: &str,
     ) -> Result<Option<Versioned<T>>, Error> {
-        self.run(|client| client.kv_get_as(key))
+        self.client.run(|client| client.kv().get_as(key))
     }
 
     /// Writes a key as JSON.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_put_as`].
-    pub fn kv_put_as<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Error> {
-        self.run(|client| client.kv_put_as(key, value))
+    /// As [`crate::client::KvApi::put_as`].
+    pub fn put_as<T: Serialize>(self, key: &str, value: &T) -> Result<(), Error> {
+        self.client.run(|client| client.kv().put_as(key, value))
     }
 
     /// Writes a key as JSON if it was last modified at this index.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_cas_as`].
-    pub fn kv_cas_as<T: Serialize>(
-        &self,
+    /// As [`crate::client::KvApi::cas_as`].
+    pub fn cas_as<T: Serialize>(
+        self,
         key: &str,
         value: &T,
         expected: Index,
     ) -> Result<bool, Error> {
-        self.run(|client| client.kv_cas_as(key, value, expected))
+        self.client
+            .run(|client| client.kv().cas_as(key, value, expected))
     }
 
     /// Updates a key as JSON without losing the changes of other clients.
     ///
     /// # Errors
-    /// As [`crate::Client::kv_update`].
-    pub fn kv_update<T: Serialize + DeserializeOwned + 'static>(
-        &self,
+    /// As [`crate::client::KvApi::update`].
+    pub fn update<T: Serialize + DeserializeOwned + 'static>(
+        self,
         key: &str,
         change: impl FnMut(Option<T>) -> T,
     ) -> Result<T, Error> {
-        self.run(|client| client.kv_update(key, change))
+        self.client.run(|client| client.kv().update(key, change))
     }
 
     /// Watches a key whose value is JSON.
     ///
     /// # Errors
-    /// As [`crate::Client::watch_key`].
-    pub fn watch_key<T>(&self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
+    /// As [`crate::client::KvApi::watch`].
+    pub fn watch<T>(self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
-        let inner = self.runtime.enter(|client| client.watch_key(key))?;
+        let inner = self.client.runtime.enter(|client| client.kv().watch(key))?;
         Ok(WatchedValue {
             inner,
-            runtime: Arc::clone(&self.runtime),
+            runtime: Arc::clone(&self.client.runtime),
         })
     }
 
     /// Watches all keys with a prefix, whose values are JSON.
     ///
     /// # Errors
-    /// As [`crate::Client::watch_prefix`].
-    pub fn watch_prefix<T>(&self, prefix: &str) -> Result<WatchedValue<Values<T>>, Error>
+    /// As [`crate::client::KvApi::watch_prefix`].
+    pub fn watch_prefix<T>(self, prefix: &str) -> Result<WatchedValue<Values<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
-        let inner = self.runtime.enter(|client| client.watch_prefix(prefix))?;
+        let inner = self
+            .client
+            .runtime
+            .enter(|client| client.kv().watch_prefix(prefix))?;
         Ok(WatchedValue {
             inner,
-            runtime: Arc::clone(&self.runtime),
+            runtime: Arc::clone(&self.client.runtime),
         })
     }
 }

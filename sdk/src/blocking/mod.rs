@@ -33,6 +33,7 @@ mod runtime;
 mod watch;
 
 pub use client::Client;
+pub use keys::KvApi;
 pub use registered::Registered;
 pub use request::{RequestBuilder, Response, ServiceClient};
 pub use watch::{Ownership, Watch, WatchedValue};

@@ -117,7 +117,7 @@ impl Ownership {
 ///
 /// ```no_run
 /// # fn example(client: &callboard::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
-/// let mut limit = client.watch_key::<u32>("app/limit")?;
+/// let mut limit = client.kv().watch::<u32>("app/limit")?;
 /// println!("{}", limit.ready(std::time::Duration::from_secs(10))?);
 /// # Ok(())
 /// # }

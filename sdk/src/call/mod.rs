@@ -114,10 +114,14 @@ pub use crate::deprecated::call::*;
 // Only for our own programs.
 #[doc(hidden)]
 pub use self::resolved_rules::{ResolvedRules, WatchService};
+#[doc(inline)]
 pub use crate::error::{Attempt, CallError, Reason};
+#[doc(inline)]
 pub use crate::load::Undelivered;
 #[doc(hidden)]
 pub use crate::retry::Advice;
-pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, RetryBudget, RetryPolicy, UNDELIVERED};
+pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Backoff, RetryBudget, RetryPolicy, UNDELIVERED};
+#[doc(inline)]
+pub use crate::route;
 #[doc(hidden)]
 pub use crate::watch::declarations::Declarations;

@@ -56,7 +56,7 @@ impl Default for ConnectSettings {
 ///
 /// ```no_run
 /// use callboard::balance::{PickRequest, Policy};
-/// use callboard::connect::Connector;
+/// use callboard::call::Connector;
 /// use tokio::io::AsyncWriteExt;
 ///
 /// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {

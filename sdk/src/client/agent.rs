@@ -1,4 +1,4 @@
-//! The agent and the cluster: `/v1/agent/…` and `/v1/status/…`, each request sent once.
+//! The agent: `/v1/agent/…`, each request sent once.
 //!
 //! Each request names this process's node, if the client has one. To keep a registration correct
 //! use [`Client::register`].
@@ -17,30 +17,38 @@ use serde_json::Value;
 use super::handle::Client;
 use crate::error::Error;
 
-impl Client {
+/// The services and checks of this node, each request sent once. To keep a registration correct,
+/// use [`Client::register`] instead. [`Client::agent`] returns it.
+#[derive(Debug, Clone, Copy)]
+#[must_use = "it does nothing until a method is called"]
+pub struct AgentApi<'a> {
+    pub(super) client: &'a Client,
+}
+
+impl AgentApi<'_> {
     /// Returns the agent's configuration and member entry.
     ///
     /// # Errors
     /// As for every request: server unreachable, request refused, or a response that cannot be
     /// decoded.
-    pub async fn agent_self(&self) -> Result<Value, Error> {
-        self.api().get("/v1/agent/self").await
+    pub async fn info(self) -> Result<Value, Error> {
+        self.client.api().get("/v1/agent/self").await
     }
 
     /// Returns the members that the agent knows.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn agent_members(&self) -> Result<Vec<Value>, Error> {
-        self.api().get("/v1/agent/members").await
+    pub async fn members(self) -> Result<Vec<Value>, Error> {
+        self.client.api().get("/v1/agent/members").await
     }
 
     /// Returns the services registered on the node, by ID.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn agent_services(&self) -> Result<BTreeMap<String, AgentService>, Error> {
-        let api = self.api();
+    pub async fn services(self) -> Result<BTreeMap<String, AgentService>, Error> {
+        let api = self.client.api();
         api.get(&api.agent_target("/v1/agent/services")).await
     }
 
@@ -48,8 +56,8 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn agent_checks(&self) -> Result<BTreeMap<String, HealthCheck>, Error> {
-        let api = self.api();
+    pub async fn checks(self) -> Result<BTreeMap<String, HealthCheck>, Error> {
+        let api = self.client.api();
         api.get(&api.agent_target("/v1/agent/checks")).await
     }
 
@@ -57,8 +65,8 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Status`] with 400 names the invalid field.
-    pub async fn agent_service_register(&self, service: &ServiceRequest) -> Result<(), Error> {
-        let api = self.api();
+    pub async fn register_service(self, service: &ServiceRequest) -> Result<(), Error> {
+        let api = self.client.api();
         api.put_json(&api.agent_target("/v1/agent/service/register"), service)
             .await
     }
@@ -67,8 +75,8 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Status`] with 404 when it is unknown.
-    pub async fn agent_service_deregister(&self, id: &str) -> Result<(), Error> {
-        let api = self.api();
+    pub async fn deregister_service(self, id: &str) -> Result<(), Error> {
+        let api = self.client.api();
         api.put(
             &api.agent_target(&format!("/v1/agent/service/deregister/{}", escape(id))),
             Bytes::new(),
@@ -80,13 +88,8 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Status`] with 404 when the service is unknown.
-    pub async fn agent_service_maintenance(
-        &self,
-        id: &str,
-        on: bool,
-        reason: &str,
-    ) -> Result<(), Error> {
-        let api = self.api();
+    pub async fn service_maintenance(self, id: &str, on: bool, reason: &str) -> Result<(), Error> {
+        let api = self.client.api();
         let path = format!(
             "/v1/agent/service/maintenance/{}?enable={on}&reason={}",
             escape(id),
@@ -99,8 +102,8 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn agent_maintenance(&self, on: bool, reason: &str) -> Result<(), Error> {
-        let api = self.api();
+    pub async fn node_maintenance(self, on: bool, reason: &str) -> Result<(), Error> {
+        let api = self.client.api();
         let path = format!(
             "/v1/agent/maintenance?enable={on}&reason={}",
             escape(reason)
@@ -113,8 +116,8 @@ impl Client {
     /// # Errors
     /// [`Error::Status`] with 400 names the invalid field; 404 means that the check's service is
     /// unknown.
-    pub async fn agent_check_register(&self, check: &CheckRequest) -> Result<(), Error> {
-        let api = self.api();
+    pub async fn register_check(self, check: &CheckRequest) -> Result<(), Error> {
+        let api = self.client.api();
         api.put_json(&api.agent_target("/v1/agent/check/register"), check)
             .await
     }
@@ -123,8 +126,8 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Status`] with 404 when it is unknown.
-    pub async fn agent_check_deregister(&self, id: &str) -> Result<(), Error> {
-        let api = self.api();
+    pub async fn deregister_check(self, id: &str) -> Result<(), Error> {
+        let api = self.client.api();
         api.put(
             &api.agent_target(&format!("/v1/agent/check/deregister/{}", escape(id))),
             Bytes::new(),
@@ -136,14 +139,14 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Status`] with 404 when the check is unknown, 500 when it has no TTL.
-    pub async fn agent_check_update(
-        &self,
+    pub async fn update_check(
+        self,
         id: &str,
         status: CheckStatus,
         output: &str,
         figures: Option<Figures>,
     ) -> Result<(), Error> {
-        let api = self.api();
+        let api = self.client.api();
         let update = CheckUpdate {
             status: status.as_str().to_owned(),
             output: output.to_owned(),
@@ -154,21 +157,5 @@ impl Client {
             &update,
         )
         .await
-    }
-
-    /// Returns the address of the leader; empty when there is none.
-    ///
-    /// # Errors
-    /// As for every request.
-    pub async fn status_leader(&self) -> Result<String, Error> {
-        self.api().get("/v1/status/leader").await
-    }
-
-    /// Returns the addresses of the cluster's servers.
-    ///
-    /// # Errors
-    /// As for every request.
-    pub async fn status_peers(&self) -> Result<Vec<String>, Error> {
-        self.api().get("/v1/status/peers").await
     }
 }

@@ -1,4 +1,4 @@
-//! The catalog and its health: `/v1/catalog/…` and `/v1/health/…`, each request sent once.
+//! The catalog: `/v1/catalog/…`, each request sent once.
 //!
 //! With an index in the options, a request becomes a blocking query. [`Client::watch`] repeats such
 //! queries for the lifetime of a program.
@@ -6,87 +6,34 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::api::catalog::{CatalogNode, CatalogService, NodeShown};
-use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::{ReadOptions, escape};
 
 use super::handle::Client;
 use crate::error::Error;
 use crate::registry::Read;
 
-impl Client {
-    /// Returns the instances of a service with their checks; only the passing ones if requested.
-    ///
-    /// # Errors
-    /// As for every request: server unreachable, request refused, or a response that cannot be
-    /// decoded.
-    pub async fn health_service(
-        &self,
-        service: &str,
-        passing: bool,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<ServiceEntry>>, Error> {
-        let passing = if passing { "?passing" } else { "" };
-        self.api()
-            .read(
-                &format!("/v1/health/service/{}{passing}", escape(service)),
-                options,
-            )
-            .await
-    }
+/// Services, nodes and datacenters, regardless of their health. [`Client::catalog`] returns it.
+#[derive(Debug, Clone, Copy)]
+#[must_use = "it does nothing until a method is called"]
+pub struct CatalogApi<'a> {
+    pub(super) client: &'a Client,
+}
 
-    /// Returns the checks of a node.
-    ///
-    /// # Errors
-    /// As for every request.
-    pub async fn health_node(
-        &self,
-        node: &str,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<HealthCheck>>, Error> {
-        self.api()
-            .read(&format!("/v1/health/node/{}", escape(node)), options)
-            .await
-    }
-
-    /// Returns the checks of a service.
-    ///
-    /// # Errors
-    /// As for every request.
-    pub async fn health_checks(
-        &self,
-        service: &str,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<HealthCheck>>, Error> {
-        self.api()
-            .read(&format!("/v1/health/checks/{}", escape(service)), options)
-            .await
-    }
-
-    /// Returns the checks in a state: `passing`, `warning`, `critical` or `any`.
-    ///
-    /// # Errors
-    /// As for every request.
-    pub async fn health_state(
-        &self,
-        state: &str,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<HealthCheck>>, Error> {
-        self.api()
-            .read(&format!("/v1/health/state/{}", escape(state)), options)
-            .await
-    }
-
+impl CatalogApi<'_> {
     /// Returns the names of all services with their tags.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn catalog_services(
-        &self,
+    pub async fn services(
+        self,
         options: &ReadOptions,
     ) -> Result<Read<BTreeMap<String, Vec<String>>>, Error> {
         // Go writes null for an empty list of tags.
-        let read: Read<BTreeMap<String, Option<Vec<String>>>> =
-            self.api().read("/v1/catalog/services", options).await?;
+        let read: Read<BTreeMap<String, Option<Vec<String>>>> = self
+            .client
+            .api()
+            .read("/v1/catalog/services", options)
+            .await?;
         let services = read.value.into_iter();
         Ok(Read {
             value: services
@@ -100,12 +47,13 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn catalog_service(
-        &self,
+    pub async fn service(
+        self,
         service: &str,
         options: &ReadOptions,
     ) -> Result<Read<Vec<CatalogService>>, Error> {
-        self.api()
+        self.client
+            .api()
             .read(&format!("/v1/catalog/service/{}", escape(service)), options)
             .await
     }
@@ -114,23 +62,21 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn catalog_nodes(
-        &self,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<NodeShown>>, Error> {
-        self.api().read("/v1/catalog/nodes", options).await
+    pub async fn nodes(self, options: &ReadOptions) -> Result<Read<Vec<NodeShown>>, Error> {
+        self.client.api().read("/v1/catalog/nodes", options).await
     }
 
     /// Returns a node with its services; none when it is unknown.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn catalog_node(
-        &self,
+    pub async fn node(
+        self,
         node: &str,
         options: &ReadOptions,
     ) -> Result<Read<Option<CatalogNode>>, Error> {
-        self.api()
+        self.client
+            .api()
             .read(&format!("/v1/catalog/node/{}", escape(node)), options)
             .await
     }
@@ -139,7 +85,7 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn catalog_datacenters(&self) -> Result<Vec<String>, Error> {
-        self.api().get("/v1/catalog/datacenters").await
+    pub async fn datacenters(self) -> Result<Vec<String>, Error> {
+        self.client.api().get("/v1/catalog/datacenters").await
     }
 }

@@ -24,19 +24,26 @@ pub struct EventFilter {
     pub tag: String,
 }
 
-impl Client {
+/// User events: fired, listed and watched. [`Client::events`] returns it.
+#[derive(Debug, Clone, Copy)]
+#[must_use = "it does nothing until a method is called"]
+pub struct EventApi<'a> {
+    pub(super) client: &'a Client,
+}
+
+impl EventApi<'_> {
     /// Fires an event. Name and payload together may have about 500 bytes.
     ///
     /// # Errors
     /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the event may have
     /// been fired.
-    pub async fn event_fire(
-        &self,
+    pub async fn fire(
+        self,
         name: &str,
         payload: impl Into<Bytes>,
         filter: &EventFilter,
     ) -> Result<UserEvent, Error> {
-        let api = self.api();
+        let api = self.client.api();
         let mut path = format!("/v1/event/fire/{}?", escape(name));
         for (parameter, pattern) in [
             ("node", &filter.node),
@@ -61,12 +68,12 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn event_list(
-        &self,
+    pub async fn list(
+        self,
         name: &str,
         options: &ReadOptions,
     ) -> Result<Read<Vec<UserEvent>>, Error> {
-        self.api().read(&events_path(name), options).await
+        self.client.api().read(&events_path(name), options).await
     }
 
     /// Watches the events with a name, or all events if it is empty. Begins after the events that
@@ -74,8 +81,8 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn watch_events(&self, name: &str) -> Result<EventWatch, Error> {
-        let registry = self.registry();
+    pub async fn watch(self, name: &str) -> Result<EventWatch, Error> {
+        let registry = self.client.registry();
         let query = BlockingQuery::by_equality(query_settings(&registry));
         EventWatch::begin(QueryLoop::json(&registry, events_path(name), query)).await
     }

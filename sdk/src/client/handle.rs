@@ -11,9 +11,7 @@ use tokio_util::sync::DropGuard;
 use super::base::Base;
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
-use crate::call::{
-    CallTotals, Declarations, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules,
-};
+use crate::call::{CallTotals, Declarations, HttpService, HttpSettings, RulesWatch, ServiceRules};
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::name::Selector;
@@ -22,7 +20,7 @@ use crate::registry::{Api, Presence, RegistryHandle};
 use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
 use crate::snapshot::Snapshot;
-use crate::watch::{Listing, Watch, WatchHandle, WatchView};
+use crate::watch::{Listing, Watch, WatchHandle};
 
 /// The minimum time for which a service stays watched after its last handle is dropped.
 const RECENT: Duration = Duration::from_secs(30);
@@ -227,38 +225,6 @@ impl Client {
         let task = Arc::clone(&rules).run(config.cache_dir.clone(), end.clone());
         registry.tasks().spawn(task);
         (rules, end.drop_guard())
-    }
-
-    /// Returns the counters of all calls.
-    #[must_use]
-    pub fn calls(&self) -> Vec<ServiceCallStats> {
-        self.started.watched.all_call_stats()
-    }
-
-    /// Returns the state of every watch, sorted by service. The endpoints of a service in the mesh
-    /// follow its instances.
-    #[must_use]
-    pub fn watches(&self) -> Vec<WatchView> {
-        let mut views: Vec<WatchView> = self
-            .started
-            .watched
-            .all()
-            .iter()
-            .map(|handle| handle.shared.view())
-            .collect();
-        views.sort_by(|a, b| a.service.cmp(&b.service));
-        views
-    }
-
-    /// Returns every balancer that is being updated, to read its statistics.
-    #[must_use]
-    pub fn balancers(&self) -> Vec<Balancer> {
-        self.started
-            .watched
-            .all()
-            .iter()
-            .flat_map(|handle| handle.shared.balancers())
-            .collect()
     }
 
     /// Waits for a future, unless the client is shut down first.

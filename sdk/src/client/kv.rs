@@ -13,30 +13,39 @@ use super::handle::Client;
 use crate::error::Error;
 use crate::registry::{KvPut, KvRemove, Read, kv_path};
 
-impl Client {
+/// The key store: keys as bytes or as values of the application, read, written and watched.
+///
+/// [`Client::kv`] returns it.
+#[derive(Debug, Clone, Copy)]
+#[must_use = "it does nothing until a method is called"]
+pub struct KvApi<'a> {
+    pub(super) client: &'a Client,
+}
+
+impl KvApi<'_> {
     /// Reads a key; none when it does not exist.
     ///
     /// # Errors
     /// As for every request: server unreachable, request refused, or a response that cannot be
     /// decoded.
-    pub async fn kv_get(
-        &self,
+    pub async fn get(
+        self,
         key: &str,
         options: &ReadOptions,
     ) -> Result<Read<Option<KvShown>>, Error> {
-        self.api().kv_get(key, options).await
+        self.client.api().kv_get(key, options).await
     }
 
     /// Reads all keys with a prefix, in order.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn kv_list(
-        &self,
+    pub async fn list(
+        self,
         prefix: &str,
         options: &ReadOptions,
     ) -> Result<Read<Vec<KvShown>>, Error> {
-        self.api().kv_list(prefix, options).await
+        self.client.api().kv_list(prefix, options).await
     }
 
     /// Lists the names of all keys with a prefix. With a separator, names are cut after its first
@@ -44,8 +53,8 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn kv_keys(
-        &self,
+    pub async fn keys(
+        self,
         prefix: &str,
         separator: Option<&str>,
         options: &ReadOptions,
@@ -54,7 +63,7 @@ impl Client {
         if let Some(separator) = separator {
             let _ = write!(path, "&separator={}", escape(separator));
         }
-        let found = self.api().kv_read(path, options).await?;
+        let found = self.client.api().kv_read(path, options).await?;
         Ok(Read {
             value: found.value.unwrap_or_default(),
             meta: found.meta,
@@ -66,13 +75,8 @@ impl Client {
     /// # Errors
     /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have
     /// been written.
-    pub async fn kv_put(
-        &self,
-        key: &str,
-        value: impl Into<Bytes>,
-        how: &KvPut,
-    ) -> Result<bool, Error> {
-        self.api().kv_put(key, value.into(), how).await
+    pub async fn put(self, key: &str, value: impl Into<Bytes>, how: &KvPut) -> Result<bool, Error> {
+        self.client.api().kv_put(key, value.into(), how).await
     }
 
     /// Deletes keys; false when the condition did not hold.
@@ -80,7 +84,7 @@ impl Client {
     /// # Errors
     /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the keys may have
     /// been deleted.
-    pub async fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
-        self.api().kv_delete(key, what).await
+    pub async fn delete(self, key: &str, what: KvRemove) -> Result<bool, Error> {
+        self.client.api().kv_delete(key, what).await
     }
 }

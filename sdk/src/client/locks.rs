@@ -1,8 +1,7 @@
-//! Locks, elections, semaphores and sessions of a client; see [`crate::lock`].
+//! Locks, elections and semaphores of a client; see [`crate::lock`].
 
 use super::handle::Client;
-use crate::error::Error;
-use crate::lock::{Election, Lock, Semaphore, Session, SessionSettings};
+use crate::lock::{Election, Lock, Semaphore};
 
 impl Client {
     /// Describes a lock on a key. Sends nothing yet.
@@ -19,14 +18,5 @@ impl Client {
     /// the same limit. Sends nothing yet.
     pub fn semaphore(&self, prefix: &str, limit: u32) -> Semaphore {
         Semaphore::new(self.registry(), prefix, limit)
-    }
-
-    /// Creates a session and renews it until its last handle is dropped.
-    ///
-    /// # Errors
-    /// [`Error::Config`] for a TTL out of range, [`Error::Bound`] when too many sessions, keys and
-    /// entries are followed, otherwise as every request. No session is renewed then.
-    pub async fn session(&self, settings: &SessionSettings) -> Result<Session, Error> {
-        Session::create(self.registry(), settings).await
     }
 }

@@ -1,32 +1,54 @@
-//! The client: one handle to the registry, from which everything else is obtained.
+//! The client, and the registry's API.
 //!
 //! [`Client`] shares one connection to the registry, one watch per service and the background
-//! tasks, and ends them together. The requests of the HTTP API are methods of it, one file per part
-//! of the API.
+//! tasks, and ends them together. The registry's API is grouped as in Consul's clients:
+//! `client.kv().get(…)`, `client.catalog().services(…)`.
+
+// The documentation of `Client` lists its methods in the order of these modules: the everyday ones
+// first.
+mod handle;
+
+mod register;
+mod service;
+
+mod locks;
+
+mod groups;
 
 mod agent;
 mod base;
 mod call_source;
 mod catalog;
+mod config_entry;
 mod event;
-mod handle;
+mod health;
 mod kv;
-mod locks;
 #[cfg(feature = "tls")]
 mod mesh;
 #[cfg(feature = "tls")]
 mod own_certificate;
 mod rate_limit;
-mod register;
-mod requests;
-mod service;
+mod raw;
 mod session;
+mod stats;
+mod status;
 mod traffic;
 mod typed;
 mod watched_services;
 
-pub use event::EventFilter;
+pub use agent::AgentApi;
+pub use catalog::CatalogApi;
+pub use config_entry::ConfigEntryApi;
+pub use event::{EventApi, EventFilter};
 pub use handle::Client;
+pub use health::HealthApi;
+pub use kv::KvApi;
+pub use raw::RawApi;
+pub use session::SessionApi;
+pub use stats::ClientStats;
+pub use status::StatusApi;
 pub use typed::Versioned;
 
+#[doc(inline)]
+pub use crate::config::{SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN, token_from_env};
 pub use crate::registry::{KvPut, KvRemove, Read};

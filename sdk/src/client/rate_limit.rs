@@ -11,7 +11,7 @@ impl Client {
     /// the service's HTTP checks are exempt. [`crate::rate_limit`] has an example.
     ///
     /// # Errors
-    /// As [`Self::watch_key`].
+    /// As [`super::KvApi::watch`].
     pub fn rate_limiter(&self, service: &Service) -> Result<RateLimiter, Error> {
         let config = &self.base.config;
         let name = service.name();

@@ -1,10 +1,10 @@
-//! Clients with a request builder: see [`crate::request`].
+//! Calls to a service by its name: with a request builder, or over a TCP connection.
 
 use std::sync::Arc;
 
 use super::handle::Client;
-use crate::balance::{BalancerSettings, Policy};
-use crate::call::HttpSettings;
+use crate::balance::{BalancerSettings, PickRequest, Policy};
+use crate::call::{ConnectSettings, Connector, HttpSettings, ServiceStream};
 use crate::error::Error;
 use crate::request::{ServiceClient, Target};
 
@@ -67,5 +67,18 @@ impl Client {
 
         let target = Target::new(http, Some(make_hashed));
         Ok(ServiceClient(Arc::new(target)))
+    }
+
+    /// Opens a TCP connection to an endpoint of a service, with the default policy and one retry
+    /// budget for all services. For another policy, a hash key or other settings build a
+    /// [`Connector`].
+    ///
+    /// # Errors
+    /// As [`Client::watch`], and [`Error::Call`] when no connection could be opened.
+    pub async fn connect(&self, service: &str) -> Result<ServiceStream, Error> {
+        let balancer = self.balancer(service, Policy::default())?;
+        let budget = Arc::clone(self.retry_budget());
+        let connector = Connector::with(balancer, ConnectSettings::default(), budget);
+        Ok(connector.connect(&PickRequest::any()).await?)
     }
 }

@@ -1,23 +1,23 @@
-//! Keys and config entries as values of the application: read, written and watched. JSON, unless a
+//! Keys as values of the application: read, written and watched. JSON, unless a
 //! decoder is given.
 
 use callboard_proto::Index;
 use callboard_proto::api::kv::KvShown;
-use callboard_proto::api::query::{ReadOptions, escape};
+use callboard_proto::api::query::ReadOptions;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
-use super::handle::Client;
+use super::kv::KvApi;
 use crate::error::{Cause, Error};
-use crate::registry::{KvPut, Read, kv_path};
+use crate::registry::{KvPut, kv_path};
 use crate::watch::last_good_file::Store;
 use crate::watch::{
     BlockingQuery, Decoder, KnownValues, QueryLoop, RawValue, Value, ValueSource, Values,
     WatchedValue, query_settings,
 };
 
-/// How often [`Client::kv_update`] tries when other clients write at the same time.
+/// How often [`KvApi::update`] tries when other clients write at the same time.
 const UPDATES_MAX: usize = 64;
 /// After this many conflicts, the pause between two attempts stops growing.
 const BACKOFF_STEPS_MAX: usize = 5;
@@ -31,7 +31,7 @@ pub struct Versioned<T> {
     pub index: Index,
 }
 
-fn json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Cause> {
+pub(super) fn json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Cause> {
     serde_json::from_slice(bytes).map_err(Cause::from)
 }
 
@@ -46,16 +46,16 @@ fn raw_values(rows: Vec<KvShown>) -> Result<Vec<RawValue>, Error> {
     rows.iter().map(RawValue::of_key).collect()
 }
 
-impl Client {
+impl KvApi<'_> {
     /// Reads a key as JSON; none when it does not exist.
     ///
     /// # Errors
     /// As for every request, and [`Error::Decode`] when the value does not fit the type.
-    pub async fn kv_get_as<T: DeserializeOwned + 'static>(
-        &self,
+    pub async fn get_as<T: DeserializeOwned + 'static>(
+        self,
         key: &str,
     ) -> Result<Option<Versioned<T>>, Error> {
-        let Some(row) = self.kv_get(key, &ReadOptions::default()).await?.value else {
+        let Some(row) = self.get(key, &ReadOptions::default()).await?.value else {
             return Ok(None);
         };
         let decode: Decoder<T> = Box::new(json);
@@ -69,8 +69,8 @@ impl Client {
     ///
     /// # Errors
     /// As for every request, and [`Error::Decode`] when the value cannot be encoded as JSON.
-    pub async fn kv_put_as<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Error> {
-        self.kv_put(key, encoded(key, value)?, &KvPut::default())
+    pub async fn put_as<T: Serialize>(self, key: &str, value: &T) -> Result<(), Error> {
+        self.put(key, encoded(key, value)?, &KvPut::default())
             .await
             .map(drop)
     }
@@ -79,10 +79,10 @@ impl Client {
     /// exist. Returns false when another client modified it.
     ///
     /// # Errors
-    /// As [`Self::kv_put_as`]. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have
+    /// As [`Self::put_as`]. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have
     /// been written.
-    pub async fn kv_cas_as<T: Serialize>(
-        &self,
+    pub async fn cas_as<T: Serialize>(
+        self,
         key: &str,
         value: &T,
         expected: Index,
@@ -91,7 +91,7 @@ impl Client {
             cas: Some(expected),
             ..KvPut::default()
         };
-        self.kv_put(key, encoded(key, value)?, &how).await
+        self.put(key, encoded(key, value)?, &how).await
     }
 
     /// Updates a key as JSON without losing the changes of other clients: reads it, calls `change`,
@@ -99,9 +99,9 @@ impl Client {
     /// Returns the written value. `change` may be called several times.
     ///
     /// # Errors
-    /// As [`Self::kv_cas_as`], and [`Error::Bound`] after 64 attempts; nothing was written then.
-    pub async fn kv_update<T>(
-        &self,
+    /// As [`Self::cas_as`], and [`Error::Bound`] after 64 attempts; nothing was written then.
+    pub async fn update<T>(
+        self,
         key: &str,
         mut change: impl FnMut(Option<T>) -> T,
     ) -> Result<T, Error>
@@ -109,19 +109,22 @@ impl Client {
         T: Serialize + DeserializeOwned + 'static,
     {
         for tries in 0..UPDATES_MAX {
-            let (old, index) = match self.kv_get_as::<T>(key).await? {
+            let (old, index) = match self.get_as::<T>(key).await? {
                 Some(old) => (Some(old.value), old.index),
                 // With index zero, the write succeeds only if the key still does not exist.
                 None => (None, Index::ZERO),
             };
 
             let new = change(old);
-            if self.kv_cas_as(key, &new, index).await? {
+            if self.cas_as(key, &new, index).await? {
                 return Ok(new);
             }
 
             // Another client wrote in between. The jitter of the pause keeps the two apart.
-            let pause = self.registry().backoff(tries.min(BACKOFF_STEPS_MAX) as u32);
+            let pause = self
+                .client
+                .registry()
+                .backoff(tries.min(BACKOFF_STEPS_MAX) as u32);
             tokio::time::sleep(pause).await;
         }
 
@@ -139,28 +142,24 @@ impl Client {
     /// # Errors
     /// [`Error::Bound`] when too many keys, entries and sessions are followed, [`Error::Closed`]
     /// after a shutdown.
-    pub fn watch_key<T>(&self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
+    pub fn watch<T>(self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
-        self.watch_key_with(key, json)
+        self.watch_with(key, json)
     }
 
     /// Watches a key with a decoder for its value. The decoder's errors are logged, so they should
     /// not quote a secret value.
     ///
     /// # Errors
-    /// As [`Self::watch_key`].
-    pub fn watch_key_with<T, D>(
-        &self,
-        key: &str,
-        decode: D,
-    ) -> Result<WatchedValue<Value<T>>, Error>
+    /// As [`Self::watch`].
+    pub fn watch_with<T, D>(self, key: &str, decode: D) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: Send + Sync + 'static,
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
-        let registry = self.registry();
+        let registry = self.client.registry();
         let path = kv_path(key);
         let source = ValueSource {
             key: key.to_owned(),
@@ -174,8 +173,8 @@ impl Client {
     /// Watches all keys with a prefix, whose values are JSON.
     ///
     /// # Errors
-    /// As [`Self::watch_key`].
-    pub fn watch_prefix<T>(&self, prefix: &str) -> Result<WatchedValue<Values<T>>, Error>
+    /// As [`Self::watch`].
+    pub fn watch_prefix<T>(self, prefix: &str) -> Result<WatchedValue<Values<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
@@ -185,9 +184,9 @@ impl Client {
     /// Watches all keys with a prefix, with a decoder for their values.
     ///
     /// # Errors
-    /// As [`Self::watch_key`].
+    /// As [`Self::watch`].
     pub fn watch_prefix_with<T, D>(
-        &self,
+        self,
         prefix: &str,
         decode: D,
     ) -> Result<WatchedValue<Values<T>>, Error>
@@ -195,7 +194,7 @@ impl Client {
         T: Send + Sync + 'static,
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
-        let registry = self.registry();
+        let registry = self.client.registry();
         let path = format!("{}?recurse", kv_path(prefix));
         let source = ValueSource {
             key: prefix.to_owned(),
@@ -206,53 +205,19 @@ impl Client {
         source.watch(&registry, Box::new(decode), KnownValues::values)
     }
 
-    /// Watches a config entry, decoded from JSON: [`callboard_proto::api::config::ConfigShown`], or
-    /// a type of the application. It is kept in [`crate::ClientBuilder::cache_dir`], as rules are.
-    ///
-    /// # Errors
-    /// As [`Self::watch_key`].
-    pub fn watch_config<T>(&self, kind: &str, name: &str) -> Result<WatchedValue<Value<T>>, Error>
-    where
-        T: DeserializeOwned + Send + Sync + 'static,
-    {
-        let registry = self.registry();
-        let key = format!("{kind}/{name}");
-        let source = ValueSource {
-            key: key.clone(),
-            store: self.base.store(&format!("config/entry/{key}")),
-            query: QueryLoop::config_entry(&registry, kind, name),
-            values_of: move |entry| Ok(vec![RawValue::of_config_entry(key.clone(), &entry)]),
-        };
-        source.watch(&registry, Box::new(json), KnownValues::value)
-    }
-
-    /// Returns the config entries of a kind.
-    ///
-    /// # Errors
-    /// As for every request; [`Error::Status`] with 400 or 500 for an unknown kind.
-    pub async fn config_list<T: DeserializeOwned>(
-        &self,
-        kind: &str,
-        options: &ReadOptions,
-    ) -> Result<Read<Vec<T>>, Error> {
-        self.api()
-            .read(&format!("/v1/config/{}", escape(kind)), options)
-            .await
-    }
-
     /// Returns the cache file for the watch of a key or prefix at `path`, if it may be saved.
-    fn key_store(&self, key: &str, path: &str) -> Option<Store> {
-        let allowed = &self.base.config.cache_keys;
+    fn key_store(self, key: &str, path: &str) -> Option<Store> {
+        let allowed = &self.client.base.config.cache_keys;
         if !allowed.iter().any(|prefix| key.starts_with(prefix)) {
             return None;
         }
 
         // A hash, because the names of cache files ignore case and keys do not.
         let hash = XxHash3_64::oneshot(path.as_bytes());
-        self.base.store(&format!("kv/{hash:016x}"))
+        self.client.base.store(&format!("kv/{hash:016x}"))
     }
 
-    fn query(&self) -> BlockingQuery {
-        BlockingQuery::new(query_settings(&self.registry()))
+    fn query(self) -> BlockingQuery {
+        BlockingQuery::new(query_settings(&self.client.registry()))
     }
 }

@@ -25,8 +25,8 @@ const NAME: &str = "hyper::Connector";
 /// service is refused.
 ///
 /// ```
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::watch::Catalog;
+/// use callboard::balance::Endpoint;
 /// use callboard::hyper::Connector;
 /// use hyper_util::client::legacy::Client;
 /// use hyper_util::rt::TokioExecutor;

@@ -9,3 +9,6 @@
 mod connector;
 
 pub use connector::{Connector, HttpStream};
+
+#[doc(inline)]
+pub use crate::directory::Directory;

@@ -24,9 +24,8 @@ use crate::snapshot::Snapshot;
 /// Reports on balancers: called by [`Client::report_metrics`], or by the program.
 ///
 /// ```
-/// use callboard::balance::Policy;
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::balance::{Endpoint, Policy};
+/// use callboard::watch::Catalog;
 /// use callboard::metrics::Reporter;
 ///
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);
@@ -256,12 +255,12 @@ async fn report_until_shutdown(client: Client, every: Duration) {
 
     let mut balancers = Vec::new();
     while client.until_shutdown(ticks.tick()).await.is_some() {
-        balancers = client.balancers();
+        balancers = client.stats().balancers();
         reporter.report(&balancers);
-        reporter.report_calls(client.calls());
+        reporter.report_calls(client.stats().calls());
     }
 
     // Report the last calls; the client has dropped its balancers by now.
     reporter.report(&balancers);
-    reporter.report_calls(client.calls());
+    reporter.report_calls(client.stats().calls());
 }

@@ -13,7 +13,7 @@ use crate::error::Cause;
 /// The body of a request: text, bytes or a stream.
 ///
 /// ```
-/// use callboard::request::Body;
+/// use callboard::http::Body;
 ///
 /// let bodies = [
 ///     Body::from("text"),

@@ -60,8 +60,8 @@ use crate::retry::RetryBudget;
 ///   call fails, and its error says so.
 ///
 /// ```
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::watch::Catalog;
+/// use callboard::balance::Endpoint;
 /// use callboard::reqwest::Balance;
 /// use reqwest_middleware::ClientBuilder;
 ///

@@ -14,3 +14,6 @@ mod transport;
 pub use balance::Balance;
 #[allow(deprecated, reason = "programs of earlier releases use it")]
 pub use resolver::Resolver;
+
+#[doc(inline)]
+pub use crate::directory::Directory;

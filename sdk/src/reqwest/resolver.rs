@@ -26,8 +26,8 @@ const ENDPOINTS_MAX: usize = 8;
 ///
 /// ```
 /// # #![allow(deprecated)]
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::watch::Catalog;
+/// use callboard::balance::Endpoint;
 /// use callboard::reqwest::Resolver;
 ///
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);

@@ -39,7 +39,7 @@ const RING_SIZE_DEFAULTS: (u32, u32) = (1024, 8 << 20);
 /// client's own, or empty if that is not known.
 ///
 /// ```
-/// use callboard::route::{CallView, Entries, compile};
+/// use callboard::call::route::{CallView, Entries, compile};
 /// use callboard_proto::config_entry::ConfigEntry;
 ///
 /// let entry = |text: &str| serde_json::from_str::<ConfigEntry>(text).unwrap();

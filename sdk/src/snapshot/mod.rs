@@ -2,7 +2,7 @@
 //! two snapshots.
 //!
 //! Holds data only: `watch` fetches it and keeps it in a file, `balance` picks among the endpoints.
-//! Applications find these types in [`crate::catalog`].
+//! Applications find these types in [`crate::watch`].
 
 mod change;
 mod chunk;

@@ -42,9 +42,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// permissive mode, and the error of the call then says so.
 ///
 /// ```
-/// use callboard::balance::Policy;
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::balance::{Endpoint, Policy};
+/// use callboard::watch::Catalog;
 /// use callboard::tower::BalanceLayer;
 /// use std::sync::Arc;
 /// use tower::{ServiceBuilder, ServiceExt, service_fn};

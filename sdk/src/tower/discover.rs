@@ -23,8 +23,8 @@ use crate::watch::Watch;
 /// of the watch is shut down.
 ///
 /// ```
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::watch::Catalog;
+/// use callboard::balance::Endpoint;
 /// use callboard::tower::Discovery;
 /// use tower::balance::p2c::Balance;
 /// use tower::load::Constant;

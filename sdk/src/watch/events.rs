@@ -2,7 +2,7 @@
 //!
 //! The index of an event list only shows whether the list is the same, and after a failure another
 //! server may respond with another list. So events are recognized by their IDs. Created by
-//! [`crate::Client::watch_events`].
+//! [`crate::client::EventApi::watch`].
 
 use std::collections::HashSet;
 

@@ -15,9 +15,8 @@ use crate::snapshot::Snapshot;
 /// The endpoints of services, as set by the program. Clones share the same catalog.
 ///
 /// ```
-/// use callboard::balance::{PickRequest, Policy};
-/// use callboard::catalog::Catalog;
-/// use callboard::endpoint::Endpoint;
+/// use callboard::balance::{Endpoint, PickRequest, Policy};
+/// use callboard::watch::Catalog;
 ///
 /// let catalog = Catalog::fixed([("web", [Endpoint::new("web-1", "127.0.0.1", 80)])]);
 /// let balancer = catalog.balancer("web", Policy::RoundRobin);

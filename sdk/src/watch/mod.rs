@@ -42,6 +42,7 @@ pub use events::EventWatch;
 #[cfg(feature = "dns")]
 pub(crate) use fallback::DnsSource;
 pub(crate) use fallback::FallbackSource;
+pub use fixed_catalog::Catalog;
 pub use handle::Watch;
 pub(crate) use handle::{Probing, WatchHandle};
 pub use mass_removal::MassRemovalSettings;
@@ -66,3 +67,4 @@ pub use self::{
 #[doc(hidden)]
 pub use crate::deprecated::watch::*;
 pub use crate::name::host::QUERY_SUFFIX;
+pub use crate::snapshot::{Change, Member, Members, Snapshot};

@@ -1,7 +1,7 @@
 //! The task that watches a key, a prefix or a config entry for the application: it publishes the
 //! values, logs what goes wrong, and keeps the cache file.
 //!
-//! Started by [`crate::Client::watch_key`] and its siblings. `decoded_value` decides what a
+//! Started by [`crate::client::KvApi::watch`] and its siblings. `decoded_value` decides what a
 //! response means.
 
 use std::pin::pin;

@@ -85,14 +85,15 @@ fn use_everything(registry: &Registry, client: &dyn Fn() -> Client) {
     drop(users);
     assert!(std::io::read_to_string(reader).unwrap() == long);
 
-    let mut key = client().watch_key::<u32>("count").unwrap();
-    client().kv_put_as("count", &1).unwrap();
+    let mut key = client().kv().watch::<u32>("count").unwrap();
+    client().kv().put_as("count", &1).unwrap();
     assert_eq!(*key.ready(LIMIT).unwrap(), 1);
-    let mut all = client().watch_prefix::<u32>("co").unwrap();
+    let mut all = client().kv().watch_prefix::<u32>("co").unwrap();
     assert_eq!(*all.ready(LIMIT).unwrap().values["count"], 1);
     assert_eq!(
         client()
-            .kv_update("count", |count: Option<u32>| count.unwrap() + 1)
+            .kv()
+            .update("count", |count: Option<u32>| count.unwrap() + 1)
             .unwrap(),
         2
     );

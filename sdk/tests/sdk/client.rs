@@ -24,27 +24,27 @@ fn start() -> (Registry, Client) {
 async fn the_node_reports_its_name_leader_and_peers() {
     let (_registry, client) = start();
     assert_eq!(
-        client.agent_self().await.unwrap()["Config"]["NodeName"],
+        client.agent().info().await.unwrap()["Config"]["NodeName"],
         NODE
     );
-    assert_eq!(client.status_leader().await.unwrap(), "127.0.0.1:8300");
-    assert_eq!(client.status_peers().await.unwrap(), ["127.0.0.1:8300"]);
+    assert_eq!(client.status().leader().await.unwrap(), "127.0.0.1:8300");
+    assert_eq!(client.status().peers().await.unwrap(), ["127.0.0.1:8300"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_agent_lists_its_services_and_checks_by_id() {
     let (_registry, client) = start();
-    assert!(client.agent_services().await.unwrap().is_empty());
+    assert!(client.agent().services().await.unwrap().is_empty());
     let _registered = client
         .register(Service::new("web").id("web-1").port(80))
         .await
         .unwrap();
-    let services = json!(client.agent_services().await.unwrap());
+    let services = json!(client.agent().services().await.unwrap());
     assert_eq!(
         (&services["web-1"]["Service"], &services["web-1"]["Port"]),
         (&json!("web"), &json!(80))
     );
-    let checks = client.agent_checks().await.unwrap();
+    let checks = client.agent().checks().await.unwrap();
     assert_eq!(checks.len(), 1);
     let (id, check) = checks.first_key_value().unwrap();
     assert_eq!(
@@ -60,12 +60,14 @@ async fn an_instance_in_maintenance_is_not_passing() {
     registry.add("web", id, 80);
     for (on, passing) in [(true, 0), (false, 1)] {
         client
-            .agent_service_maintenance(id, on, "disk & fan")
+            .agent()
+            .service_maintenance(id, on, "disk & fan")
             .await
             .unwrap();
         assert_eq!(
             client
-                .health_service("web", true, &ReadOptions::default())
+                .health()
+                .service("web", true, &ReadOptions::default())
                 .await
                 .unwrap()
                 .value
@@ -73,7 +75,10 @@ async fn an_instance_in_maintenance_is_not_passing() {
             passing
         );
     }
-    let unknown = client.agent_service_maintenance("unknown", true, "").await;
+    let unknown = client
+        .agent()
+        .service_maintenance("unknown", true, "")
+        .await;
     assert!(
         matches!(
             unknown,
@@ -93,7 +98,7 @@ async fn the_catalog_lists_nodes_and_instances_of_any_health() {
     registry.add("web", "web-1", 80);
     registry.add("db", "db-1", 5432);
     assert!(registry.set_status("web-1", CheckStatus::Critical, "down"));
-    let rows = client.catalog_service("web", &read).await.unwrap().value;
+    let rows = client.catalog().service("web", &read).await.unwrap().value;
     assert_eq!(
         rows.iter()
             .map(|row| row.service_id.to_string())
@@ -102,13 +107,14 @@ async fn the_catalog_lists_nodes_and_instances_of_any_health() {
     );
     assert!(
         client
-            .catalog_service("unknown", &read)
+            .catalog()
+            .service("unknown", &read)
             .await
             .unwrap()
             .value
             .is_empty()
     );
-    let nodes = client.catalog_nodes(&read).await.unwrap().value;
+    let nodes = client.catalog().nodes(&read).await.unwrap().value;
     assert_eq!(
         nodes
             .iter()
@@ -123,31 +129,40 @@ async fn a_session_lives_until_its_renewals_stop() {
     let (_registry, client) = start();
     let read = ReadOptions::default();
     let request = serde_json::from_value(json!({"Name": "job", "TTL": "10s"})).unwrap();
-    let id = client.session_create(&request).await.unwrap();
+    let id = client.sessions().create(&request).await.unwrap();
     for _ in 0..3 {
         sleep(8 * SECOND).await;
-        assert_eq!(json!(client.session_renew(&id).await.unwrap())["ID"], id);
+        assert_eq!(json!(client.sessions().renew(&id).await.unwrap())["ID"], id);
     }
     assert_eq!(
-        json!(client.session_info(&id, &read).await.unwrap().value)["Name"],
+        json!(client.sessions().info(&id, &read).await.unwrap().value)["Name"],
         "job"
     );
     assert_eq!(
-        json!(client.session_list(&read).await.unwrap().value)[0]["ID"],
+        json!(client.sessions().list(&read).await.unwrap().value)[0]["ID"],
         id
     );
 
     sleep(11 * SECOND).await;
-    assert!(client.session_renew(&id).await.unwrap().is_none());
+    assert!(client.sessions().renew(&id).await.unwrap().is_none());
     assert!(
         client
-            .session_info(&id, &read)
+            .sessions()
+            .info(&id, &read)
             .await
             .unwrap()
             .value
             .is_none()
     );
-    assert!(client.session_list(&read).await.unwrap().value.is_empty());
+    assert!(
+        client
+            .sessions()
+            .list(&read)
+            .await
+            .unwrap()
+            .value
+            .is_empty()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -155,7 +170,7 @@ async fn a_value_that_a_custom_decoder_rejects_keeps_the_last_good_one() {
     let (registry, client) = start();
     registry.change(|state| state.put("mask", b"ff"));
     let hex = |bytes: &[u8]| Ok(u8::from_str_radix(std::str::from_utf8(bytes)?, 16)?);
-    let mut mask = client.watch_key_with("mask", hex).unwrap();
+    let mut mask = client.kv().watch_with("mask", hex).unwrap();
     assert_eq!(
         mask.wait_for(|now| now.is_known)
             .await
@@ -176,7 +191,11 @@ async fn a_value_that_a_custom_decoder_rejects_keeps_the_last_good_one() {
 #[tokio::test(start_paused = true)]
 async fn a_streamed_request_returns_any_status_and_times_out() {
     let (registry, client) = start();
-    let open = || client.request_streamed(Method::GET, "/v1/status/leader", "", SECOND);
+    let open = || {
+        client
+            .raw()
+            .request_streamed(Method::GET, "/v1/status/leader", "", SECOND)
+    };
     let mut response = open().await.unwrap();
     let mut body = Vec::new();
     while let Some(piece) = response.piece().await.unwrap() {
@@ -209,9 +228,10 @@ async fn balancers_are_listed_until_their_service_is_forgotten() {
     let (_registry, client) = start();
     let _balancers =
         ["web", "db"].map(|service| client.balancer(service, Policy::default()).unwrap());
-    assert_eq!(client.balancers().len(), 2);
+    assert_eq!(client.stats().balancers().len(), 2);
     client.forget("web");
     let services: Vec<_> = client
+        .stats()
         .balancers()
         .iter()
         .map(|each| each.snapshot().service().to_string())
@@ -222,11 +242,11 @@ async fn balancers_are_listed_until_their_service_is_forgotten() {
 #[tokio::test(start_paused = true)]
 async fn a_call_without_an_endpoint_is_counted_for_its_service() {
     let (_registry, client) = start();
-    assert!(client.calls().is_empty());
+    assert!(client.stats().calls().is_empty());
     let web: callboard::call::HttpService<http_body_util::Full<bytes::Bytes>> =
         client.http("web", Policy::default()).unwrap();
     assert!(web.get("/").await.is_err());
-    let [calls] = &client.calls()[..] else {
+    let [calls] = &client.stats().calls()[..] else {
         panic!("one service was called")
     };
     let counts = calls.stats.counts();
@@ -267,7 +287,7 @@ async fn another_token_ends_the_pause_of_refused_watches() {
     let client = registry.builder().token_file(&file).build().unwrap();
     registry.fault("", "/", Fault::Status(403, "ACL not found"));
     let _service = client.watch("web").unwrap();
-    let _key = client.watch_key::<u32>("limit").unwrap();
+    let _key = client.kv().watch::<u32>("limit").unwrap();
     let queries = || ["/v1/health/service/web", "/v1/kv/limit"].map(|path| registry.count(path));
     sleep(5 * SECOND).await;
     assert_eq!(queries(), [1, 1]);

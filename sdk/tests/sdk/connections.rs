@@ -67,7 +67,7 @@ async fn the_watches_of_a_process_share_one_connection_from_their_first_read() {
         .unwrap();
 
     let _services = ["users", "orders"].map(|name| client.service(name).unwrap());
-    let _keys = ["a", "b", "c"].map(|key| client.watch_key::<u32>(key).unwrap());
+    let _keys = ["a", "b", "c"].map(|key| client.kv().watch::<u32>(key).unwrap());
     let is_blocking = |line: &&String| line.contains("index=");
     // Two services, three keys, and four kinds of rules.
     registry

@@ -241,14 +241,14 @@ async fn all_addresses_of_a_name_are_used_and_resolved_again_after_a_failure() {
         .name_server(dns.address);
     let client = builder.build().unwrap();
     // Nothing listens on the second address; the first is another server of the same name.
-    assert_eq!(client.catalog_datacenters().await.unwrap(), ["127.0.0.1"]);
-    assert_eq!(client.catalog_datacenters().await.unwrap(), ["127.0.0.1"]);
+    assert_eq!(client.catalog().datacenters().await.unwrap(), ["127.0.0.1"]);
+    assert_eq!(client.catalog().datacenters().await.unwrap(), ["127.0.0.1"]);
     // The server moves to another address.
     dns.records.lock().control = vec![third];
     serving.abort();
     let limit = std::time::Instant::now() + LONG;
     loop {
-        match client.catalog_datacenters().await {
+        match client.catalog().datacenters().await {
             Ok(names) if names == ["127.0.0.3"] => break,
             Ok(names) => panic!("{names:?} no longer listens"),
             Err(error) => assert!(error.to_string().contains("control.test"), "{error}"),

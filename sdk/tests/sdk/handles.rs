@@ -49,10 +49,10 @@ async fn registrations_locks_and_keys_outlive_their_client() {
         .await
         .unwrap();
     let held = client().lock("lock").acquire().await.unwrap();
-    let mut key = client().watch_key::<u32>("key").unwrap();
+    let mut key = client().kv().watch::<u32>("key").unwrap();
     registry.remove("web");
     sleep(Duration::from_secs(100)).await;
-    client().kv_put_as("key", &7).await.unwrap();
+    client().kv().put_as("key", &7).await.unwrap();
     key.wait_for(|key| key.value.as_deref() == Some(&7))
         .await
         .unwrap();
@@ -80,11 +80,11 @@ fn a_watch_depends_on_no_runtime_of_the_application() {
         .unwrap();
     // This runtime opens the first connection, and is never driven again.
     let idle = runtime();
-    idle.block_on(client.kv_put_as("key", &1)).unwrap();
+    idle.block_on(client.kv().put_as("key", &1)).unwrap();
     let (of_ended, mut key) = runtime().block_on(async {
         (
             client.watch("web").unwrap(),
-            client.watch_key::<u32>("key").unwrap(),
+            client.kv().watch::<u32>("key").unwrap(),
         )
     });
     client.service("db").unwrap();
@@ -95,7 +95,7 @@ fn a_watch_depends_on_no_runtime_of_the_application() {
             .block_on(watch.ready(1, Duration::from_secs(60)))
             .unwrap();
     }
-    runtime().block_on(client.kv_put_as("key", &2)).unwrap();
+    runtime().block_on(client.kv().put_as("key", &2)).unwrap();
     runtime()
         .block_on(key.wait_for(|key| key.value.as_deref() == Some(&2)))
         .unwrap();

@@ -25,7 +25,8 @@ async fn a_blocking_read_returns_when_its_key_changes() {
     let client = registry.client().unwrap();
     registry.change(|state| state.put("a", b"1"));
     let index = client
-        .kv_get("a", &ReadOptions::default())
+        .kv()
+        .get("a", &ReadOptions::default())
         .await
         .unwrap()
         .meta
@@ -38,14 +39,18 @@ async fn a_blocking_read_returns_when_its_key_changes() {
         tokio::time::sleep(Duration::from_secs(5)).await;
         later.change(|state| state.put("a", b"2"));
     });
-    let read = client.kv_get("a", &waiting(index)).await.unwrap();
+    let read = client.kv().get("a", &waiting(index)).await.unwrap();
     assert_eq!(read.value.unwrap().bytes().unwrap(), b"2");
     assert_eq!(
         before.elapsed().as_secs(),
         10,
         "another key does not wake it"
     );
-    let unchanged = client.kv_get("a", &waiting(read.meta.index)).await.unwrap();
+    let unchanged = client
+        .kv()
+        .get("a", &waiting(read.meta.index))
+        .await
+        .unwrap();
     assert_eq!(
         (before.elapsed().as_secs(), unchanged.meta.index),
         (70, read.meta.index),
@@ -59,7 +64,8 @@ async fn a_blocking_read_of_an_absent_key_returns_when_it_is_created() {
     let client = registry.client().unwrap();
     registry.change(|state| state.put("other", b"1"));
     let index = client
-        .kv_get("a", &ReadOptions::default())
+        .kv()
+        .get("a", &ReadOptions::default())
         .await
         .unwrap()
         .meta
@@ -74,10 +80,14 @@ async fn a_blocking_read_of_an_absent_key_returns_when_it_is_created() {
         later.change(|state| state.put("a", b"1"));
     });
     let before = Instant::now();
-    let read = client.kv_get("a", &waiting(index)).await.unwrap();
+    let read = client.kv().get("a", &waiting(index)).await.unwrap();
     assert!(read.value.is_some() && before.elapsed().as_secs() == 15);
-    assert!(client.kv_delete("a", KvRemove::One).await.unwrap());
-    let gone = client.kv_get("a", &waiting(read.meta.index)).await.unwrap();
+    assert!(client.kv().delete("a", KvRemove::One).await.unwrap());
+    let gone = client
+        .kv()
+        .get("a", &waiting(read.meta.index))
+        .await
+        .unwrap();
     assert!(gone.value.is_none() && gone.meta.index > read.meta.index);
 }
 
@@ -86,12 +96,13 @@ async fn a_write_without_a_change_does_not_advance_the_index() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     registry.add("web", "web-1", 1);
-    client.kv_put("k", "v", &KvPut::default()).await.unwrap();
+    client.kv().put("k", "v", &KvPut::default()).await.unwrap();
     let index = registry.look(|state| state.index());
     registry.add("web", "web-1", 1);
-    client.kv_put("k", "v", &KvPut::default()).await.unwrap();
+    client.kv().put("k", "v", &KvPut::default()).await.unwrap();
     client
-        .agent_check_update("service:web-1", CheckStatus::Passing, "again", None)
+        .agent()
+        .update_check("service:web-1", CheckStatus::Passing, "again", None)
         .await
         .unwrap();
     assert_eq!(registry.look(|state| state.index()), index);
@@ -106,7 +117,8 @@ async fn a_cut_request_is_processed_and_a_closed_one_is_not() {
     registry.fault_times("", "/v1/kv", Fault::Close, 2);
     assert!(
         client
-            .kv_put(
+            .kv()
+            .put(
                 "closed",
                 "v",
                 &KvPut {
@@ -121,7 +133,8 @@ async fn a_cut_request_is_processed_and_a_closed_one_is_not() {
     registry.fault_times("", "/v1/kv", Fault::Cut, 2);
     assert!(
         client
-            .kv_put(
+            .kv()
+            .put(
                 "cut",
                 "v",
                 &KvPut {
@@ -147,12 +160,13 @@ async fn faults_apply_to_servers_paths_and_consistency_modes() {
     registry.fault("one", "/v1/kv", Fault::Lag);
     registry.change(|state| state.put("a", b"1"));
     assert!(
-        client.kv_get("a", &stale).await.unwrap().value.is_none(),
+        client.kv().get("a", &stale).await.unwrap().value.is_none(),
         "a stale read lags"
     );
     assert!(
         client
-            .kv_get("a", &ReadOptions::default())
+            .kv()
+            .get("a", &ReadOptions::default())
             .await
             .unwrap()
             .value
@@ -161,10 +175,19 @@ async fn faults_apply_to_servers_paths_and_consistency_modes() {
     );
     registry.heal();
     registry.fault("one", "", Fault::Leaderless);
-    assert!(!client.kv_get("a", &stale).await.unwrap().meta.known_leader);
+    assert!(
+        !client
+            .kv()
+            .get("a", &stale)
+            .await
+            .unwrap()
+            .meta
+            .known_leader
+    );
     assert!(
         client
-            .kv_get("a", &ReadOptions::default())
+            .kv()
+            .get("a", &ReadOptions::default())
             .await
             .unwrap_err()
             .is_retryable()
@@ -172,7 +195,7 @@ async fn faults_apply_to_servers_paths_and_consistency_modes() {
     registry.heal_server("one");
     registry.fault("", "/v1/kv", Fault::Slow(Duration::from_secs(3)));
     let before = Instant::now();
-    client.kv_get("a", &stale).await.unwrap();
+    client.kv().get("a", &stale).await.unwrap();
     assert_eq!(before.elapsed().as_secs(), 3);
 }
 
@@ -182,6 +205,7 @@ async fn a_missed_heartbeat_makes_the_check_critical_after_the_ttl() {
     let client = registry.client().unwrap();
     let body = r#"{"Name":"web","Check":{"TTL":"10s","Status":"passing"}}"#;
     client
+        .raw()
         .request(Method::PUT, "/v1/agent/service/register", body)
         .await
         .unwrap();
@@ -200,7 +224,8 @@ async fn a_missed_heartbeat_makes_the_check_critical_after_the_ttl() {
     );
     assert!(
         client
-            .health_service("web", true, &ReadOptions::default())
+            .health()
+            .service("web", true, &ReadOptions::default())
             .await
             .unwrap()
             .value
@@ -218,7 +243,8 @@ async fn a_session_ends_when_its_check_becomes_critical() {
     };
     assert!(
         client
-            .session(&settings)
+            .sessions()
+            .start(&settings)
             .await
             .unwrap_err()
             .to_string()
@@ -240,7 +266,8 @@ async fn a_session_ends_when_its_check_becomes_critical() {
     ));
     assert!(
         client
-            .session(&settings)
+            .sessions()
+            .start(&settings)
             .await
             .unwrap_err()
             .to_string()
@@ -257,18 +284,21 @@ async fn a_reset_of_the_index_keeps_the_data() {
     }
     registry.change(|state| state.put("k", b"1"));
     let before = client
-        .health_service("web", false, &ReadOptions::default())
+        .health()
+        .service("web", false, &ReadOptions::default())
         .await
         .unwrap();
     registry.reset_index();
     let after = client
-        .health_service("web", false, &ReadOptions::default())
+        .health()
+        .service("web", false, &ReadOptions::default())
         .await
         .unwrap();
     assert!(after.meta.index < before.meta.index && after.value.len() == 3);
     assert_eq!(
         client
-            .kv_get("k", &ReadOptions::default())
+            .kv()
+            .get("k", &ReadOptions::default())
             .await
             .unwrap()
             .meta
@@ -278,7 +308,8 @@ async fn a_reset_of_the_index_keeps_the_data() {
     registry.lose_data();
     assert!(
         client
-            .kv_get("k", &ReadOptions::default())
+            .kv()
+            .get("k", &ReadOptions::default())
             .await
             .unwrap()
             .value
@@ -297,7 +328,8 @@ async fn the_registry_can_listen_on_a_port() {
         .unwrap();
     assert_eq!(
         client
-            .health_service("web", true, &ReadOptions::default())
+            .health()
+            .service("web", true, &ReadOptions::default())
             .await
             .unwrap()
             .value
@@ -305,6 +337,7 @@ async fn the_registry_can_listen_on_a_port() {
         1
     );
     let response = client
+        .raw()
         .request(Method::GET, "/v1/operator/raft/configuration", "")
         .await
         .unwrap();
@@ -320,13 +353,15 @@ async fn a_restored_registry_closes_connections_and_serves_its_old_data() {
     registry.add("web", "web-2", 2);
     let client = registry.client().unwrap();
     let read = client
-        .health_service("web", false, &ReadOptions::default())
+        .health()
+        .service("web", false, &ReadOptions::default())
         .await
         .unwrap();
     assert_eq!((read.value.len(), registry.traffic().connections), (2, 1));
     registry.set_back(copy);
     let old = client
-        .health_service("web", false, &ReadOptions::default())
+        .health()
+        .service("web", false, &ReadOptions::default())
         .await
         .unwrap();
     assert_eq!((old.value.len(), registry.traffic().connections), (1, 2));

@@ -256,7 +256,8 @@ async fn impossible_locks_are_errors() {
     let registry = Registry::start();
     let client = client(&registry);
     client
-        .kv_put("config", "not a lock", &KvPut::default())
+        .kv()
+        .put("config", "not a lock", &KvPut::default())
         .await
         .unwrap();
     assert!(matches!(
@@ -301,7 +302,8 @@ async fn a_session_is_renewed_until_it_is_ended() {
     let registry = Registry::start();
     let client = client(&registry);
     let session = client
-        .session(&SessionSettings {
+        .sessions()
+        .start(&SessionSettings {
             name: "me".into(),
             ..SessionSettings::default()
         })

@@ -13,6 +13,7 @@ mod client;
 mod connections;
 mod dns;
 mod elections;
+mod former_names;
 mod gray_failures;
 mod handles;
 mod identity;

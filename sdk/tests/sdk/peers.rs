@@ -125,7 +125,8 @@ async fn a_deleted_number_is_taken_again_and_a_lost_registry_changes_no_subset()
         .await;
     let other = registry.client().unwrap();
     other
-        .kv_delete(&format!("{CLIENTS}0"), callboard::client::KvRemove::One)
+        .kv()
+        .delete(&format!("{CLIENTS}0"), callboard::client::KvRemove::One)
         .await
         .unwrap();
     registry

@@ -21,6 +21,7 @@ async fn set(client: &Client, level: Value) {
         json!({"Kind": "service-defaults", "Name": "web", "RateLimits": {"InstanceLevel": level}});
     assert_eq!(
         client
+            .raw()
             .request(Method::PUT, "/v1/config", entry.to_string())
             .await
             .unwrap()
@@ -114,6 +115,7 @@ async fn limits_stay_until_valid_ones_replace_them() {
     assert_eq!(later().await, 2);
     registry.heal();
     client
+        .raw()
         .request(Method::DELETE, "/v1/config/service-defaults/web", "")
         .await
         .unwrap();

@@ -17,7 +17,8 @@ async fn a_slow_read_is_hedged_on_another_server() {
     let client = registry.builder().server("two:2").build().unwrap();
     let before = Instant::now();
     client
-        .health_service("web", false, &ReadOptions::default())
+        .health()
+        .service("web", false, &ReadOptions::default())
         .await
         .unwrap();
     assert!(
@@ -28,7 +29,8 @@ async fn a_slow_read_is_hedged_on_another_server() {
     assert_eq!((registry.count("one:1"), registry.count("two:2")), (1, 1));
     // The slow server is now avoided.
     client
-        .health_service("web", false, &ReadOptions::default())
+        .health()
+        .service("web", false, &ReadOptions::default())
         .await
         .unwrap();
     assert_eq!(registry.count("one:1"), 1);
@@ -53,7 +55,7 @@ async fn writes_and_blocking_queries_are_not_hedged() {
         "a blocking query of fifty seconds is not repeated"
     );
     registry.fault("", "/v1/agent/service/deregister", Fault::Hang);
-    let slow = client.request_within(
+    let slow = client.raw().request_within(
         http::Method::PUT,
         "/v1/agent/service/deregister/x",
         "",
@@ -76,7 +78,8 @@ async fn hedged_reads_have_a_budget() {
             let client = client.clone();
             tokio::spawn(async move {
                 client
-                    .health_service("web", false, &ReadOptions::default())
+                    .health()
+                    .service("web", false, &ReadOptions::default())
                     .await
             })
         })

@@ -82,7 +82,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 async fn ready_waits_for_the_first_value_or_says_why_there_is_none() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let mut key = client.watch_key::<u32>("app/max").unwrap();
+    let mut key = client.kv().watch::<u32>("app/max").unwrap();
     let error = key.ready(SECOND).await.unwrap_err();
     assert!(error.is_timeout());
     assert_eq!(
@@ -97,7 +97,7 @@ async fn ready_waits_for_the_first_value_or_says_why_there_is_none() {
     assert!(matches!(source.as_deref(), Some(Error::Decode { .. })));
 
     registry.fault("", "/", Fault::Status(403, "Permission denied"));
-    let mut prefix = client.watch_prefix::<u32>("none/").unwrap();
+    let mut prefix = client.kv().watch_prefix::<u32>("none/").unwrap();
     let Err(Error::NoValue { source, .. }) = prefix.ready(SECOND).await else {
         panic!("the prefix is unknown");
     };
@@ -108,7 +108,7 @@ async fn ready_waits_for_the_first_value_or_says_why_there_is_none() {
     assert_eq!(*key.ready(LONG).await.unwrap(), 7);
     assert!(prefix.ready(LONG).await.unwrap().values.is_empty());
 
-    let mut absent = client.watch_key::<u32>("absent").unwrap();
+    let mut absent = client.kv().watch::<u32>("absent").unwrap();
     client.shutdown().await;
     assert!(matches!(absent.ready(LONG).await, Err(Error::Closed)));
 }
@@ -119,8 +119,8 @@ async fn a_bad_value_an_outage_and_a_refusal_are_logged_once_by_each_watch() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     put(&registry, "app/max", "1");
-    let key = client.watch_key::<u32>("app/max").unwrap();
-    let _prefix = client.watch_prefix::<u32>("app/").unwrap();
+    let key = client.kv().watch::<u32>("app/max").unwrap();
+    let _prefix = client.kv().watch_prefix::<u32>("app/").unwrap();
     assert_eq!(warnings.take().await, [""; 0]);
 
     let expect_twice = async |wanted: &str| {
@@ -157,7 +157,7 @@ async fn keys_that_the_token_may_not_read_are_logged_once() {
     });
     let builder = Client::builder().server("one:1").dialer(world.dialer());
     let client = builder.build().unwrap();
-    let _prefix = client.watch_prefix::<u32>("app/").unwrap();
+    let _prefix = client.kv().watch_prefix::<u32>("app/").unwrap();
 
     let lines = warnings.take().await;
     assert_eq!(lines.len(), 1, "{lines:#?}");
@@ -175,10 +175,11 @@ async fn a_new_value_with_the_old_index_is_taken() {
     };
     write(1);
     let client = registry.client().unwrap();
-    let mut key = client.watch_key::<u32>("app/max").unwrap();
-    let prefix = client.watch_prefix::<u32>("app/").unwrap();
+    let mut key = client.kv().watch::<u32>("app/max").unwrap();
+    let prefix = client.kv().watch_prefix::<u32>("app/").unwrap();
     let entry = client
-        .watch_config::<Value>("service-defaults", "web")
+        .config_entries()
+        .watch::<Value>("service-defaults", "web")
         .unwrap();
     key.ready(SECOND).await.unwrap();
     let old_index = key.current().index;
@@ -211,11 +212,12 @@ async fn a_restart_during_an_outage_has_the_last_good_values() {
         assert!(registry.change(|state| state.put_config(entry)));
         let watch_all = |client: &Client| {
             (
-                client.watch_key::<u32>("app/max").unwrap(),
-                client.watch_key::<u32>("app/MAX").unwrap(),
-                client.watch_prefix::<u32>("app/").unwrap(),
+                client.kv().watch::<u32>("app/max").unwrap(),
+                client.kv().watch::<u32>("app/MAX").unwrap(),
+                client.kv().watch_prefix::<u32>("app/").unwrap(),
                 client
-                    .watch_config::<Value>("service-defaults", "web")
+                    .config_entries()
+                    .watch::<Value>("service-defaults", "web")
                     .unwrap(),
             )
         };
@@ -259,14 +261,14 @@ async fn only_chosen_keys_are_saved_and_their_files_are_private() {
         .unwrap();
     let client = caching(&registry, directory.path());
     let _not_saved = (
-        by_default.watch_key::<u32>("app/max").unwrap(),
-        client.watch_key::<u32>("secret/pin").unwrap(),
-        client.watch_prefix::<u32>("").unwrap(),
+        by_default.kv().watch::<u32>("app/max").unwrap(),
+        client.kv().watch::<u32>("secret/pin").unwrap(),
+        client.kv().watch_prefix::<u32>("").unwrap(),
     );
     sleep(LONG).await;
     assert_eq!(files(directory.path()).len(), 0);
 
-    let _saved = client.watch_key::<u32>("app/max").unwrap();
+    let _saved = client.kv().watch::<u32>("app/max").unwrap();
     sleep(LONG).await;
     let [file] = &files(directory.path())[..] else {
         panic!("one file is expected");
@@ -281,7 +283,7 @@ async fn the_cache_yields_to_the_registry() {
     let registry = Registry::start();
     let first_value = async || {
         let client = caching(&registry, directory.path());
-        let mut key = client.watch_key::<u32>("app/max").unwrap();
+        let mut key = client.kv().watch::<u32>("app/max").unwrap();
         let state = key.wait_for(|state| state.is_known).await.unwrap();
         client.shutdown().await;
         state.value.as_deref().copied()

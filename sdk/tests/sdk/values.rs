@@ -20,7 +20,7 @@ struct Limits {
 async fn a_value_that_cannot_be_decoded_keeps_the_last_good_one() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let mut limits = client.watch_key::<Limits>("app/limits").unwrap();
+    let mut limits = client.kv().watch::<Limits>("app/limits").unwrap();
     assert!(
         limits
             .wait_for(|now| now.is_known)
@@ -30,7 +30,8 @@ async fn a_value_that_cannot_be_decoded_keeps_the_last_good_one() {
             .is_none()
     );
     client
-        .kv_put_as("app/limits", &Limits { max: 1 })
+        .kv()
+        .put_as("app/limits", &Limits { max: 1 })
         .await
         .unwrap();
     let first = limits.changed().await.unwrap();
@@ -54,7 +55,8 @@ async fn a_value_that_cannot_be_decoded_keeps_the_last_good_one() {
         "the value is still invalid after an outage"
     );
     client
-        .kv_put_as("app/limits", &Limits { max: 2 })
+        .kv()
+        .put_as("app/limits", &Limits { max: 2 })
         .await
         .unwrap();
     let good = limits.wait_for(|now| now.error.is_none()).await.unwrap();
@@ -74,7 +76,7 @@ async fn a_value_that_cannot_be_decoded_keeps_the_last_good_one() {
     client.shutdown().await;
     assert!(matches!(limits.changed().await, Err(Error::Closed)));
     assert!(matches!(
-        client.watch_key::<Limits>("x"),
+        client.kv().watch::<Limits>("x"),
         Err(Error::Closed)
     ));
 }
@@ -84,7 +86,7 @@ async fn a_watch_of_a_prefix_tracks_each_key() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let decode = |bytes: &[u8]| Ok(std::str::from_utf8(bytes)?.parse::<u32>()?);
-    let mut all = client.watch_prefix_with("n/", decode).unwrap();
+    let mut all = client.kv().watch_prefix_with("n/", decode).unwrap();
     for (key, value) in [("n/a", "1"), ("n/b", "2"), ("other", "3")] {
         registry.change(|state| state.put(key, value.as_bytes()));
     }
@@ -112,14 +114,15 @@ async fn a_watch_of_a_prefix_tracks_each_key() {
 async fn concurrent_updates_are_not_lost() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    assert!(client.kv_cas_as("n", &0u32, Index::ZERO).await.unwrap());
-    assert!(!client.kv_cas_as("n", &9u32, Index::ZERO).await.unwrap());
+    assert!(client.kv().cas_as("n", &0u32, Index::ZERO).await.unwrap());
+    assert!(!client.kv().cas_as("n", &9u32, Index::ZERO).await.unwrap());
     let mut writers = tokio::task::JoinSet::new();
     for _ in 0..8 {
         let client = client.clone();
         writers.spawn(async move {
             client
-                .kv_update::<u32>("n", |old| old.unwrap_or(0) + 1)
+                .kv()
+                .update::<u32>("n", |old| old.unwrap_or(0) + 1)
                 .await
                 .unwrap()
         });
@@ -127,12 +130,12 @@ async fn concurrent_updates_are_not_lost() {
     let mut written = writers.join_all().await;
     written.sort_unstable();
     assert_eq!(written, [1, 2, 3, 4, 5, 6, 7, 8]);
-    let last = client.kv_get_as::<u32>("n").await.unwrap().unwrap();
+    let last = client.kv().get_as::<u32>("n").await.unwrap().unwrap();
     assert_eq!(last.value, 8);
-    assert!(client.kv_cas_as("n", &9u32, last.index).await.unwrap());
+    assert!(client.kv().cas_as("n", &9u32, last.index).await.unwrap());
     registry.change(|state| state.put("n", b"x"));
     assert!(matches!(
-        client.kv_get_as::<u32>("n").await,
+        client.kv().get_as::<u32>("n").await,
         Err(Error::Decode { .. })
     ));
     client.shutdown().await;
@@ -143,7 +146,8 @@ async fn a_watch_of_a_config_entry_returns_each_change() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let mut entry = client
-        .watch_config::<ConfigShown>("service-resolver", "web")
+        .config_entries()
+        .watch::<ConfigShown>("service-resolver", "web")
         .unwrap();
     assert!(
         entry
@@ -167,7 +171,8 @@ async fn a_watch_of_a_config_entry_returns_each_change() {
     let second = entry.changed().await.unwrap().value.clone().unwrap();
     assert!(second.modify_index > first.modify_index && second.entry != first.entry);
     let listed = client
-        .config_list::<ConfigShown>("service-resolver", &ReadOptions::default())
+        .config_entries()
+        .list::<ConfigShown>("service-resolver", &ReadOptions::default())
         .await
         .unwrap();
     assert_eq!(listed.value, [(*second).clone()]);
@@ -181,14 +186,16 @@ async fn events_are_received_once_and_in_order() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     registry.change(|state| state.fire("deploy", b"old"));
-    let mut events = client.watch_events("deploy").await.unwrap();
+    let mut events = client.events().watch("deploy").await.unwrap();
     for payload in ["1", "2"] {
         client
-            .event_fire("deploy", payload, &EventFilter::default())
+            .events()
+            .fire("deploy", payload, &EventFilter::default())
             .await
             .unwrap();
         client
-            .event_fire("other", payload, &EventFilter::default())
+            .events()
+            .fire("other", payload, &EventFilter::default())
             .await
             .unwrap();
     }
@@ -245,10 +252,10 @@ async fn null_is_an_empty_list_or_map() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     registry.fault("", "/", Fault::Status(200, "null\n"));
-    assert!(client.status_peers().await.unwrap().is_empty());
-    assert!(client.agent_services().await.unwrap().is_empty());
+    assert!(client.status().peers().await.unwrap().is_empty());
+    assert!(client.agent().services().await.unwrap().is_empty());
     assert!(
-        client.status_leader().await.is_err(),
+        client.status().leader().await.is_err(),
         "a text is not a list"
     );
 }

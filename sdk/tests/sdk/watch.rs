@@ -346,7 +346,7 @@ async fn a_mass_removal_is_withheld_while_the_endpoints_accept_connections() {
         before.elapsed()
     );
     assert!(watch.held().is_none());
-    let views = client.watches();
+    let views = client.stats().watches();
     assert_eq!(
         (views.len(), &*views[0].service, views[0].known),
         (1, "web", 0)

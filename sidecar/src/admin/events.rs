@@ -70,7 +70,7 @@ impl Events {
             return text(StatusCode::SERVICE_UNAVAILABLE, reason);
         };
         let name = params.get("name").unwrap_or_default();
-        let watch = match client.watch_events(name).await {
+        let watch = match client.events().watch(name).await {
             Ok(watch) => watch,
             Err(error) => {
                 let reason = format!("could not subscribe to events: {error}\n");

@@ -148,7 +148,7 @@ impl Reach {
 
         // The registration logs it if the registry is away.
         self.lookups.fetch_add(1, Relaxed);
-        let read = self.client.health_service(&self.service, false, &options);
+        let read = self.client.health().service(&self.service, false, &options);
         let entries = read.await.ok()?.value;
 
         // Instances on other nodes may have the same ID and port.

@@ -100,7 +100,7 @@ fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leade
     runtime
         .block_on(watch.ready(1, LONG))
         .expect("the first instance");
-    let mut key = blocking.watch_key::<u32>("key").expect("a valid key");
+    let mut key = blocking.kv().watch::<u32>("key").expect("a valid key");
     runtime
         .block_on(key.wait_for(|key| key.value.is_some()))
         .expect("the first value");
@@ -196,7 +196,7 @@ fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leade
         ..ReadOptions::default()
     };
     let read = runtime
-        .block_on(client().kv_get("key", &stale))
+        .block_on(client().kv().get("key", &stale))
         .expect("a new client gets what there is");
     assert!(read.value.is_some() && !read.meta.known_leader);
 }

@@ -24,7 +24,8 @@ fn service(name: &str) -> Service {
 
 async fn rows(client: &Client, name: &str) -> Vec<ServiceEntry> {
     client
-        .health_service(name, false, &ReadOptions::default())
+        .health()
+        .service(name, false, &ReadOptions::default())
         .await
         .expect("reading health succeeds")
         .value
@@ -38,7 +39,7 @@ async fn until(client: &Client, name: &str, wanted: impl Fn(&[ServiceEntry]) -> 
             ..ReadOptions::default()
         };
         loop {
-            let Ok(read) = client.health_service(name, false, &options).await else {
+            let Ok(read) = client.health().service(name, false, &options).await else {
                 // The server may be restarting.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
@@ -77,7 +78,8 @@ pub(crate) async fn an_instance_is_registered_found_and_deregistered(server: &mu
         AggregatedStatus::Status(CheckStatus::Passing)
     );
     let listed = client
-        .catalog_services(&ReadOptions::default())
+        .catalog()
+        .services(&ReadOptions::default())
         .await
         .expect("listing succeeds")
         .value;
@@ -130,12 +132,14 @@ pub(crate) async fn a_status_and_a_missed_heartbeat_are_visible(server: &mut dyn
         ..ServiceRequest::default()
     };
     client
-        .agent_service_register(&silent)
+        .agent()
+        .register_service(&silent)
         .await
         .expect("registering succeeds");
     until(&client, &name, is(CheckStatus::Critical)).await;
     client
-        .agent_service_deregister(&name)
+        .agent()
+        .deregister_service(&name)
         .await
         .expect("deregistering succeeds");
     client.shutdown().await;
@@ -232,7 +236,8 @@ pub(crate) async fn a_watch_survives_a_decreasing_index(server: &mut dyn Server)
             ..ServiceRequest::default()
         };
         client
-            .agent_service_register(&one)
+            .agent()
+            .register_service(&one)
             .await
             .expect("registering succeeds");
     }
@@ -250,7 +255,8 @@ pub(crate) async fn a_watch_survives_a_decreasing_index(server: &mut dyn Server)
         ..ServiceRequest::default()
     };
     client
-        .agent_service_register(&again)
+        .agent()
+        .register_service(&again)
         .await
         .expect("registering succeeds");
     let only = async {
@@ -290,9 +296,10 @@ pub(crate) async fn invalid_requests_are_refused(server: &mut dyn Server) {
     );
     let results = [
         client
-            .agent_check_update("no-such-check", CheckStatus::Passing, "", None)
+            .agent()
+            .update_check("no-such-check", CheckStatus::Passing, "", None)
             .await,
-        client.agent_service_deregister("no-such-instance").await,
+        client.agent().deregister_service("no-such-instance").await,
     ];
     let statuses = results.map(|result| {
         result
@@ -305,7 +312,8 @@ pub(crate) async fn invalid_requests_are_refused(server: &mut dyn Server) {
         ..ReadOptions::default()
     };
     let bad = client
-        .health_service(&name, false, &index)
+        .health()
+        .service(&name, false, &index)
         .await
         .expect_err("a malformed filter is refused");
     assert!(

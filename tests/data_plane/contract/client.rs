@@ -24,12 +24,12 @@ fn with_node(case: impl AsyncFnOnce(&Client, &str)) {
             Unknown::Refuse,
         )
         .unwrap();
-        client.agent_service_register(&service).await.unwrap();
+        client.agent().register_service(&service).await.unwrap();
         until("the instance is in the catalog", async || {
             passing(&client).await == 1
         })
         .await;
-        let agent = client.agent_self().await.unwrap();
+        let agent = client.agent().info().await.unwrap();
         case(&client, agent["Config"]["NodeName"].as_str().unwrap()).await;
         client.shutdown().await;
     });
@@ -47,7 +47,8 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
 
 async fn passing(client: &Client) -> usize {
     client
-        .health_service("web", true, &ReadOptions::default())
+        .health()
+        .service("web", true, &ReadOptions::default())
         .await
         .unwrap()
         .value
@@ -64,18 +65,20 @@ fn a_node_is_a_member_and_is_in_the_catalog_with_its_instances() {
         let read = ReadOptions::default();
         assert!(
             client
-                .agent_members()
+                .agent()
+                .members()
                 .await
                 .unwrap()
                 .iter()
                 .any(|member| member["Name"] == node)
         );
-        let found = json!(client.catalog_node(node, &read).await.unwrap().value);
+        let found = json!(client.catalog().node(node, &read).await.unwrap().value);
         assert_eq!(found["Node"]["Node"], node);
         assert_eq!(found["Services"]["web-1"]["Port"], 80);
         assert!(
             client
-                .catalog_node("unknown", &read)
+                .catalog()
+                .node("unknown", &read)
                 .await
                 .unwrap()
                 .value
@@ -94,40 +97,43 @@ fn a_check_is_found_by_service_node_and_status_until_it_is_deregistered() {
             Unknown::Refuse,
         )
         .unwrap();
-        client.agent_check_register(&check).await.unwrap();
+        client.agent().register_check(&check).await.unwrap();
         client
-            .agent_check_update(id, CheckStatus::Warning, "90 %", None)
+            .agent()
+            .update_check(id, CheckStatus::Warning, "90 %", None)
             .await
             .unwrap();
         until("the check warns", async || {
-            ids(&client.health_state("warning", &read).await.unwrap().value) == [id]
+            ids(&client.health().state("warning", &read).await.unwrap().value) == [id]
         })
         .await;
         assert!(
             client
-                .health_state("critical", &read)
+                .health()
+                .state("critical", &read)
                 .await
                 .unwrap()
                 .value
                 .is_empty()
         );
         assert_eq!(
-            ids(&client.health_checks("web", &read).await.unwrap().value),
+            ids(&client.health().checks("web", &read).await.unwrap().value),
             [id]
         );
-        assert!(ids(&client.health_node(node, &read).await.unwrap().value).contains(&id));
+        assert!(ids(&client.health().node(node, &read).await.unwrap().value).contains(&id));
 
-        client.agent_check_deregister(id).await.unwrap();
+        client.agent().deregister_check(id).await.unwrap();
         until("the check is gone", async || {
             client
-                .health_checks("web", &read)
+                .health()
+                .checks("web", &read)
                 .await
                 .unwrap()
                 .value
                 .is_empty()
         })
         .await;
-        let again = client.agent_check_deregister(id).await;
+        let again = client.agent().deregister_check(id).await;
         assert!(
             matches!(&again, Err(Error::Status { status, .. }) if *status == 404),
             "{again:?}"
@@ -138,16 +144,20 @@ fn a_check_is_found_by_service_node_and_status_until_it_is_deregistered() {
 #[test]
 fn maintenance_of_a_node_takes_its_instances_out_of_use() {
     with_node(async |client, _| {
-        client.agent_maintenance(true, "disk & fan").await.unwrap();
+        client
+            .agent()
+            .node_maintenance(true, "disk & fan")
+            .await
+            .unwrap();
         until("no instance is passing", async || {
             passing(client).await == 0
         })
         .await;
         assert_eq!(
-            &*client.agent_checks().await.unwrap()["_node_maintenance"].notes,
+            &*client.agent().checks().await.unwrap()["_node_maintenance"].notes,
             "disk & fan"
         );
-        client.agent_maintenance(false, "").await.unwrap();
+        client.agent().node_maintenance(false, "").await.unwrap();
         until("the instance is passing", async || {
             passing(client).await == 1
         })
@@ -169,17 +179,20 @@ fn changed_attributes_leave_checks_and_maintenance_as_they_are() {
             .unwrap();
         me.set_status(CheckStatus::Warning, "lagging");
         client
-            .agent_check_update("disk", CheckStatus::Passing, "half full", None)
+            .agent()
+            .update_check("disk", CheckStatus::Passing, "half full", None)
             .await
             .unwrap();
         client
-            .agent_service_maintenance("db", true, "upgrade")
+            .agent()
+            .service_maintenance("db", true, "upgrade")
             .await
             .unwrap();
         let read = async || {
             json!(
                 client
-                    .health_service("db", false, &ReadOptions::default())
+                    .health()
+                    .service("db", false, &ReadOptions::default())
                     .await
                     .unwrap()
                     .value
@@ -187,7 +200,8 @@ fn changed_attributes_leave_checks_and_maintenance_as_they_are() {
         };
         let checks = async || {
             let checks = client
-                .health_checks("db", &ReadOptions::default())
+                .health()
+                .checks("db", &ReadOptions::default())
                 .await
                 .unwrap()
                 .value;

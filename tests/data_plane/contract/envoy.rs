@@ -221,6 +221,7 @@ fn envoy_calls_a_server_of_the_sdk() {
 
         let path = "/v1/connect/intentions/exact?source=web&destination=users";
         let denied = client
+            .raw()
             .request(Method::PUT, path, r#"{"Action": "deny"}"#)
             .await
             .expect("the node responds");

@@ -58,7 +58,8 @@ pub(crate) async fn a_lock_has_one_holder(server: &mut dyn Server) {
         second.token()
     );
     let row = one
-        .kv_get(&key, &ReadOptions::default())
+        .kv()
+        .get(&key, &ReadOptions::default())
         .await
         .expect("the request succeeds")
         .value
@@ -71,7 +72,8 @@ pub(crate) async fn a_lock_has_one_holder(server: &mut dyn Server) {
     two.shutdown().await;
     assert_eq!(second.lost().await, Lost::Closed);
     let session = one
-        .session_info(&id, &ReadOptions::default())
+        .sessions()
+        .info(&id, &ReadOptions::default())
         .await
         .expect("the request succeeds");
     assert!(session.value.is_none(), "the client destroyed its session");
@@ -92,7 +94,8 @@ pub(crate) async fn the_holder_learns_the_end_of_its_session(server: &mut dyn Se
     let lock = client.lock(&key).session(hasty());
     let held = lock.acquire().await.expect("acquiring succeeds");
     client
-        .session_destroy(held.session_id())
+        .sessions()
+        .destroy(held.session_id())
         .await
         .expect("the request succeeds");
     let cause = in_time("the loss", held.lost()).await;
@@ -105,7 +108,8 @@ pub(crate) async fn the_holder_learns_the_end_of_its_session(server: &mut dyn Se
         .expect("acquiring succeeds");
     assert!(again.token() > held.token());
     client
-        .kv_delete(&key, callboard::client::KvRemove::One)
+        .kv()
+        .delete(&key, callboard::client::KvRemove::One)
         .await
         .expect("the request succeeds");
     assert_eq!(in_time("the loss", again.lost()).await, Lost::Taken);
@@ -131,7 +135,8 @@ pub(crate) async fn a_lock_delay_is_respected(server: &mut dyn Server) {
     let held = lock.acquire().await.expect("acquiring succeeds");
     let before = Instant::now();
     client
-        .session_destroy(held.session_id())
+        .sessions()
+        .destroy(held.session_id())
         .await
         .expect("the request succeeds");
     assert!(

@@ -129,6 +129,7 @@ fn only_allowed_services_of_the_mesh_connect() {
 
         let path = "/v1/connect/intentions/exact?source=web&destination=users";
         let denied = client
+            .raw()
             .request(Method::PUT, path, r#"{"Action": "deny"}"#)
             .await
             .expect("the node responds");
@@ -175,6 +176,7 @@ fn rules_lead_calls_to_another_service_of_the_mesh() {
         let redirect =
             r#"{"Kind": "service-resolver", "Name": "people", "Redirect": {"Service": "users"}}"#;
         let written = client
+            .raw()
             .request(Method::PUT, "/v1/config", redirect)
             .await
             .expect("the node responds");
@@ -215,6 +217,7 @@ fn no_call_fails_while_certificates_are_renewed() {
                     r#"{{"Provider": "consul", "Config": {{"PrivateKeyType": "ec", "PrivateKeyBits": {bits}}}}}"#
                 );
                 let done = client
+                    .raw()
                     .request(Method::PUT, "/v1/connect/ca/configuration", body)
                     .await;
                 let done = done.expect("the node responds");

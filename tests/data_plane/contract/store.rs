@@ -22,7 +22,8 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     };
     assert!(
         client
-            .kv_get(&key("a"), &read)
+            .kv()
+            .get(&key("a"), &read)
             .await
             .expect("the request succeeds")
             .value
@@ -30,14 +31,16 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     );
     assert!(
         client
-            .kv_put(&key("a"), "1", &cas(0))
+            .kv()
+            .put(&key("a"), "1", &cas(0))
             .await
             .expect("the request succeeds"),
         "the key did not exist"
     );
     assert!(
         !client
-            .kv_put(&key("a"), "2", &cas(0))
+            .kv()
+            .put(&key("a"), "2", &cas(0))
             .await
             .expect("the request succeeds"),
         "the key exists"
@@ -48,12 +51,14 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     };
     assert!(
         client
-            .kv_put(&key("b/c"), "", &flags)
+            .kv()
+            .put(&key("b/c"), "", &flags)
             .await
             .expect("the request succeeds")
     );
     let row = client
-        .kv_get(&key("a"), &read)
+        .kv()
+        .get(&key("a"), &read)
         .await
         .expect("the request succeeds")
         .value
@@ -64,19 +69,22 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     );
     assert!(
         client
-            .kv_put(&key("a"), "3", &cas(row.modify_index.0))
+            .kv()
+            .put(&key("a"), "3", &cas(row.modify_index.0))
             .await
             .expect("the request succeeds")
     );
     assert!(
         !client
-            .kv_delete(&key("a"), KvRemove::Cas(row.modify_index))
+            .kv()
+            .delete(&key("a"), KvRemove::Cas(row.modify_index))
             .await
             .expect("the request succeeds"),
         "the key changed"
     );
     let listed = client
-        .kv_list(&key(""), &read)
+        .kv()
+        .list(&key(""), &read)
         .await
         .expect("the request succeeds")
         .value;
@@ -86,20 +94,23 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     );
     assert_eq!((listed[1].flags, &listed[1].value), (u64::MAX, &None));
     let keys = client
-        .kv_keys(&key(""), Some("/"), &read)
+        .kv()
+        .keys(&key(""), Some("/"), &read)
         .await
         .expect("the request succeeds")
         .value;
     assert_eq!(keys, [key("a"), key("b/")]);
     assert!(
         client
-            .kv_delete(&key(""), KvRemove::Prefix)
+            .kv()
+            .delete(&key(""), KvRemove::Prefix)
             .await
             .expect("the request succeeds")
     );
     assert!(
         client
-            .kv_list(&key(""), &read)
+            .kv()
+            .list(&key(""), &read)
             .await
             .expect("the request succeeds")
             .value
@@ -112,7 +123,8 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
     let client = server.client();
     let key = unique("kv");
     let absent = client
-        .kv_get(&key, &ReadOptions::default())
+        .kv()
+        .get(&key, &ReadOptions::default())
         .await
         .expect("the request succeeds")
         .meta
@@ -131,7 +143,8 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
             // A blocking read of an absent key may return once because of other keys.
             loop {
                 let read = client
-                    .kv_get(&key, &waiting(index))
+                    .kv()
+                    .get(&key, &waiting(index))
                     .await
                     .expect("the request succeeds");
                 if read.value.is_some() {
@@ -142,11 +155,13 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
         }
     });
     client
-        .kv_put(&format!("{key}-other"), "1", &KvPut::default())
+        .kv()
+        .put(&format!("{key}-other"), "1", &KvPut::default())
         .await
         .expect("writing succeeds");
     client
-        .kv_put(&key, "1", &KvPut::default())
+        .kv()
+        .put(&key, "1", &KvPut::default())
         .await
         .expect("writing succeeds");
     let created = in_time("the key", asked)
@@ -157,7 +172,8 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
         ..waiting(created)
     };
     let unchanged = client
-        .kv_get(&key, &short)
+        .kv()
+        .get(&key, &short)
         .await
         .expect("the request succeeds");
     assert_eq!(
@@ -165,12 +181,14 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
         "the wait ends without a change"
     );
     client
-        .kv_put(&key, "1", &KvPut::default())
+        .kv()
+        .put(&key, "1", &KvPut::default())
         .await
         .expect("writing succeeds");
     assert_eq!(
         client
-            .kv_get(&key, &ReadOptions::default())
+            .kv()
+            .get(&key, &ReadOptions::default())
             .await
             .expect("the request succeeds")
             .meta
@@ -178,15 +196,17 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
         created
     );
     client
-        .kv_delete(&key, KvRemove::One)
+        .kv()
+        .delete(&key, KvRemove::One)
         .await
         .expect("deleting succeeds");
-    let gone = in_time("the deletion", client.kv_get(&key, &waiting(created)))
+    let gone = in_time("the deletion", client.kv().get(&key, &waiting(created)))
         .await
         .expect("the request succeeds");
     assert!(gone.value.is_none() && gone.meta.index > created);
     client
-        .kv_delete(&format!("{key}-other"), KvRemove::One)
+        .kv()
+        .delete(&format!("{key}-other"), KvRemove::One)
         .await
         .expect("deleting succeeds");
     client.shutdown().await;
@@ -195,13 +215,17 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
 pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
     let client = server.client();
     let key = unique("value");
-    let mut value = client.watch_key::<u32>(&key).expect("watching succeeds");
-    let mut all = client.watch_prefix::<u32>(&key).expect("watching succeeds");
+    let mut value = client.kv().watch::<u32>(&key).expect("watching succeeds");
+    let mut all = client
+        .kv()
+        .watch_prefix::<u32>(&key)
+        .expect("watching succeeds");
     in_time("the initial state", value.wait_for(|now| now.is_known))
         .await
         .expect("the watch is open");
     client
-        .kv_put_as(&key, &1u32)
+        .kv()
+        .put_as(&key, &1u32)
         .await
         .expect("writing succeeds");
     in_time(
@@ -211,7 +235,8 @@ pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
     .await
     .expect("the watch is open");
     client
-        .kv_put(&key, "x", &KvPut::default())
+        .kv()
+        .put(&key, "x", &KvPut::default())
         .await
         .expect("writing succeeds");
     let bad = in_time(
@@ -222,7 +247,8 @@ pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
     .expect("the watch is open");
     assert_eq!(bad.value.as_deref(), Some(&1));
     client
-        .kv_put_as(&key, &2u32)
+        .kv()
+        .put_as(&key, &2u32)
         .await
         .expect("writing succeeds");
     in_time(
@@ -232,7 +258,8 @@ pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
     .await
     .expect("the watch is open");
     client
-        .kv_put_as(&format!("{key}/x"), &3u32)
+        .kv()
+        .put_as(&format!("{key}/x"), &3u32)
         .await
         .expect("writing succeeds");
     in_time(
@@ -243,13 +270,15 @@ pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
     .expect("the watch is open");
     assert_eq!(
         client
-            .kv_update::<u32>(&key, |old| old.unwrap_or(0) + 5)
+            .kv()
+            .update::<u32>(&key, |old| old.unwrap_or(0) + 5)
             .await
             .expect("updating succeeds"),
         7
     );
     client
-        .kv_delete(&key, KvRemove::Prefix)
+        .kv()
+        .delete(&key, KvRemove::Prefix)
         .await
         .expect("deleting succeeds");
     in_time("the deletion", value.wait_for(|now| now.value.is_none()))
@@ -265,18 +294,25 @@ pub(crate) async fn events_are_delivered_once(server: &mut dyn Server) {
     let client = server.client();
     let name = unique("event");
     client
-        .event_fire(&name, "before", &EventFilter::default())
+        .events()
+        .fire(&name, "before", &EventFilter::default())
         .await
         .expect("firing succeeds");
-    let mut events = client.watch_events(&name).await.expect("listing succeeds");
+    let mut events = client
+        .events()
+        .watch(&name)
+        .await
+        .expect("listing succeeds");
     for payload in ["1", "2", "3"] {
         let fired = client
-            .event_fire(&name, payload, &EventFilter::default())
+            .events()
+            .fire(&name, payload, &EventFilter::default())
             .await
             .expect("firing succeeds");
         assert_eq!((fired.name, fired.version), (name.clone(), 1));
         client
-            .event_fire(&format!("{name}-other"), payload, &EventFilter::default())
+            .events()
+            .fire(&format!("{name}-other"), payload, &EventFilter::default())
             .await
             .expect("firing succeeds");
     }
@@ -294,7 +330,8 @@ pub(crate) async fn events_are_delivered_once(server: &mut dyn Server) {
         .collect();
     assert_eq!(payloads, [b"1", b"2", b"3"]);
     let listed = client
-        .event_list(&name, &ReadOptions::default())
+        .events()
+        .list(&name, &ReadOptions::default())
         .await
         .expect("listing succeeds");
     assert_eq!((listed.value.len(), listed.value.last()), (4, seen.last()));
@@ -306,7 +343,8 @@ pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Serve
     let client = server.client();
     let name = unique("web");
     let mut rule = client
-        .watch_config::<ConfigShown>("service-resolver", &name)
+        .config_entries()
+        .watch::<ConfigShown>("service-resolver", &name)
         .expect("watching succeeds");
     in_time(
         "the initial state",
@@ -317,6 +355,7 @@ pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Serve
     let put = async |timeout: &str| {
         let entry = json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": timeout});
         let answer = client
+            .raw()
             .request(http::Method::PUT, "/v1/config", entry.to_string())
             .await
             .expect("the request succeeds");
@@ -337,7 +376,8 @@ pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Serve
     .await
     .expect("the watch is open");
     let listed = client
-        .config_list::<ConfigShown>("service-resolver", &ReadOptions::default())
+        .config_entries()
+        .list::<ConfigShown>("service-resolver", &ReadOptions::default())
         .await
         .expect("listed");
     assert!(
@@ -348,6 +388,7 @@ pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Serve
     );
     let path = format!("/v1/config/service-resolver/{name}");
     let answer = client
+        .raw()
         .request(http::Method::DELETE, &path, "")
         .await
         .expect("the request succeeds");

@@ -165,6 +165,7 @@ impl Caller {
         match &self.owner {
             Owner::Sdk(client) => {
                 let counts = client
+                    .stats()
                     .calls()
                     .pop()
                     .expect("the service has counters")

@@ -67,6 +67,7 @@ impl ConsulLink {
         let connect = async |connection: &Connection| {
             let client = callboard_node::bridge::client(connection)?;
             let response = client
+                .raw()
                 .request_within(Method::GET, &format!("/v1/kv/{PAIRING}?raw"), "", PATIENCE)
                 .await?;
             Ok((client, response.success("reading the id of the move")?))

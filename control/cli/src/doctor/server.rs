@@ -95,6 +95,7 @@ async fn answer(flags: &ClientFlags) -> Result<Answer, Failure> {
     let sent = SystemTime::now();
     let answer = api
         .client
+        .raw()
         .request_within(Method::GET, "/v1/status/leader", Bytes::new(), ANSWER_MAX)
         .await?;
     let answer = success("reading the leader", answer)?;

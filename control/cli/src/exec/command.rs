@@ -136,7 +136,7 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
         behavior: SessionBehavior::Delete,
         ..SessionSettings::default()
     };
-    let session = api.client.session(&settings).await?;
+    let session = api.client.sessions().start(&settings).await?;
     let call = JobCall {
         prefix: exec.prefix.clone(),
         session: session.id().to_owned(),
@@ -201,7 +201,13 @@ impl RemoteJob<'_> {
         };
         let job = serde_json::to_vec(job).map_err(json)?;
         let call = serde_json::to_vec(&self.call.clone().with_digest(&job)).map_err(json)?;
-        if !self.api.client.kv_put(&self.keys.job(), job, &how).await? {
+        if !self
+            .api
+            .client
+            .kv()
+            .put(&self.keys.job(), job, &how)
+            .await?
+        {
             return Err(Failure::new(
                 Kind::Conflict,
                 format!("another session holds {}", self.keys.job()),
@@ -243,7 +249,7 @@ impl RemoteJob<'_> {
         let mut quiet = Instant::now() + wait;
         loop {
             let read = tokio::select! {
-                read = client.kv_keys(folder, None, &options) => read?,
+                read = client.kv().keys(folder, None, &options) => read?,
                 () = sleep_until(quiet) => return Ok(true),
             };
             // A lower index means that the registry was restored: read from the start.
@@ -278,7 +284,8 @@ impl RemoteJob<'_> {
         let Some(row) = self
             .api
             .client
-            .kv_get(&key, &ReadOptions::default())
+            .kv()
+            .get(&key, &ReadOptions::default())
             .await?
             .value
         else {
@@ -310,7 +317,8 @@ impl RemoteJob<'_> {
         session.end().await;
         self.api
             .client
-            .kv_delete(self.keys.folder(), KvRemove::Prefix)
+            .kv()
+            .delete(self.keys.folder(), KvRemove::Prefix)
             .await?;
         Ok(())
     }

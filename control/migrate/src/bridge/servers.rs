@@ -120,6 +120,7 @@ pub(super) async fn start_forwarding(context: &Context<'_>) -> Result<Option<Str
     let probe = async |agent: &Remote| {
         let response = agent
             .client
+            .raw()
             .request(Method::GET, target.as_str(), "")
             .await?
             .success("asking Consul")?;

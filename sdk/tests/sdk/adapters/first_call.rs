@@ -26,6 +26,7 @@ async fn registry() -> (Registry, SocketAddr) {
         r#"{"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "users"}}"#;
     let client = registry.client().unwrap();
     let stored = client
+        .raw()
         .request(http::Method::PUT, "/v1/config", redirect)
         .await
         .unwrap();
@@ -259,8 +260,8 @@ async fn what_a_watch_learnt_stays_for_a_while() {
     );
     client.forget("users");
     client.watch("other").unwrap();
-    assert_eq!(client.watches().len(), 1);
+    assert_eq!(client.stats().watches().len(), 1);
     tokio::time::sleep(Duration::from_secs(90)).await;
-    assert!(client.watches().is_empty(), "an unused watch ends");
+    assert!(client.stats().watches().is_empty(), "an unused watch ends");
     client.shutdown().await;
 }

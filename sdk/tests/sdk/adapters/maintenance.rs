@@ -20,7 +20,7 @@ use crate::adapters::backend::echo;
 
 async fn set_maintenance(client: &Client, id: &str, is_on: bool) {
     let path = format!("/v1/agent/service/maintenance/{id}?enable={is_on}");
-    client.request(Method::PUT, &path, "").await.unwrap();
+    client.raw().request(Method::PUT, &path, "").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

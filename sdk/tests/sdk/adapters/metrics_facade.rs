@@ -88,7 +88,7 @@ async fn calls_through_an_adapter_have_a_duration_and_a_status_class() {
         .with(balance)
         .build();
     web.get("http://users/").send().await.unwrap();
-    Reporter::new().report_calls(client.calls());
+    Reporter::new().report_calls(client.stats().calls());
     let labels = format!("service=users,policy={}", Policy::default().name());
     assert_eq!(
         [CALLS, CALL_DURATION].map(|name| recorded.count(name, &labels)),

@@ -6,6 +6,7 @@
 //! SDK.
 
 #![allow(
+    deprecated,
     clippy::drop_non_drop,
     clippy::large_futures,
     reason = "programs of users need not follow our lints"

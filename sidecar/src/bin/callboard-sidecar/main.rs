@@ -229,6 +229,7 @@ fn drain(port: u16) -> anyhow::Result<()> {
             .server(format!("127.0.0.1:{port}"))
             .build()?;
         admin
+            .raw()
             .request_within(http::Method::POST, "/drain", "", TIMEOUT)
             .await?
             .success("draining")?;

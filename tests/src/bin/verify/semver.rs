@@ -30,6 +30,8 @@ pub(crate) fn check() -> Outcome {
         ]);
         command.args(["--baseline-rev", commit, "--release-type", "minor"]);
         command.env("CARGO_TARGET_DIR", workspace().join("target/semver"));
+        // Otherwise changes behind the hidden paths of the SDK's modules would not be reported.
+        command.env("RUSTDOCFLAGS", "--cfg show_former_paths");
         run(&mut command).or_else(|output| {
             if is_harmless(&output) {
                 Ok(())
