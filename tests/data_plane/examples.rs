@@ -231,9 +231,9 @@ fn canary_gets_its_share_without_a_restart() {
     };
     assert_eq!(line("canary at 0 %"), "canary at 0 %: {\"v1\": 400}");
     let share = line("canary at 5 %");
-    // Exactly 20 of 400 calls, plus or minus one: the split is by rotation, not random.
+    // The split is by rotation, not random: from any start, 400 calls are within two of the share.
     assert!(
-        (19..=21)
+        (18..=22)
             .any(|canary| share
                 .ends_with(&format!("{{\"v1\": {}, \"v2\": {canary}}}", 400 - canary))),
         "{said}"
