@@ -15,6 +15,7 @@ use callboard_tests::dns::Dns;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
 use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
@@ -92,6 +93,14 @@ struct Site {
     runtime: Runtime,
 }
 
+/// Starts a member on ports that the system gives to no other test while the member is stopped.
+fn on_fixed_ports(name: &str, dir: &Path, flags: &[&str], settings: &Value) -> Member {
+    let ports = ["-http-port", "-server-port", "-serf-lan-port"]
+        .map(|flag| format!("{flag}={}", free_port()));
+    let flags = [flags, &ports.each_ref().map(String::as_str)].concat();
+    Member::configured(name, dir, &flags, &settings.to_string())
+}
+
 impl Site {
     fn start(dir: &Path) -> Site {
         let backends = ["0", "1", "2"].map(Backend::start);
@@ -101,8 +110,7 @@ impl Site {
             "tokens": {"initial_management": MANAGEMENT},
         });
         let flags = ["-server", "-bootstrap", "-dns-port", "0"];
-        let mut server =
-            Member::configured("server", dir, &flags, &json!({"acl": acl}).to_string());
+        let server = on_fixed_ports("server", dir, &flags, &json!({"acl": acl}));
         wait_for_leader(&server);
         let services = [0, 1, 2].map(|n| {
             json!({
@@ -118,10 +126,8 @@ impl Site {
             server.http.get("/v1/agent/self").ok().json()["Member"]["Port"]
         );
         let settings = json!({"acl": acl, "services": services, "retry_join": [gossip]});
-        let mut agent = Member::configured("host", dir, &[], &settings.to_string());
+        let agent = on_fixed_ports("host", dir, &[], &settings);
         wait_for_leader(&agent);
-        server.keep_ports();
-        agent.keep_ports();
         let runtime = Runtime::new().expect("a runtime starts");
         let mut site = Site {
             server,
