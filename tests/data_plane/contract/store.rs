@@ -13,6 +13,7 @@ use crate::contract::{in_time, unique};
 
 pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     let client = server.client();
+    let kv = client.kv();
     let prefix = unique("kv");
     let key = |name: &str| format!("{prefix}/{name}");
     let read = ReadOptions::default();
@@ -21,26 +22,20 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
         ..KvPut::default()
     };
     assert!(
-        client
-            .kv()
-            .get(&key("a"), &read)
+        kv.get(&key("a"), &read)
             .await
             .expect("the request succeeds")
             .value
             .is_none()
     );
     assert!(
-        client
-            .kv()
-            .put(&key("a"), "1", &cas(0))
+        kv.put(&key("a"), "1", &cas(0))
             .await
             .expect("the request succeeds"),
         "the key did not exist"
     );
     assert!(
-        !client
-            .kv()
-            .put(&key("a"), "2", &cas(0))
+        !kv.put(&key("a"), "2", &cas(0))
             .await
             .expect("the request succeeds"),
         "the key exists"
@@ -50,14 +45,11 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
         ..KvPut::default()
     };
     assert!(
-        client
-            .kv()
-            .put(&key("b/c"), "", &flags)
+        kv.put(&key("b/c"), "", &flags)
             .await
             .expect("the request succeeds")
     );
-    let row = client
-        .kv()
+    let row = kv
         .get(&key("a"), &read)
         .await
         .expect("the request succeeds")
@@ -68,22 +60,17 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
         (b"1".to_vec(), 0)
     );
     assert!(
-        client
-            .kv()
-            .put(&key("a"), "3", &cas(row.modify_index.0))
+        kv.put(&key("a"), "3", &cas(row.modify_index.0))
             .await
             .expect("the request succeeds")
     );
     assert!(
-        !client
-            .kv()
-            .delete(&key("a"), KvRemove::Cas(row.modify_index))
+        !kv.delete(&key("a"), KvRemove::Cas(row.modify_index))
             .await
             .expect("the request succeeds"),
         "the key changed"
     );
-    let listed = client
-        .kv()
+    let listed = kv
         .list(&key(""), &read)
         .await
         .expect("the request succeeds")
@@ -93,24 +80,19 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
         [key("a"), key("b/c")]
     );
     assert_eq!((listed[1].flags, &listed[1].value), (u64::MAX, &None));
-    let keys = client
-        .kv()
+    let keys = kv
         .keys(&key(""), Some("/"), &read)
         .await
         .expect("the request succeeds")
         .value;
     assert_eq!(keys, [key("a"), key("b/")]);
     assert!(
-        client
-            .kv()
-            .delete(&key(""), KvRemove::Prefix)
+        kv.delete(&key(""), KvRemove::Prefix)
             .await
             .expect("the request succeeds")
     );
     assert!(
-        client
-            .kv()
-            .list(&key(""), &read)
+        kv.list(&key(""), &read)
             .await
             .expect("the request succeeds")
             .value
