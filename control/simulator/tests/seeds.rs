@@ -22,6 +22,14 @@ fn the_first_seeds_have_no_finding() {
     simulate(&["--seeds", "12"]);
 }
 
+/// In these runs, Raft's copy reaches a diverged server while the leader compares the registries.
+#[test]
+fn a_server_that_has_just_been_repaired_is_not_stopped_again() {
+    for seed in ["125", "4084"] {
+        simulate(&["--seed", seed]);
+    }
+}
+
 #[test]
 fn a_seed_determines_the_whole_log() {
     let [one, again, other] =

@@ -135,6 +135,7 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
     let mut hashes = Vec::new();
     let mut silent = 0;
     let mut differing = Vec::new();
+    let mut still_serving = Vec::new();
     for (member, report) in members.iter().zip(&reports) {
         match report {
             Report::Hash(hash) if member.votes => hashes.push((member.peer.id, *hash)),
@@ -143,6 +144,12 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
         }
         if ![Report::Unknown, Report::Hash(own)].contains(report) {
             differing.push(&member.peer);
+
+            // A member that has stopped already may get a copy from Raft at any moment. Telling it
+            // again would stop it a second time.
+            if *report != Report::Diverged {
+                still_serving.push(&member.peer);
+            }
         }
     }
     match count_votes(own, &hashes, silent) {
@@ -169,7 +176,8 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
                 nodes = nodes.join(", "),
                 "other nodes have a different registry; sending them a copy"
             );
-            if let Err(error) = replace(cluster, term, &differing).await {
+            stop_serving(cluster, term, &still_serving).await;
+            if let Err(error) = send_registry(cluster, term, &differing).await {
                 warn!(
                     error = &error as &dyn std::error::Error,
                     "sending the registry failed; retrying"
@@ -180,9 +188,8 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
     Ok(false)
 }
 
-/// Stops members from serving, and sends them the registry of this leader.
-async fn replace(cluster: &Cluster, term: u64, members: &[&Peer]) -> Result<(), Error> {
-    let forwarder = &cluster.forwarder;
+/// Tells members to stop serving until they have a copy of the registry.
+async fn stop_serving(cluster: &Cluster, term: u64, members: &[&Peer]) {
     let request = Request::Differs { term };
     // The next comparison finds a member that misses this.
     join_all(
@@ -191,6 +198,11 @@ async fn replace(cluster: &Cluster, term: u64, members: &[&Peer]) -> Result<(), 
             .map(|peer| ask(cluster, peer, &request, Duration::ZERO)),
     )
     .await;
+}
+
+/// Sends members the registry of this leader.
+async fn send_registry(cluster: &Cluster, term: u64, members: &[&Peer]) -> Result<(), Error> {
+    let forwarder = &cluster.forwarder;
     // The checkpoint must cover an entry that the members have not applied.
     forwarder
         .propose(
