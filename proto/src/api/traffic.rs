@@ -16,6 +16,14 @@ pub const INTERVAL_MS: u32 = 5_000;
 pub const SERVICES_MAX: usize = 128;
 /// The maximum number of endpoints in a summary, of all its services together.
 pub const ENDPOINTS_MAX: usize = 256;
+/// The maximum number of routes of one service in a summary, with the row for all others.
+pub const ROUTES_MAX: usize = 24;
+/// The maximum number of routes in a summary, of all its services together.
+pub const SUMMARY_ROUTES_MAX: usize = 128;
+/// The maximum number of sampled calls in a summary, of all its services together.
+pub const SAMPLES_MAX: usize = 32;
+/// The maximum number of rows of `BadCalls` in a summary, of all its endpoints together.
+pub const BAD_CALL_ROWS_MAX: usize = 128;
 /// The upper bounds of the buckets of [`Durations`], in microseconds.
 pub const BOUNDS_US: [u64; 15] = [
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
@@ -41,8 +49,28 @@ pub struct TrafficSummary {
     /// The called services; at most 128.
     #[serde(deserialize_with = "null_as_empty")]
     pub services: Vec<ServiceCalls>,
-    /// The number of called services that did not fit.
+    /// The calls that the process has served and that their callers do not report. They count
+    /// towards the limits of `Services`.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub served: Vec<ServedCalls>,
+    /// The number of called services and of served callers that did not fit.
     pub omitted: u32,
+}
+
+/// The calls of one caller, as the instance that served them saw them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct ServedCalls {
+    /// The service in the caller's certificate. Missing for callers from outside the mesh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caller: Option<String>,
+    /// The calls. Their service is the served one, and their only endpoint is the instance itself.
+    pub calls: ServiceCalls,
 }
 
 /// The calls to one service.
@@ -74,6 +102,86 @@ pub struct ServiceCalls {
         deserialize_with = "null_as_empty"
     )]
     pub failures: Vec<FailureCount>,
+    /// The calls by route; at most 24 rows, and 128 in a summary.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub routes: Vec<RouteCalls>,
+    /// Some of the failed calls, and the slowest ones; at most 32 in a summary.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub samples: Vec<CallSample>,
+    /// The raw connections, each of which is also one of `Calls` when it is opened.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections: Option<Connections>,
+    /// Whether the requests told their servers that the caller reports them, so that the servers
+    /// do not. False for raw connections, and for callers of earlier releases.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub marked: bool,
+}
+
+/// The calls to one route of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct RouteCalls {
+    /// The method and the path without its values, such as `GET /users/*`. Empty for the routes
+    /// that found no row.
+    pub route: String,
+    /// The attempts that have ended.
+    pub calls: u64,
+    /// The attempts that failed.
+    pub errors: u64,
+    /// The attempts that timed out or were cancelled before the response.
+    pub unanswered: u64,
+    /// Timed attempts by duration, in the buckets of the service's `Durations`.
+    pub durations: Durations,
+}
+
+/// One call that failed or was slow. It has no query, header or body.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct CallSample {
+    /// How long before the summary the call ended, in milliseconds.
+    pub age_ms: u32,
+    /// The ID of the instance. Empty if the call found none.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// The route. Empty for a raw connection.
+    pub route: String,
+    /// The HTTP status of the response, if there was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
+    /// Why the call failed, in the words of `Failures`. Missing if it succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// The time to the response headers or to the failure, in microseconds.
+    pub duration_us: u64,
+    /// The trace of the request's `traceparent`, as 32 lowercase hexadecimal digits.
+    #[serde(rename = "TraceID", skip_serializing_if = "Option::is_none")]
+    pub trace_id: Option<String>,
+}
+
+/// The raw connections to a service.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct Connections {
+    /// The connections that are open at the end of the period.
+    pub open: u64,
+    /// The bytes from the caller to the service in this period.
+    pub sent_bytes: u64,
+    /// The bytes from the service to the caller in this period.
+    pub received_bytes: u64,
 }
 
 /// The calls to one endpoint.
@@ -97,6 +205,13 @@ pub struct EndpointCalls {
     /// with status 404. Missing if it is the sum of `Errors` and `Unanswered`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bad: Option<u64>,
+    /// The attempts that failed, got no response or got a status of 4xx, by cause and route; at
+    /// most 12 rows, and 128 in a summary. A release compares its versions by them.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub bad_calls: Vec<FailureCount>,
     /// The moving average of the time to a response, in microseconds; missing if no attempt
     /// succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
