@@ -10,8 +10,9 @@ instance share CPU 1. All proxies run at once and are measured in turn, round by
 alike; the tables show medians, also of the ratios within each round. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
 rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
 
-Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with responses of no stated length; `http2`; `grpc`; and `mtls`, calls over
-HTTP/1.1 to an instance with TLS that verifies the proxy's certificate.
+Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with responses of no stated length; `http2`; `grpc`; `mtls`, calls over
+HTTP/1.1 to an instance with TLS that verifies the proxy's certificate; and `inbound`, the requests of `mixed` from outside to the
+sidecar's inbound port.
 """
 
 import argparse
@@ -30,7 +31,7 @@ import time
 import urllib.request
 
 BODY = "x" * 100
-TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls"]
+TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound"]
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
 # The requests of `mixed`, in random order. A quarter each, independently: POST with 1 KB, a cookie of 2 KB, a chunked response.
@@ -215,11 +216,15 @@ def envoy(table, port, instance, files):
         "clusters": [cluster]}})
 
 
-def sidecar(table, registry):
+def sidecar(table, registry, instance):
+    common = {"control": [registry.address], "trace_sample": 1, "connections_max": 30000}
+    if table == "inbound":
+        service = {"name": "front", "id": f"front-{free_port()}", "port": instance, "address": "127.0.0.1"}
+        return json.dumps({**common, "service": service, "inbound": {"listen": "127.0.0.1:0"}})
+
     calls = {"mesh": True} if table == "mtls" else {}
     protocol = "http2" if table in ("http2", "grpc") else "http1"
-    settings = {"control": [registry.address], "trace_sample": 1, "connections_max": 30000, "upstreams": [
-        {"service": "web", "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
+    settings = {**common, "upstreams": [{"service": "web", "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
     if table == "mtls":
         settings["service"] = {"name": "shop", "port": 1, "address": "127.0.0.1"}
     return json.dumps(settings)
@@ -320,9 +325,11 @@ def measure(table, args, processes, registry):
     subjects = [] if table == "mtls" else [("direct", backend, None)]
     for given in args.sidecar:
         name, binary = given.split("=", 1) if "=" in given else ("sidecar", given)
-        process = run(0, binary, "--config", processes.write("sidecar.json", sidecar(table, registry)), output=subprocess.PIPE)
+        settings = processes.write(f"{name}.json", sidecar(table, registry, backend))
+        process = run(0, binary, "--config", settings, output=subprocess.PIPE)
         addresses = json.loads(process.stdout.readline())
-        subjects.append((name, int(addresses["upstreams"]["web"].rsplit(":", 1)[1]), process.pid))
+        address = addresses["inbound"] if table == "inbound" else addresses["upstreams"]["web"]
+        subjects.append((name, int(address.rsplit(":", 1)[1]), process.pid))
     if shutil.which("haproxy"):
         port = free_port()
         config = processes.write("haproxy.cfg", haproxy(table, port, backend, files))
@@ -339,7 +346,7 @@ def measure(table, args, processes, registry):
     for name, port, _ in subjects:
         wait_for(name, port)
         print(f"  {name} has port {port}", file=sys.stderr)
-    requests = {"grpc": MESSAGE, "mixed": MIXED}.get(table)
+    requests = {"grpc": MESSAGE, "mixed": MIXED, "inbound": MIXED}.get(table)
     requests = requests and processes.write("requests", requests)
     uses_wrk = table not in ("http2", "grpc")
     load = lambda port, connections, seconds: (wrk if uses_wrk else h2load)(port, connections, seconds, requests)
