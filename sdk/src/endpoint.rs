@@ -6,6 +6,7 @@
 //! module knows neither the wire format nor snapshots nor policies; `catalog` holds endpoints and
 //! `balance` picks among them.
 
+mod call_log;
 mod clock;
 mod ejection;
 mod failure;
@@ -25,9 +26,10 @@ mod weight;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+pub(crate) use call_log::{CallLog, CallRecord, EndedCall, Period};
 pub use clock::Clock;
 pub use ejection::Ejection;
-pub(crate) use failure::{Class, Failure};
+pub(crate) use failure::Class;
 pub(crate) use history::Evidence;
 pub use latency::Latency;
 pub use load::{EndpointLoad, Load, Report};
@@ -37,6 +39,10 @@ pub(crate) use probe_pool::Offer;
 pub(crate) use stats::CallLabel;
 pub use stats::{EndpointKey, EndpointStats, Outcome};
 pub(crate) use weight::Weight;
+
+// Only for our own programs.
+#[doc(hidden)]
+pub use self::{call_log::OpenConnection, failure::Failure};
 
 // Internals, public for programs written for earlier releases.
 #[doc(hidden)]

@@ -56,9 +56,12 @@ pub mod watch;
 
 mod deprecated;
 mod net;
+#[cfg(feature = "metrics")]
+mod recorder;
 mod registry;
 mod retry;
 mod snapshot;
+mod thread_index;
 
 // Only for our own programs.
 #[doc(hidden)]

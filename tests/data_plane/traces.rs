@@ -114,10 +114,14 @@ fn spans_of_two_services_form_one_trace() {
             "shop: checkout",
             "shop: GET stock",
             "shop: attempt",
-            "stock: GET",
+            "stock: GET /items/tea",
             "stock: count_items",
         ],
-        vec!["shop: checkout", "stock: GET", "stock: count_items"],
+        vec![
+            "shop: checkout",
+            "stock: GET /items/tea",
+            "stock: count_items",
+        ],
     ];
     assert_eq!(traces, expected, "{spans:#?}");
 }

@@ -3,9 +3,14 @@
 //! A field that is added later needs a default, because processes and nodes are upgraded
 //! separately.
 
+mod failure_log;
 mod failures;
+mod route;
 
-pub use failures::{CallRoute, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, FailureLog};
+#[allow(deprecated, reason = "re-exports the item of an earlier release")]
+pub use failure_log::FailureLog;
+pub use failures::{FAILURES_MAX, FailureCount};
+pub use route::{CallRoute, FAILURE_TEXT_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::json::null_as_empty;
@@ -142,6 +147,18 @@ pub struct RouteCalls {
     pub durations: Durations,
 }
 
+impl RouteCalls {
+    /// Adds the calls of another row.
+    pub fn add(&mut self, other: &Self) {
+        self.calls = self.calls.saturating_add(other.calls);
+        self.errors = self.errors.saturating_add(other.errors);
+        self.unanswered = self.unanswered.saturating_add(other.unanswered);
+        for (sum, calls) in self.durations.iter_mut().zip(other.durations) {
+            *sum = sum.saturating_add(calls);
+        }
+    }
+}
+
 /// One call that failed or was slow. It has no query, header or body.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -253,4 +270,7 @@ pub struct TrafficReceipt {
     pub stored: bool,
     /// When the next summary is expected, in milliseconds.
     pub next_ms: u32,
+    /// Whether the leader knows routes, samples and served calls. Earlier releases log them as
+    /// unknown fields.
+    pub detailed: bool,
 }

@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio_util::either::Either;
 
 use super::accept::PlainListener;
+use super::observe::Observer;
 use super::plaintext_count::PlaintextCount;
 use crate::call::is_grpc;
 use crate::error::{Cause, chain};
@@ -42,6 +43,7 @@ pub(crate) struct MeshListener {
 pub(crate) struct CountedPlaintext {
     rules: Plaintext,
     count: PlaintextCount,
+    observer: Arc<Observer>,
 }
 
 /// A connection of a [`MeshListener`].
@@ -53,26 +55,35 @@ pub(crate) struct Accepted {
 /// The other side of a connection.
 #[derive(Clone)]
 pub(crate) enum Peer {
-    Authenticated(Caller),
+    Authenticated(Caller, Arc<Observer>),
     Anonymous(SocketAddr, Arc<CountedPlaintext>),
 }
 
 impl Peer {
     fn address(&self) -> SocketAddr {
         match self {
-            Self::Authenticated(caller) => caller.address(),
+            Self::Authenticated(caller, _) => caller.address(),
             Self::Anonymous(address, _) => *address,
         }
     }
 }
 
 impl MeshListener {
-    pub(super) fn new(plain: PlainListener, mesh: Mesh, rules: Plaintext) -> Self {
+    pub(super) fn new(
+        plain: PlainListener,
+        mesh: Mesh,
+        rules: Plaintext,
+        observer: Arc<Observer>,
+    ) -> Self {
         let count = PlaintextCount::new(rules.service());
         Self {
             plain,
             mesh,
-            plaintext: Arc::new(CountedPlaintext { rules, count }),
+            plaintext: Arc::new(CountedPlaintext {
+                rules,
+                count,
+                observer,
+            }),
             handshakes: JoinSet::new(),
         }
     }
@@ -95,7 +106,7 @@ async fn open(
 
     let stream = mesh.authenticate(stream).await?;
     Ok(Accepted {
-        peer: Peer::Authenticated(stream.peer().clone()),
+        peer: Peer::Authenticated(stream.peer().clone(), Arc::clone(&plaintext.observer)),
         stream: Either::Left(stream),
     })
 }
@@ -177,11 +188,12 @@ pub(crate) async fn enforce(
 
     // A caller without a certificate has no identity, so intentions cannot apply to it. It is
     // served only in permissive mode or on an exposed path.
-    let caller = match peer {
-        Peer::Authenticated(caller) => caller,
+    let (caller, observer) = match peer {
+        Peer::Authenticated(caller, observer) => (caller, observer),
         Peer::Anonymous(address, plaintext) => {
             if !plaintext.rules.admit(&mut request) {
-                return deny(Plaintext::REFUSAL.to_owned(), is_grpc);
+                let response = deny(Plaintext::REFUSAL.to_owned(), is_grpc);
+                return plaintext.observer.refuse(&mut request, None, response);
             }
             if !plaintext.rules.exposes(&request) {
                 plaintext.count.add(address);
@@ -194,7 +206,10 @@ pub(crate) async fn enforce(
     // change of the intentions denies the request.
     let mut admission = match caller.admit(&mut request) {
         Ok(admission) => admission,
-        Err(refusal) => return refuse(refusal, is_grpc),
+        Err(refusal) => {
+            let response = refuse(refusal, is_grpc);
+            return observer.refuse(&mut request, Some(caller.service()), response);
+        }
     };
     // Handlers can extract the caller as `ConnectInfo<Caller>` or as `Extension<Caller>`.
     request.extensions_mut().insert(ConnectInfo(caller.clone()));

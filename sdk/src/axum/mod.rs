@@ -8,10 +8,13 @@
 mod accept;
 #[cfg(feature = "tls")]
 pub(crate) mod mesh;
+mod observe;
 #[cfg(feature = "tls")]
 mod plaintext_count;
 mod probes;
 mod serve;
+#[cfg(feature = "metrics")]
+mod server_metrics;
 mod subscriptions;
 mod unsent;
 

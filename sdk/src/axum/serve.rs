@@ -13,10 +13,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::accept::{PlainListener, plain};
 #[cfg(feature = "tls")]
 use super::mesh::{MeshListener, Peer, enforce};
+use super::observe::{Observer, observe};
 use super::probes::Probes;
 use super::subscriptions::end_when_quiet;
 use super::unsent::Unsent;
-use crate::call::InboundLayer;
+use crate::call::{InboundLayer, ServedLog};
 use crate::client::Client;
 use crate::error::{Cause, Error};
 use crate::load::{LoadReporter, ReportLoadLayer, Responder};
@@ -30,7 +31,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Describes a server. Nothing runs before it is registered and started. Besides the router it
 /// responds to the load probes of callers, on a free UDP port of the same address, and reports its
 /// load with each response: see [`crate::load`]. It enforces the [rate limits](crate::rate_limit)
-/// of its service.
+/// of its service, and reports the calls that their callers do not report, for `callboard top`.
 ///
 /// Handlers can extract `ConnectInfo<SocketAddr>`. Their calls inherit the deadline and the trace
 /// context of the request: see [`InboundLayer`].
@@ -195,6 +196,18 @@ impl Serve {
         self
     }
 
+    /// Returns the log of the served calls. Checks, probes and exposed paths are no calls.
+    fn served_log(&self, client: &Client, service: &Service) -> Arc<ServedLog> {
+        let checked: Vec<_> = service.checked_urls().collect();
+        let mut paths: Vec<_> = checked.iter().map(http::Uri::path).collect();
+        if let Some((live, ready)) = &self.probes {
+            paths.extend([live.as_str(), ready.as_str()]);
+        }
+        #[cfg(feature = "tls")]
+        paths.extend(self.exposed.iter().map(String::as_str));
+        client.served_log(service.name(), paths)
+    }
+
     /// Sets the service to register. Port and address are those of the listener, and the ID is
     /// `NAME-PORT`, unless the service sets them: see [`Service::bound`].
     pub fn register(self, client: &Client, service: Service) -> Registering {
@@ -274,12 +287,16 @@ impl Registering {
             reason: format!("no local address: {error}"),
         })?;
 
+        let served = serve.served_log(&client, &service);
+        let observer = Arc::new(Observer::new(Arc::clone(&served)));
+
         let acceptor = match plain(serve.listener) {
             #[cfg(feature = "tls")]
             listener if serve.is_mesh => {
                 service = service.connect_native();
                 let name = service.name();
-                Acceptor::Mesh(mesh_listener(listener, &client, name, &serve.exposed).await?)
+                let mesh = mesh_listener(listener, &client, name, &serve.exposed, &observer);
+                Acceptor::Mesh(mesh.await?)
             }
             listener => Acceptor::Plain(listener),
         };
@@ -316,7 +333,8 @@ impl Registering {
             .layer(flight.clone())
             .layer(InboundLayer::new())
             .layer(ReportLoadLayer::new(reporter))
-            .layer(RateLimitLayer::new(client.rate_limiter(&service)?));
+            .layer(RateLimitLayer::new(client.rate_limiter(&service)?))
+            .layer(axum::middleware::from_fn_with_state(observer, observe));
 
         // The liveness and readiness routes are added after the layers above, so those layers
         // neither count nor refuse their requests. The mesh can still refuse them.
@@ -334,6 +352,7 @@ impl Registering {
             in_flight: in_flight.clone(),
             unsent,
             probes,
+            served,
             drain: serve.drain,
             stop: stop.drop_guard(),
             task,
@@ -354,13 +373,19 @@ async fn mesh_listener(
     client: &Client,
     service: &str,
     exposed: &[String],
+    observer: &Arc<Observer>,
 ) -> Result<MeshListener, Error> {
     let mesh = client.mesh(service).await?;
     // Without the intentions, the server would refuse every request.
     mesh.intentions().await?;
 
     let plaintext = crate::mesh::Plaintext::new(client.declarations(), service, exposed).await;
-    Ok(MeshListener::new(listener, mesh, plaintext))
+    Ok(MeshListener::new(
+        listener,
+        mesh,
+        plaintext,
+        Arc::clone(observer),
+    ))
 }
 
 /// Responds to load probes on a free UDP port of the server's IP address. Returns none if no port
@@ -391,6 +416,7 @@ struct Server {
     in_flight: InFlight,
     unsent: Unsent,
     probes: Probes,
+    served: Arc<ServedLog>,
     drain: Drain,
     stop: DropGuard,
     task: JoinHandle<Result<(), Cause>>,
@@ -402,6 +428,7 @@ impl Server {
         self.probes
             .registration
             .get_or_init(|| registered.subscribe());
+        self.served.registered_as(&registered);
         Serving {
             server: self,
             registered,

@@ -23,9 +23,9 @@ use super::request::PickRequest;
 use super::settings::BalancerSettings;
 use super::source::SnapshotSource;
 use super::subset::{Ordinal, Subset};
-use super::thread_index::thread_index;
 use crate::endpoint::Clock;
 use crate::snapshot::{Member, Snapshot};
+use crate::thread_index::thread_index;
 
 /// The number of counters: one for each of the first threads, and a last one shared by all other
 /// threads.

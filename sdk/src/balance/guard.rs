@@ -6,13 +6,15 @@
 //! other call is a lower bound. A pick that was never used is no call at all.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard_proto::api::traffic::CallRoute;
-
-use crate::endpoint::{CallLabel, Class, Endpoint, EndpointKey, EndpointStats, Failure, Outcome};
+use crate::endpoint::{
+    CallLabel, CallRecord, Class, Endpoint, EndpointKey, EndpointStats, Failure, OpenConnection,
+    Outcome,
+};
 use crate::snapshot::Member;
 
 /// Counts one call at an endpoint. Keep it until the call is over, its body included.
@@ -30,6 +32,13 @@ pub struct PickGuard {
     is_used: bool,
     /// Set when another attempt of the same call has its response.
     is_superseded: Option<Arc<AtomicBool>>,
+    /// They only record, so a panic leaves nothing half done.
+    listeners: AssertUnwindSafe<Vec<Box<dyn EndListener>>>,
+}
+
+/// Learns each outcome that a guard records, and is dropped with it.
+pub(crate) trait EndListener: fmt::Debug + Send + Sync {
+    fn ended(&mut self, failure: Option<Failure>);
 }
 
 /// How far a call has come.
@@ -57,14 +66,27 @@ impl PickGuard {
             label: CallLabel::default(),
             is_used: false,
             is_superseded: None,
+            listeners: AssertUnwindSafe(Vec::new()),
         }
     }
 
     /// Notes that a call to the endpoint begins, so that it counts however soon it is cancelled.
     #[inline]
-    pub(crate) fn begin_call(&mut self, route: CallRoute) {
+    pub(crate) fn begin_call(&mut self, record: CallRecord) {
         self.is_used = true;
-        self.label.route = route;
+        self.label.record = record;
+    }
+
+    /// Tells a listener about the outcomes from now on.
+    pub(crate) fn listen(&mut self, listener: Box<dyn EndListener>) {
+        self.listeners.push(listener);
+    }
+
+    /// Counts a raw connection to the endpoint as open, for the traffic summaries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_connection(&self) -> OpenConnection {
+        self.stats().open_connection()
     }
 
     /// Returns the endpoint to call.
@@ -129,6 +151,10 @@ impl PickGuard {
         };
         self.record_duration(is_response);
         self.stats().record_end(failure, &self.label);
+        self.label.record.is_logged = true;
+        for listener in self.listeners.iter_mut() {
+            listener.ended(failure);
+        }
     }
 
     /// Records that the connection broke.
@@ -179,6 +205,7 @@ impl PickGuard {
             Progress::NotWaiting | Progress::Recorded => return,
         };
 
+        self.label.record.took_us = took_us;
         if is_response {
             self.stats().time_success(took_us, now_us);
         } else {
@@ -194,7 +221,11 @@ impl PickGuard {
         let Progress::Waiting { begun_us } = self.progress else {
             // If the response had begun, its time stands.
             let is_response = true;
+            let has_response = matches!(self.progress, Progress::Answered { .. });
             self.record_duration(is_response);
+            if has_response {
+                self.stats().log_response(None, &self.label);
+            }
             return;
         };
 
@@ -210,6 +241,7 @@ impl PickGuard {
         let flag = self.is_superseded.as_ref();
         let is_superseded = flag.is_some_and(|flag| flag.load(Relaxed));
         if !is_superseded {
+            self.label.record.took_us = waited_us;
             self.stats().count_cancelled(&self.label);
         }
 
@@ -374,7 +406,7 @@ mod tests {
         picked.finish(Outcome::Success);
         let after = |millis| {
             let mut picked = PickGuard::new(Arc::clone(&member));
-            picked.begin_call(CallRoute::default());
+            picked.begin_call(CallRecord::default());
             clock.advance(Duration::from_millis(millis));
             picked
         };

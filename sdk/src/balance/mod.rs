@@ -54,7 +54,6 @@ mod source;
 mod subset;
 #[cfg(test)]
 mod tests;
-mod thread_index;
 mod update;
 mod zone;
 
@@ -62,6 +61,7 @@ pub use balancer::Balancer;
 #[doc(hidden)]
 pub use counter::PickCounter;
 pub use endpoint_set::EndpointSet;
+pub(crate) use guard::EndListener;
 pub use guard::{NoEndpoint, PickGuard};
 pub use owners::Owners;
 #[allow(deprecated, reason = "re-exports a type of earlier releases")]

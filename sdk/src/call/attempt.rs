@@ -19,6 +19,7 @@ use super::classify::{Awaited, ResponseClassifier, record_failure};
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
 use super::plan::{CallPlan, CallTarget};
+use super::response_end::record_response;
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, Outcome};
@@ -110,7 +111,7 @@ impl<T> AttemptSettings<'_, T> {
     /// Sends the request to the picked endpoint, and records what the result says about it.
     pub(super) async fn run<B: RequestBody>(
         self,
-        open: OpenAttempt,
+        mut open: OpenAttempt,
         request: BoxedRequest<B>,
     ) -> AttemptResult<B, T::Connection>
     where
@@ -121,9 +122,10 @@ impl<T> AttemptSettings<'_, T> {
         }
 
         let mut resent = None;
+        let span = open.span.0.clone();
         let result = self
-            .send(&open, request, &mut resent)
-            .instrument(open.span.0.clone())
+            .send(&mut open, request, &mut resent)
+            .instrument(span)
             .await;
 
         match result {
@@ -140,7 +142,7 @@ impl<T> AttemptSettings<'_, T> {
     /// an attempt.
     async fn send<B: RequestBody>(
         &self,
-        open: &OpenAttempt,
+        open: &mut OpenAttempt,
         mut request: BoxedRequest<B>,
         resent: &mut Resent,
     ) -> Result<Box<Sent<B, T::Connection>>, Failure<B>>
@@ -255,7 +257,7 @@ impl<T> AttemptSettings<'_, T> {
     }
 
     /// Writes the headers that differ from one attempt to the next.
-    fn write_headers<B>(&self, open: &OpenAttempt, request: &mut BoxedRequest<B>)
+    fn write_headers<B>(&self, open: &mut OpenAttempt, request: &mut BoxedRequest<B>)
     where
         T: Transport<B>,
     {
@@ -410,7 +412,8 @@ impl<T> AttemptSettings<'_, T> {
         resent: Resent,
     ) -> AttemptResponse<B, C> {
         let mut picked = open.picked;
-        open.span.answered(Some(sent.response.status()));
+        let head = (sent.response.status(), sent.response.headers());
+        record_response(&open.span, None, head, &mut picked);
 
         // A capacity refusal says nothing about the health of the endpoint.
         let is_capacity_refusal = self.is_bounded && load::is_refusal(&sent.response);

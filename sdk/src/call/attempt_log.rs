@@ -15,6 +15,7 @@ use super::classify::record_failure;
 use super::deadline::Deadline;
 use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
+use super::reported;
 use super::span::CallSpan;
 use super::target_weight::usable;
 use super::telemetry;
@@ -63,9 +64,10 @@ pub(crate) struct OpenAttempt {
 }
 
 impl OpenAttempt {
-    /// Tells the server the number of the attempt, the remaining time and the trace.
+    /// Tells the server the number of the attempt, the remaining time, the trace, and whether the
+    /// caller reports the call.
     pub(crate) fn add_headers(
-        &self,
+        &mut self,
         method: &Method,
         headers: &mut HeaderMap,
         deadline: Option<Deadline>,
@@ -77,6 +79,18 @@ impl OpenAttempt {
             Deadline::write(deadline.left().unwrap_or_default(), headers);
         }
         self.span.sending(method, headers);
+
+        // The span of the attempt may belong to a trace that the request did not name.
+        #[cfg(feature = "opentelemetry")]
+        if let Some(trace_id) = super::trace_context::trace_id(headers) {
+            self.picked.label.record.trace_id = trace_id;
+        }
+
+        let is_marked = self.picked.label.record.is_marked;
+        reported::write(
+            headers,
+            self.picked.stats().report_mark().filter(|_| is_marked),
+        );
     }
 }
 
@@ -295,7 +309,13 @@ impl<'a> AttemptLog<'a> {
 impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
-        picked.begin_call(self.plan.route);
+        picked.begin_call(self.plan.record);
+        if self.plan.record.is_marked && picked.stats().report_mark().is_none() {
+            let snapshot = self.target.balancer.snapshot();
+            let service = || HeaderValue::from_str(snapshot.service()).ok();
+            snapshot.ejections().mark.get_or_init(service);
+        }
+
         let span = self.plan.span.attempt(picked.endpoint(), self.attempts());
         self.begun += 1;
 

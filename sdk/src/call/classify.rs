@@ -3,8 +3,9 @@
 //! The head of an HTTP response can show a failure; a success also needs its body (`judged_body`).
 //! gRPC responses have their status in the trailers, or in the headers when there is no body.
 
+use callboard_proto::api::traffic::CallRoute;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Response, StatusCode};
+use http::{HeaderMap, Method, Response, StatusCode, Uri};
 
 use crate::balance::PickGuard;
 use crate::endpoint::{Class, Failure, Outcome};
@@ -66,6 +67,7 @@ impl ResponseClassifier {
     ) -> Awaited {
         let status = response.status();
         let headers = response.headers();
+        picked.label.record.status = Some(status.as_u16());
 
         // A sidecar that cannot reach its application counts like a refused connection.
         if undelivered.is_some_and(|why| why.outcome() == Outcome::ConnectFailed) {
@@ -110,7 +112,11 @@ pub(crate) enum Awaited {
 }
 
 /// Returns why the head of a response is not that of a success.
-fn head_failure(status: StatusCode, headers: &HeaderMap, is_grpc: bool) -> Option<Failure> {
+pub(super) fn head_failure(
+    status: StatusCode,
+    headers: &HeaderMap,
+    is_grpc: bool,
+) -> Option<Failure> {
     match status.as_u16() {
         ..300 | 304 if is_grpc => grpc_status(headers)?.err(),
         ..300 | 304 => None,
@@ -149,6 +155,52 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
     };
     let suffix = content_type.as_bytes().strip_prefix(b"application/grpc");
     suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';' | b' ')))
+}
+
+/// Returns the route of a request.
+#[inline]
+pub(super) fn route_of(method: &Method, uri: &Uri, headers: &HeaderMap) -> CallRoute {
+    if method == Method::POST && is_grpc(headers) {
+        CallRoute::grpc(method.as_str(), uri.path())
+    } else {
+        CallRoute::new(method.as_str(), uri.path())
+    }
+}
+
+/// Returns whether a response is one of gRPC whose status comes in the trailers.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn awaits_grpc_status(status: StatusCode, headers: &HeaderMap) -> bool {
+    status.is_success() && is_grpc(headers) && !headers.contains_key(GRPC_STATUS)
+}
+
+/// Returns the outcome of a gRPC call from its trailers. A response without a status was cut.
+pub(crate) fn grpc_end(trailers: Option<&HeaderMap>) -> Result<(), Failure> {
+    trailers
+        .and_then(grpc_status)
+        .unwrap_or(Err(Failure::Broken))
+}
+
+/// Returns the status by whose class metrics count a response. For gRPC, whose HTTP status is
+/// always 200, it stands for the status in the headers.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn counted_status(status: StatusCode, headers: &HeaderMap) -> StatusCode {
+    if !status.is_success() || !is_grpc(headers) {
+        return status;
+    }
+    grpc_status(headers).map_or(status, counted_grpc_status)
+}
+
+/// Returns the HTTP status that stands for the outcome of a gRPC call in metrics.
+pub(crate) fn counted_grpc_status(outcome: Result<(), Failure>) -> StatusCode {
+    match outcome.map_err(Failure::class) {
+        Ok(()) => StatusCode::OK,
+        Err(Some(Class::Failed | Class::Silent)) => StatusCode::INTERNAL_SERVER_ERROR,
+        Err(_) => StatusCode::BAD_REQUEST,
+    }
 }
 
 /// Reads the status of a gRPC call; none if the headers have no status.

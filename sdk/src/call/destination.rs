@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::mesh_access::{MeshAccess, PlaintextCall};
 use super::resolved_rules::{ResolvedRules, TargetView};
@@ -28,6 +29,8 @@ pub(crate) trait CallSource: Send + Sync {
     fn mesh_access(&self) -> MeshAccess;
     /// Returns the counters of the calls over a balancer.
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
+    /// Returns the flag that is set while the registry accepts the client's traffic summaries.
+    fn marks_requests(&self) -> Arc<AtomicBool>;
 }
 
 /// The state that the calls to one service share. The balancer keeps its client alive.
@@ -38,6 +41,7 @@ pub(crate) struct Destination {
     pub(super) rules: Option<Arc<ServiceRules>>,
     pub(super) stats: Arc<CallStats>,
     pub(crate) mesh: MeshAccess,
+    marks_requests: Arc<AtomicBool>,
 }
 
 impl Destination {
@@ -47,13 +51,23 @@ impl Destination {
         let stats = source
             .map(|source| source.stats(&balancer))
             .unwrap_or_default();
+        let marks_requests = source
+            .map(|source| source.marks_requests())
+            .unwrap_or_default();
         Self {
             balancer,
             budget,
             rules,
             stats,
             mesh: MeshAccess::Configured,
+            marks_requests,
         }
+    }
+
+    /// Returns whether requests tell their servers that this client reports them.
+    #[inline]
+    pub(super) fn marks_requests(&self) -> bool {
+        self.marks_requests.load(Relaxed)
     }
 
     /// Builds the destination of calls with a dialer. With the mesh's TLS, they go to the endpoints

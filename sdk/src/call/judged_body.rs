@@ -10,7 +10,7 @@ use std::task::Poll;
 use http::HeaderMap;
 use http_body::{Body, Frame};
 
-use super::classify::{Awaited, grpc_status};
+use super::classify::{Awaited, grpc_end};
 use crate::balance::PickGuard;
 use crate::endpoint::Failure;
 
@@ -112,9 +112,7 @@ impl JudgedBody {
             return self.end(None);
         }
 
-        // A gRPC response without a status was cut.
-        let status = trailers.and_then(grpc_status);
-        self.end(status.unwrap_or(Err(Failure::Broken)).err());
+        self.end(grpc_end(trailers).err());
     }
 
     /// Records the last outcome of the call, once. Without a `failure` it is a success.

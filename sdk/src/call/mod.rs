@@ -20,6 +20,7 @@ mod deadline;
 mod declared_protocol;
 mod destination;
 mod fault;
+mod health_paths;
 mod hedge;
 mod hedged_attempt;
 mod histogram;
@@ -39,10 +40,13 @@ mod preparation;
 mod propagation;
 mod removal;
 mod removal_signal;
+mod reported;
 mod resolved_rules;
 mod response_body;
+mod response_end;
 mod retry_loop;
 mod rules_watch;
+mod served;
 mod service;
 mod settings;
 mod span;
@@ -56,11 +60,12 @@ mod transport;
 mod upstream;
 
 pub(crate) use caller_identity::CallerIdentity;
-pub use classify::{ResponseClassifier, is_grpc};
+pub use classify::{ResponseClassifier, awaits_grpc_status, counted_status, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
 #[doc(hidden)]
 pub use declared_protocol::{Declared, DeclaredProtocol};
 pub(crate) use destination::CallSource;
+pub(crate) use health_paths::HealthPaths;
 pub use hedge::HedgeSettings;
 #[doc(hidden)]
 pub use histogram::Histogram;
@@ -81,6 +86,9 @@ pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;
 pub(crate) use rules_watch::{RulesWatch, ServiceRules};
+pub(crate) use served::ITSELF;
+#[doc(hidden)]
+pub use served::{ServedCall, ServedLog};
 pub use service::HttpService;
 pub use settings::{BreakerSettings, HttpSettings};
 pub use stats::{CallCounts, CallStats, CallTotals, ServiceCallStats};
@@ -95,7 +103,10 @@ pub use trace_context::{TraceContext, TraceParent};
 pub(crate) use self::{
     attempt_log::{AttemptLog, OpenAttempt},
     plan::CallTarget,
+    response_end::record_response,
 };
+#[cfg(feature = "axum")]
+pub(crate) use self::{classify::grpc_end, span::CallSpan};
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use self::{
     destination::Destination,
@@ -111,6 +122,8 @@ pub(crate) use self::{
     upstream::Upstream,
 };
 pub use crate::deprecated::call::*;
+#[cfg(all(feature = "axum", feature = "metrics"))]
+pub(crate) use classify::counted_grpc_status;
 // Only for our own programs.
 #[doc(hidden)]
 pub use self::resolved_rules::{ResolvedRules, WatchService};

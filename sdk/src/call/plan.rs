@@ -5,20 +5,22 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_proto::api::traffic::CallRoute;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use tokio::time::Instant;
 
+use super::classify::route_of;
 use super::deadline::PropagatedContext;
 use super::destination::Destination;
 use super::resolved_rules::ResolvedRules;
+use super::response_end::record_response;
 use super::settings::{BreakerSettings, HttpSettings};
 use super::span::CallSpan;
 use super::telemetry;
 use super::time_limits::TimeLimits;
+use super::trace_context::{inherited_trace_id, trace_id};
 use crate::balance::{Balancer, PickGuard, PickRequest, hash};
-use crate::endpoint::Failure;
+use crate::endpoint::{CallRecord, EndedCall, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
@@ -74,7 +76,8 @@ pub(crate) struct CallPlan<'a> {
     /// Where the first attempt goes.
     pub(crate) target: CallTarget<'a>,
     settings: &'a HttpSettings,
-    pub(super) route: CallRoute,
+    /// What the traffic summaries learn about each attempt.
+    pub(super) record: CallRecord,
     pub(super) pick_request: PickRequest<'a>,
     pub(crate) retry: &'a RetryPolicy,
     /// Whether the request may reach applications twice.
@@ -109,7 +112,6 @@ impl<'a> CallPlan<'a> {
         }
 
         // Without rules, the call goes to the service itself, with the application's settings.
-        let route = head.map(|head| CallRoute::new(head.method.as_str(), head.uri.path()));
         let mut plan = Self {
             destination,
             target: CallTarget {
@@ -120,7 +122,7 @@ impl<'a> CallPlan<'a> {
                 connect_timeout: settings.pool.connect_timeout,
             },
             settings,
-            route: route.unwrap_or_default(),
+            record: CallRecord::default(),
             pick_request,
             retry: &settings.retry,
             repeatable: false,
@@ -135,6 +137,12 @@ impl<'a> CallPlan<'a> {
 
         // This comes after the rules, because a route may bring a retry policy of its own.
         if let Subject::Request(head) = subject {
+            // The route is that of the rewritten path, as the server sees it.
+            plan.record.route = route_of(&head.method, &head.uri, &head.headers);
+            let trace_id = trace_id(&head.headers).or_else(inherited_trace_id);
+            plan.record.trace_id = trace_id.unwrap_or_default();
+            plan.record.is_marked = destination.marks_requests();
+
             // If the request that this process is serving is itself a retry, mark this call as one
             // too.
             if PropagatedContext::current().retry {
@@ -242,17 +250,25 @@ impl<'a> CallPlan<'a> {
         }
     }
 
-    /// Records that the call has its response or connection, and changes an HTTP response as the
-    /// rules say.
-    pub(crate) fn answered(&self, response: Option<(StatusCode, &mut HeaderMap)>) {
-        let status = response.as_ref().map(|(status, _)| *status);
-        self.destination.stats.answered(self.begun, status);
+    /// Records that the call has its connection, or a response that is not one of HTTP.
+    pub(crate) fn succeeded(&self) {
+        self.destination.stats.answered(self.begun);
         telemetry::call_ended(&self.destination.balancer, self.begun);
-        self.span.answered(status);
+    }
+
+    /// Records that the call has its HTTP response, and changes that as the rules say.
+    pub(crate) fn answered(
+        &self,
+        status: StatusCode,
+        headers: &mut HeaderMap,
+        picked: &mut PickGuard,
+    ) {
+        self.succeeded();
+        let stats = Some(&self.destination.stats);
+        record_response(&self.span, stats, (status, &*headers), picked);
 
         if let Some((_, chosen)) = &self.chosen
             && chosen.changes_response()
-            && let Some((_, headers)) = response
         {
             chosen.change_response(headers);
         }
@@ -271,7 +287,17 @@ impl<'a> CallPlan<'a> {
         };
         if let Some(failure) = failure {
             let snapshot = self.destination.balancer.snapshot();
-            snapshot.ejections().failures.add(failure, &self.route);
+            let took_us = u32::try_from(self.begun.elapsed().as_micros()).unwrap_or(u32::MAX);
+            snapshot.ejections().calls.add(EndedCall {
+                record: CallRecord {
+                    took_us,
+                    ..self.record
+                },
+                endpoint: None,
+                failure: Some(failure),
+                is_failed: true,
+                ended_ms: snapshot.ejections().clock().exact(),
+            });
         }
 
         telemetry::call_ended(&self.destination.balancer, self.begun);

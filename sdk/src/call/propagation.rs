@@ -15,6 +15,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument as _;
 
+use super::classify::awaits_grpc_status;
 use super::deadline::PropagatedContext;
 use super::span::CallSpan;
 use super::trace_context::TraceContext;
@@ -77,8 +78,13 @@ where
         let handling = handling.instrument(span.0.clone());
 
         Box::pin(async move {
-            let response = context.scope(trace.scope(handling)).await?;
-            span.answered(Some(response.status()));
+            let mut response = context.scope(trace.scope(handling)).await?;
+            span.answered(response.status(), response.headers());
+
+            // This layer cannot see trailers. The SDK's servers take the span, and complete it.
+            if !span.0.is_disabled() && awaits_grpc_status(response.status(), response.headers()) {
+                response.extensions_mut().insert(span);
+            }
             Ok(response)
         })
     }

@@ -288,7 +288,7 @@ impl<T> RetryLoop<'_, T> {
     {
         let AttemptResponse {
             sent,
-            picked,
+            mut picked,
             awaited,
             begun,
             ..
@@ -321,7 +321,8 @@ impl<T> RetryLoop<'_, T> {
         }
 
         // This records the call's metrics, and applies the route's changes to the response headers.
-        self.plan.answered(Some((status, response.headers_mut())));
+        self.plan
+            .answered(status, response.headers_mut(), &mut picked);
 
         // After an upgrade the connection speaks another protocol, and cannot return to the pool.
         let connection = (status != StatusCode::SWITCHING_PROTOCOLS).then_some(connection);

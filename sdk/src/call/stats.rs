@@ -86,7 +86,8 @@ pub struct CallCounts {
 }
 
 impl CallCounts {
-    /// Returns the numbers of HTTP responses with the status classes 1xx to 5xx.
+    /// Returns the numbers of HTTP responses with the status classes 1xx to 5xx. A gRPC call counts
+    /// at its end: `OK` as 2xx, an error of the server as 5xx, and any other status as 4xx.
     #[must_use]
     pub fn responses(&self) -> [u64; 5] {
         self.responses
@@ -132,14 +133,15 @@ impl CallStats {
         self.calls.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn answered(&self, begun: Instant, status: Option<StatusCode>) {
-        self.answered.fetch_add(1, Relaxed);
+    /// Counts an HTTP response by the class of its status.
+    pub(super) fn responded(&self, status: StatusCode) {
+        // Higher statuses count as server errors (RFC 9110, section 15).
+        let first_digit = usize::from(status.as_u16() / 100).min(5);
+        self.responses[first_digit - 1].fetch_add(1, Relaxed);
+    }
 
-        if let Some(status) = status {
-            // Higher statuses count as server errors (RFC 9110, section 15).
-            let first_digit = usize::from(status.as_u16() / 100).min(5);
-            self.responses[first_digit - 1].fetch_add(1, Relaxed);
-        }
+    pub(super) fn answered(&self, begun: Instant) {
+        self.answered.fetch_add(1, Relaxed);
 
         if let Some(durations) = &self.durations {
             let micros = begun.elapsed().as_micros();

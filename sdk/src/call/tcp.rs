@@ -25,7 +25,7 @@ use super::resolved_rules::TargetView;
 use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
-use crate::endpoint::{Endpoint, Outcome};
+use crate::endpoint::{Endpoint, OpenConnection, Outcome};
 use crate::error::{CallError, Cause};
 use crate::net::{ConnectError, Dialer, Stream, open};
 use crate::retry::RetryBudget;
@@ -155,6 +155,7 @@ impl Connector {
         Ok(ServiceStream {
             plaintext: self.destination.mesh.plaintext().filter(|_| is_in_mesh),
             stream,
+            counted: picked.open_connection(),
             picked,
             removal,
             written: false,
@@ -193,7 +194,7 @@ impl Connector {
             })
             .await?;
 
-        plan.answered(None);
+        plan.succeeded();
         Ok((opened, attempt.picked))
     }
 
@@ -247,6 +248,7 @@ impl Connector {
 pub struct ServiceStream {
     stream: Stream,
     picked: PickGuard,
+    counted: OpenConnection,
     removal: RemovalSignal,
     /// Whether the application has written to the stream.
     written: bool,
@@ -359,6 +361,7 @@ impl AsyncRead for ServiceStream {
 
         // A read without bytes is the end of the stream, unless the buffer was full.
         if buf.filled().len() > filled_before {
+            this.counted.received(buf.filled().len() - filled_before);
             this.record_data();
         } else if read.is_ok() && has_room {
             this.record_end();
@@ -386,7 +389,7 @@ impl AsyncWrite for ServiceStream {
         this.removal.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write(cx, bytes));
-        this.record_error(written)
+        this.record_error(written.inspect(|bytes| this.counted.sent(*bytes)))
     }
 
     fn poll_write_vectored(
@@ -398,7 +401,7 @@ impl AsyncWrite for ServiceStream {
         this.removal.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices));
-        this.record_error(written)
+        this.record_error(written.inspect(|bytes| this.counted.sent(*bytes)))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -5,6 +5,8 @@ use std::fmt;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use crate::net::find_header;
+
 static PARENT: HeaderName = HeaderName::from_static("traceparent");
 static STATE: HeaderName = HeaderName::from_static("tracestate");
 
@@ -61,6 +63,27 @@ impl TraceParent {
     pub fn is_sampled(self) -> bool {
         self.flags & 1 == 1
     }
+}
+
+/// Returns the ID of the trace that a request names.
+#[inline]
+pub(super) fn trace_id(headers: &HeaderMap) -> Option<[u8; 16]> {
+    trace_id_in(find_header(headers, &PARENT)?)
+}
+
+/// Returns the ID of the trace that the calls of this task inherit.
+#[inline]
+pub(super) fn inherited_trace_id() -> Option<[u8; 16]> {
+    let inherited = INHERITED.try_with(|context| trace_id_in(context.parent.as_ref()?));
+    inherited.ok().flatten()
+}
+
+fn trace_id_in(parent: &HeaderValue) -> Option<[u8; 16]> {
+    Some(
+        TraceParent::parse(parent.as_bytes())?
+            .trace_id
+            .to_be_bytes(),
+    )
 }
 
 /// Parses a field of exactly this many lowercase hexadecimal digits.

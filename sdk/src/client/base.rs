@@ -76,7 +76,7 @@ impl Base {
 
         // The client reports its calls to the registry, and gets its mTLS certificate, under one
         // service name. If none is configured, the first registration sets it for both.
-        let traffic = Arc::new(Traffic::new(config.caller.clone()));
+        let traffic = Arc::new(Traffic::new(&config));
         let identity = Arc::new(CallerIdentity {
             name: Arc::clone(&traffic.caller),
             ..CallerIdentity::default()

@@ -2,6 +2,7 @@
 //! certificate and count in its metrics.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::runtime::Handle;
 
@@ -120,5 +121,21 @@ impl CallSource for ClientCallSource {
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {
         let Client { base, started, .. } = &self.client;
         started.watched.call_stats(balancer, base)
+    }
+
+    fn marks_requests(&self) -> Arc<AtomicBool> {
+        let Client { base, started, .. } = &self.client;
+
+        // Asked now and not at the first summary, so that the first calls have their mark too.
+        if self.client.reports_traffic() {
+            started.first_marks.get_or_init(|| {
+                let _runtime = self.runtime.as_ref().map(Handle::enter);
+                let end = base.registry.shutdown().child_token();
+                let begin = Arc::clone(&base.traffic).begin_marks(Arc::clone(self.client.api()));
+                base.registry.tasks().spawn_until(&end, begin);
+                end.drop_guard()
+            });
+        }
+        Arc::clone(&base.traffic.marks_requests)
     }
 }

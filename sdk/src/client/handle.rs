@@ -11,7 +11,10 @@ use tokio_util::sync::DropGuard;
 use super::base::Base;
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
-use crate::call::{CallTotals, Declarations, HttpService, HttpSettings, RulesWatch, ServiceRules};
+use crate::call::{
+    CallTotals, Declarations, HealthPaths, HttpService, HttpSettings, RulesWatch, ServedLog,
+    ServiceRules,
+};
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::name::Selector;
@@ -44,8 +47,10 @@ pub(super) struct Started {
     pub(super) watched: WatchedServices,
     /// The guard ends the task.
     rules: OnceLock<(Arc<RulesWatch>, DropGuard)>,
-    /// Ends the task that sends traffic summaries, which starts with the first watch.
+    /// Ends the task that sends traffic summaries, which starts with the first watch or server.
     traffic: OnceLock<DropGuard>,
+    /// Ends the task that finds out whether the first requests are marked as reported.
+    pub(super) first_marks: OnceLock<DropGuard>,
     /// Ends the task that obtains the certificate for calls into the mesh.
     #[cfg(feature = "tls")]
     pub(super) certificate: OnceLock<DropGuard>,
@@ -265,11 +270,38 @@ impl Client {
         listing: Listing,
     ) -> Result<(Key, Arc<WatchHandle>), Error> {
         let handle = self.started.watched.handle(&self.base, service, listing)?;
+        self.ensure_summaries();
+        Ok(handle)
+    }
+
+    pub(super) fn reports_traffic(&self) -> bool {
         let config = &self.base.config;
-        if config.report_traffic.unwrap_or(config.dialer.is_network()) {
+        config.report_traffic.unwrap_or(config.dialer.is_network())
+    }
+
+    fn ensure_summaries(&self) {
+        if self.reports_traffic() {
             self.started.traffic.get_or_init(|| self.start_summaries());
         }
-        Ok(handle)
+    }
+
+    /// Returns a log for the calls that an instance of `service` serves. It is in the traffic
+    /// summaries for as long as it exists. Requests for the `health_paths` are no calls.
+    #[doc(hidden)]
+    pub fn served_log<'a>(
+        &self,
+        service: &str,
+        health_paths: impl IntoIterator<Item = &'a str>,
+    ) -> Arc<ServedLog> {
+        let mut paths = HealthPaths::default();
+        for path in health_paths {
+            paths.add(path);
+        }
+
+        let log = Arc::new(ServedLog::new(service, paths));
+        self.base.traffic.add_server(&log);
+        self.ensure_summaries();
+        log
     }
 
     /// Starts the task that sends traffic summaries. Returns the guard that ends it.

@@ -1,33 +1,36 @@
-//! Sends summaries of this client's calls to the registry, for the console and `callboard top`.
+//! Sends summaries of the calls that this client makes and serves to the registry, for the console
+//! and `callboard top`.
 //!
-//! A task reads the counters that calls keep anyway. It sends nothing while there are no calls, and
-//! nothing to Consul.
+//! A task reads the counters of endpoints and the logs of calls. It sends nothing while there are
+//! no calls and no open connections, and nothing to Consul.
+
+mod delivery;
+mod limits;
+mod served;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::traffic::{
-    Durations, ENDPOINTS_MAX, EndpointCalls, INTERVAL_MS, SERVICES_MAX, ServiceCalls,
-    TrafficReceipt, TrafficSummary,
+    Durations, ENDPOINTS_MAX, EndpointCalls, INTERVAL_MS, ServiceCalls, TrafficSummary,
 };
-use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::debug;
 
-use crate::call::CallTotals;
-use crate::endpoint::{EjectionState, EndpointKey};
-use crate::error::Error;
-use crate::registry::{Api, decode, encode};
+use self::delivery::Delivery;
+use self::limits::limit_size;
+use self::served::add_served;
+use crate::call::{CallTotals, ServedLog};
+use crate::config::ClientBuilder;
+use crate::endpoint::{EjectionState, EndpointKey, Period};
+use crate::registry::Api;
 use crate::snapshot::{Member, Snapshot};
 
 /// The caller name of a client that has no name and registers nothing.
 const UNNAMED: &str = "unnamed";
-/// The pause after a server refused a summary or does not know the route, in milliseconds.
-const PAUSE_MAX_MS: u32 = 300_000;
 /// How often the task looks for a reason to send a summary early.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -36,7 +39,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct Traffic {
     /// The service that makes the calls.
     pub(super) caller: Arc<OnceLock<String>>,
+    /// Set while the registry accepts the summaries, so that servers need not report the calls.
+    pub(super) marks_requests: Arc<AtomicBool>,
+    /// The node on which the client registers, if its settings name one.
+    node: Option<String>,
     service_baselines: Mutex<Vec<ServiceBaseline>>,
+    servers: Mutex<Vec<Weak<ServedLog>>>,
 }
 
 /// Counters of a service, with their values at the last summary.
@@ -70,10 +78,26 @@ struct EndpointBaseline {
 }
 
 impl Traffic {
-    pub(super) fn new(caller: Option<String>) -> Self {
+    pub(super) fn new(config: &ClientBuilder) -> Self {
+        let caller = config.caller.clone().map(OnceLock::from);
         Self {
-            caller: Arc::new(caller.map(OnceLock::from).unwrap_or_default()),
-            service_baselines: Mutex::default(),
+            caller: Arc::new(caller.unwrap_or_default()),
+            node: config.node.as_ref().map(|(name, _)| name.clone()),
+            ..Self::default()
+        }
+    }
+
+    /// Includes the calls of a server in the summaries for as long as its log exists.
+    pub(super) fn add_server(&self, log: &Arc<ServedLog>) {
+        let mut servers = self.servers.lock();
+        servers.retain(|server| server.strong_count() > 0);
+        servers.push(Arc::downgrade(log));
+    }
+
+    /// Lets requests be marked before the first summary, unless the registry is Consul.
+    pub(super) async fn begin_marks(self: Arc<Self>, api: Arc<Api>) {
+        if api.transport.is_callboard(api.request_timeout).await {
+            self.marks_requests.store(true, Relaxed);
         }
     }
 
@@ -94,12 +118,12 @@ impl Traffic {
     /// watched service.
     ///
     /// A summary covers the period since the previous one: normally [`INTERVAL_MS`], or longer if
-    /// the registry asks for that or refuses summaries. There are two exceptions:
+    /// the registry asks for that. There are two exceptions:
     ///
     /// - When calls begin to fail, a period of the normal length ends early, so that other callers
     ///   are warned. While they keep failing, the periods have their full length.
     /// - After the last calls, one empty summary says that they have ended. Further empty ones are
-    ///   not sent.
+    ///   sent only while the token lacks the right to report.
     pub(super) async fn run(
         self: Arc<Self>,
         api: Arc<Api>,
@@ -108,12 +132,13 @@ impl Traffic {
         let process_id = format!("{:016x}", fastrand::u64(..));
         let mut baselines = HashMap::new();
         let mut period_start = Instant::now();
-        let mut pause_ms = INTERVAL_MS;
+        let mut delivery = Delivery::new(Arc::clone(&self.marks_requests));
         let mut last_period_was_idle = true;
         let mut last_period_had_bad_calls = false;
         let mut bad_calls_before = 0;
 
         loop {
+            let pause_ms = delivery.pause_ms;
             let may_end_early = !last_period_had_bad_calls && pause_ms == INTERVAL_MS;
             let is_urgent = || may_end_early && bad_calls(&snapshots()) > bad_calls_before;
             pause(pause_ms, is_urgent).await;
@@ -128,23 +153,28 @@ impl Traffic {
                 .max(1);
             period_start = Instant::now();
 
-            let is_idle = summary.services.is_empty();
+            let servers: Vec<_> = self
+                .servers
+                .lock()
+                .iter()
+                .filter_map(Weak::upgrade)
+                .collect();
+            for log in servers {
+                add_served(&mut summary, &log, &api, self.node.as_deref()).await;
+            }
+            limit_size(&mut summary);
+
+            let is_idle = summary.services.is_empty() && summary.served.is_empty();
             let is_still_idle = last_period_was_idle && is_idle;
             last_period_was_idle = is_idle;
-            if is_still_idle {
-                continue;
-            }
-
-            // Only Callboard's control nodes accept summaries; Consul does not. The response sets
-            // the next pause.
-            if api.transport.is_callboard(api.request_timeout).await {
-                pause_ms = deliver(&api, &summary, pause_ms).await;
+            if !is_still_idle || delivery.is_forbidden() {
+                delivery.deliver(&api, summary).await;
             }
         }
     }
 
     /// Builds the next traffic summary for the registry: the calls to each service since the last
-    /// summary, cut to the size limits. `snapshots` has one snapshot for each watch of a service.
+    /// summary, without regard to the size limits. `snapshots` has one snapshot for each watch of a service.
     ///
     /// The call counters are cumulative. `baselines` holds their values at the last summary, by
     /// watch. This function reports the growth since then, and stores the new values there.
@@ -159,49 +189,90 @@ impl Traffic {
         // Only the baselines of current watches are moved back, so those of ended watches are
         // dropped.
         let mut previous = std::mem::take(baselines);
-        let mut services: BTreeMap<String, ServiceCalls> = BTreeMap::new();
+        let mut services: BTreeMap<String, (ServiceCalls, Marks)> = BTreeMap::new();
         for snapshot in snapshots {
             // A service that is called through the mesh has two watches, so its name is no key for
             // a baseline. All snapshots of one watch share one `EjectionState`, so the memory
             // address of that value identifies the watch.
             let watch_id = Arc::as_ptr(snapshot.ejections()).addr();
-            let report = services
+            let (report, marks) = services
                 .entry(snapshot.service().to_ascii_lowercase())
                 .or_default();
+            let state = snapshot.ejections();
+            let period = state.calls.take(state.clock().exact());
+            marks.some |= period.marked > 0;
+            marks.missing |= period.unmarked > 0 || period.connections.is_some();
             baselines
                 .entry(watch_id)
                 .or_insert(previous.remove(&watch_id).unwrap_or_default())
-                .report_growth(snapshot, report);
+                .report_growth(snapshot, period, report);
         }
 
         // Add what is counted per service and not per endpoint: the histogram of durations, and the
         // calls that found no endpoint.
-        for mut report in services.into_values() {
+        for (mut report, marks) in services.into_values() {
+            // The servers have reported every call without a mark, which the registry must know.
+            report.marked = marks.some && !marks.missing;
             for baseline in self.service_baselines.lock().iter_mut() {
                 baseline.report_growth(&mut report);
             }
             // A call is counted when it begins, and its failure when it ends. So a period can have
             // failures without any new call.
-            if report.calls > 0 || report.errors + report.unanswered > 0 {
+            let has_ended_calls =
+                report.errors + report.unanswered > 0 || !report.routes.is_empty();
+            if report.calls > 0 || has_ended_calls || report.connections.is_some() {
                 summary.services.push(report);
             }
         }
 
-        limit_size(&mut summary);
         summary
     }
 }
 
-/// Keeps the most called services, and gives each an equal share of the rows for endpoints.
-fn limit_size(summary: &mut TrafficSummary) {
-    let services = &mut summary.services;
-    services.sort_unstable_by_key(|report| Reverse(report.calls));
-    summary.omitted = services.len().saturating_sub(SERVICES_MAX) as u32;
-    services.truncate(SERVICES_MAX);
+/// Whether the calls to a service told their servers that this client reports them.
+#[derive(Default)]
+struct Marks {
+    some: bool,
+    missing: bool,
+}
 
-    let endpoints_per_service = ENDPOINTS_MAX / services.len().max(1);
-    for report in services {
-        report.endpoints.truncate(endpoints_per_service);
+/// Adds what the log of one watch says about routes, causes, samples and connections to `service`,
+/// which may have the calls of another watch already.
+fn add_details(period: Period, snapshot: &Snapshot, service: &mut ServiceCalls) {
+    for row in period.failures {
+        row.add_to(&mut service.failures);
+    }
+
+    for row in period.routes {
+        match service
+            .routes
+            .iter_mut()
+            .find(|known| known.route == row.route)
+        {
+            Some(known) => known.add(&row),
+            None => service.routes.push(row),
+        }
+    }
+
+    for (endpoint, mut sample) in period.samples {
+        if let Some(endpoint) = endpoint {
+            // An endpoint that has left the catalog has no name any more.
+            let mut members = snapshot.members().iter();
+            let Some(member) = members.find(|member| member.stats().key().in_log() == endpoint)
+            else {
+                continue;
+            };
+            sample.id = member.endpoint().id().to_owned();
+            sample.node = member.endpoint().node().to_owned();
+        }
+        service.samples.push(sample);
+    }
+
+    if let Some(connections) = period.connections {
+        let sum = service.connections.get_or_insert_default();
+        sum.open += connections.open;
+        sum.sent_bytes += connections.sent_bytes;
+        sum.received_bytes += connections.received_bytes;
     }
 }
 
@@ -232,7 +303,12 @@ impl WatchBaseline {
     ///
     /// The endpoints' counters are cumulative. This reports their growth since the last summary,
     /// and stores the new baseline in `self`.
-    fn report_growth(&mut self, snapshot: &Snapshot, service: &mut ServiceCalls) {
+    fn report_growth(
+        &mut self,
+        snapshot: &Snapshot,
+        mut period: Period,
+        service: &mut ServiceCalls,
+    ) {
         // A new `EjectionState` means that the service is watched anew. Endpoint keys then start
         // over, so the old baselines would be matched with the wrong endpoints.
         let mut previous = std::mem::take(&mut self.endpoints);
@@ -243,8 +319,8 @@ impl WatchBaseline {
         self.state = state;
 
         service.service = snapshot.service().to_string();
-        let failures = &snapshot.ejections().failures;
-        failures.drain_into(&mut service.failures);
+        let mut bad_calls = std::mem::take(&mut period.bad_calls);
+        add_details(period, snapshot, service);
 
         let mut rows = Vec::new();
         for member in snapshot.members() {
@@ -256,11 +332,12 @@ impl WatchBaseline {
             if stats.calls() > 0 {
                 let mut baseline = previous.get(&stats.key()).copied().unwrap_or_default();
                 baseline.report_growth(member, &mut row, service);
+                row.bad_calls = bad_calls.remove(&stats.key().in_log()).unwrap_or_default();
                 self.endpoints.insert(stats.key(), baseline);
             }
 
             let has_calls = row.calls > 0 || row.errors + row.unanswered > 0 || row.bad.is_some();
-            if has_calls || row.ejected.is_some() {
+            if has_calls || !row.bad_calls.is_empty() || row.ejected.is_some() {
                 rows.push((row, member.endpoint()));
             }
         }
@@ -331,22 +408,6 @@ async fn pause(pause_ms: u32, is_urgent: impl Fn() -> bool) {
     }
 }
 
-/// Sends a summary. Returns the pause before the next one, which stays `pause_ms` after a failure
-/// that may pass.
-async fn deliver(api: &Api, summary: &TrafficSummary, pause_ms: u32) -> u32 {
-    let error = match send(api, summary).await {
-        Ok(receipt) => return receipt.next_ms.clamp(INTERVAL_MS, PAUSE_MAX_MS),
-        Err(error) => error,
-    };
-
-    let pause_ms = match error.status() {
-        Some(StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) => PAUSE_MAX_MS,
-        _ => pause_ms,
-    };
-    debug!(error = %error, pause_ms, "traffic summary not delivered");
-    pause_ms
-}
-
 fn bad_calls(snapshots: &[Arc<Snapshot>]) -> u64 {
     snapshots
         .iter()
@@ -359,20 +420,9 @@ fn increase(before: &mut u64, now: u64) -> u64 {
     now.saturating_sub(std::mem::replace(before, now))
 }
 
-async fn send(api: &Api, summary: &TrafficSummary) -> Result<TrafficReceipt, Error> {
-    let target = api.target("/v1/traffic", &ReadOptions::default());
-    let doing = "PUT /v1/traffic";
-    let body = encode(doing, summary)?;
-    let response = api
-        .transport
-        .send_with_watches(&Method::PUT, &target, &body, api.request_timeout)
-        .await?;
-    decode(doing, &response.success(doing)?.body)
-}
-
 #[cfg(test)]
 mod tests {
-    use callboard_proto::api::traffic::EjectionCause;
+    use callboard_proto::api::traffic::{EjectionCause, SERVICES_MAX};
 
     use super::*;
     use crate::balance::{Balancer, PickRequest, Policy};
@@ -423,7 +473,8 @@ mod tests {
         let large = called("large", 1000);
         large.stats(900).unwrap().record(Outcome::ConnectFailed);
         snapshots.push(large);
-        let summary = Traffic::default().summarize(&snapshots, &mut HashMap::new());
+        let mut summary = Traffic::default().summarize(&snapshots, &mut HashMap::new());
+        limit_size(&mut summary);
         assert_eq!((summary.services.len(), summary.omitted), (SERVICES_MAX, 1));
         assert_eq!(
             summary

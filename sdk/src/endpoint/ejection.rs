@@ -6,12 +6,14 @@
 //! result of a call is a failure is decided by the caller, who records an [`super::Outcome`].
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use callboard_proto::api::traffic::FailureLog;
+use http::HeaderValue;
 
+use super::call_log::CallLog;
 use super::clock::{Clock, millis};
-use super::failure::{Class, Failure};
+use super::failure::Class;
 use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
 use super::recent_calls::{OutlierCandidate, PeerComparison, RecentCalls};
@@ -136,7 +138,9 @@ pub struct EjectionState {
     pub(super) bad_calls: AtomicU64,
     /// Until when the service counts as overloaded.
     overloaded_until_ms: AtomicU64,
-    pub(crate) failures: FailureLog<Failure>,
+    pub(crate) calls: Arc<CallLog>,
+    /// The name of the service as the mark of reported requests, from the first of them on.
+    pub(crate) mark: OnceLock<Option<HeaderValue>>,
     pub(super) ejections: AtomicU64,
     /// Boxed, because every call writes it and every pick reads the fields above.
     recent: Box<RecentCalls>,

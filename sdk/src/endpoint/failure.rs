@@ -6,19 +6,38 @@ use callboard_proto::api::traffic::FailureCount;
 
 /// Why a call did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+#[non_exhaustive]
+pub enum Failure {
+    /// An HTTP status of 300 or more.
     Status(u16),
+    /// A gRPC status other than `OK`.
     Grpc(u8),
+    /// No connection could be opened.
     Connect,
+    /// The connection ended before the response did.
     Broken,
+    /// No response arrived in time.
     Timeout,
+    /// The caller stopped waiting.
     Cancelled,
     /// A stream or connection was given up before it delivered anything of note.
     Silent,
+    /// An intention refused the call.
     Denied,
+    /// A rate limit refused the call.
     RateLimited,
+    /// A service that demands mutual TLS refused a caller without a certificate.
+    Plaintext,
+    /// The call found no endpoint.
     NoEndpoint,
+    /// A limit of the caller is reached.
     Overloaded,
+    /// An inbound port could not connect to its application.
+    Unreachable,
+    /// An inbound port is at its limit of concurrent requests.
+    ServerLimit,
+    /// The application behind an inbound port is shutting down.
+    Closing,
     /// The application recorded a failure itself.
     Other,
 }
@@ -50,7 +69,11 @@ impl Failure {
     /// endpoint.
     pub(crate) fn class(self) -> Option<Class> {
         Some(match self {
-            Self::Denied | Self::RateLimited | Self::NoEndpoint | Self::Overloaded => return None,
+            Self::Denied
+            | Self::RateLimited
+            | Self::Plaintext
+            | Self::NoEndpoint
+            | Self::Overloaded => return None,
             // gRPC: NOT_FOUND.
             Self::Status(404) | Self::Grpc(5) => Class::NotFound,
             Self::Status(..400) => Class::Redirect,
@@ -80,6 +103,10 @@ impl fmt::Display for Failure {
             Self::RateLimited => FailureCount::RATE_LIMITED,
             Self::NoEndpoint => FailureCount::NO_INSTANCE,
             Self::Overloaded => "limit of the caller",
+            Self::Plaintext => FailureCount::PLAINTEXT,
+            Self::Unreachable => FailureCount::UNREACHABLE,
+            Self::ServerLimit => "limit of the server",
+            Self::Closing => "application shutting down",
             Self::Other => FailureCount::OTHER,
         })
     }

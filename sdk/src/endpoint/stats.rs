@@ -10,8 +10,9 @@ mod judging;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use callboard_proto::api::traffic::CallRoute;
+use http::HeaderValue;
 
+use super::call_log::{CallRecord, EndedCall, OpenConnection};
 use super::failure::{Class, Failure};
 use super::history::History;
 use super::load_table::{Cell, LoadTable};
@@ -32,6 +33,11 @@ impl EndpointKey {
     #[must_use]
     pub fn number(self) -> u64 {
         self.0.into()
+    }
+
+    /// Returns the number under which the log of calls knows the endpoint.
+    pub(crate) fn in_log(self) -> u32 {
+        self.0
     }
 
     /// Returns the key that keeps the endpoint's connections with mutual TLS apart from its plain
@@ -69,7 +75,7 @@ impl Outcome {
 pub(crate) struct CallLabel {
     /// The hash by which the endpoint was picked.
     pub(crate) key: Option<u64>,
-    pub(crate) route: CallRoute,
+    pub(crate) record: CallRecord,
 }
 
 /// Holds the live statistics of one endpoint.
@@ -313,7 +319,44 @@ impl EndpointStats {
     /// Counts a call that was cancelled before its response.
     pub(crate) fn count_cancelled(&self, label: &CallLabel) {
         self.counts.cancelled.fetch_add(1, Relaxed);
-        self.shared().failures.add(Failure::Cancelled, &label.route);
+        self.log_failure(Failure::Cancelled, label);
+    }
+
+    /// Counts a raw connection to the endpoint as open.
+    pub(crate) fn open_connection(&self) -> OpenConnection {
+        OpenConnection::of_caller(&self.shared().calls)
+    }
+
+    /// Returns the value that marks a request to the endpoint as reported.
+    pub(crate) fn report_mark(&self) -> Option<&HeaderValue> {
+        self.shared().mark.get()?.as_ref()
+    }
+
+    /// Logs a call that does not count as failed, although it may have a status such as 404.
+    #[inline]
+    pub(crate) fn log_response(&self, failure: Option<Failure>, label: &CallLabel) {
+        // Without a route, the counters say all about a success.
+        if failure.is_some() || !label.record.route.is_empty() {
+            self.shared().calls.add(self.ended_call(failure, label));
+        }
+    }
+
+    fn log_failure(&self, failure: Failure, label: &CallLabel) {
+        self.shared().calls.add(EndedCall {
+            is_failed: true,
+            ..self.ended_call(Some(failure), label)
+        });
+    }
+
+    #[inline]
+    fn ended_call(&self, failure: Option<Failure>, label: &CallLabel) -> EndedCall {
+        EndedCall {
+            record: label.record,
+            endpoint: Some(self.key.0),
+            failure,
+            is_failed: false,
+            ended_ms: self.clock().coarse(),
+        }
     }
 
     /// Returns the numbers of refused calls, and of those that the registry compares; both wrap
@@ -337,6 +380,7 @@ impl EndpointStats {
             self.counts.successes.fetch_add(1, Relaxed);
             self.add_to_history(Class::Good, label.key);
             self.note_success();
+            self.log_response(None, label);
             return;
         };
 
@@ -345,6 +389,7 @@ impl EndpointStats {
             let counts_as_failure = self.judge(failure, class, label.key);
             if !counts_as_failure {
                 self.counts.successes.fetch_add(1, Relaxed);
+                self.log_response(Some(failure), label);
                 return;
             }
             self.counts.failures.fetch_add(1, Relaxed);
@@ -357,7 +402,7 @@ impl EndpointStats {
             _ if failure.class().is_none() => self.counts.refused.fetch_add(1, Relaxed),
             _ => self.counts.errors.fetch_add(1, Relaxed),
         };
-        self.shared().failures.add(failure, &label.route);
+        self.log_failure(failure, label);
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {

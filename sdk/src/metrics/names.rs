@@ -24,6 +24,7 @@ pub const HEDGES: &str = "callboard_client_hedges_total";
 /// Counter by `service` and `policy`: hedges that responded first.
 pub const HEDGES_WON: &str = "callboard_client_hedges_won_total";
 /// Counter by `service`, `policy` and `class` (`1xx` to `5xx`): calls with an HTTP response.
+/// gRPC counts by its status: `OK` as `2xx`, an error of the server as `5xx`, any other as `4xx`.
 pub const RESPONSES: &str = "callboard_client_responses_total";
 /// Counter by `service`: ejections of endpoints.
 pub const EJECTIONS: &str = "callboard_client_ejections_total";
@@ -37,6 +38,11 @@ pub const SNAPSHOT_AGE: &str = "callboard_client_snapshot_age_seconds";
 /// Counter by `service`: requests without a certificate that a server of the mesh has served only
 /// because of permissive mode. The server records it at once.
 pub const PLAINTEXT: &str = "callboard_server_plaintext_total";
+/// Counter by `service`, `route` and `class` (`1xx` to `5xx`, `cancelled`): requests to a server,
+/// without health checks. The server records it at the end of each response.
+pub const SERVER_REQUESTS: &str = "callboard_server_requests_total";
+/// Histogram by `service` and `route`: seconds from a request to the headers of its response.
+pub const SERVER_DURATION: &str = "callboard_server_request_duration_seconds";
 
 /// Registers the help texts and units of the SDK's metrics with the installed `metrics` recorder,
 /// for exporters such as Prometheus. [`super::Reporter::new`] calls this.
@@ -80,6 +86,16 @@ pub fn describe() {
     describe_counter!(
         PLAINTEXT,
         "requests without a certificate that only permissive mode has admitted"
+    );
+
+    describe_counter!(
+        SERVER_REQUESTS,
+        "requests served, by route and status class"
+    );
+    describe_histogram!(
+        SERVER_DURATION,
+        Unit::Seconds,
+        "time until a served request had its response headers"
     );
 
     describe_gauge!(IN_FLIGHT, "calls in flight");

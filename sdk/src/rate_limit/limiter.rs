@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use http::header::USER_AGENT;
-use http::{Method, Request};
+use http::Request;
 
 use super::follow::Follower;
 use super::limits::Limits;
+use crate::call::HealthPaths;
 use crate::error::Error;
 use crate::registry::RegistryHandle;
 use crate::route::CallView;
@@ -21,7 +21,7 @@ use crate::watch::last_good_file::Store;
 #[derive(Clone)]
 pub struct RateLimiter {
     limits: Arc<ArcSwap<Limits>>,
-    health_paths: Arc<Vec<String>>,
+    health_paths: Arc<HealthPaths>,
     /// Keeps the client and the query running.
     _alive: Arc<dyn Send + Sync>,
 }
@@ -63,8 +63,7 @@ impl RateLimiter {
     /// node.
     #[must_use]
     pub fn health_path(mut self, path: &str) -> Self {
-        let path = path.split_once('?').map_or(path, |(path, _)| path);
-        Arc::make_mut(&mut self.health_paths).push(path.to_owned());
+        Arc::make_mut(&mut self.health_paths).add(path);
         self
     }
 
@@ -75,26 +74,8 @@ impl RateLimiter {
         if limits.is_empty() {
             return true;
         }
-        let call = CallView::of(request);
-        self.is_health_check(&call) || limits.take(&call)
-    }
-
-    /// Returns whether a request is a health check, which no limit may refuse.
-    fn is_health_check(&self, call: &CallView<'_>) -> bool {
-        let path = call.uri.path();
-        if !self.health_paths.iter().any(|health| health == path) {
-            return matches!(
-                path.strip_prefix("/grpc.health.v1.Health/"),
-                Some("Check" | "Watch" | "List")
-            );
-        }
-
-        // Callers use `/` too, so only the user agent tells a check of that path from them.
-        if path != "/" && matches!(*call.method, Method::GET | Method::HEAD) {
-            return true;
-        }
-        let user_agent = call.headers.get(USER_AGENT);
-        user_agent.is_some_and(|agent| agent == "Consul Health Check")
+        // No limit may refuse a health check.
+        self.health_paths.is_check(request) || limits.take(&CallView::of(request))
     }
 }
 

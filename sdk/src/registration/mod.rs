@@ -12,6 +12,7 @@ mod identity;
 mod in_flight;
 mod in_process_check;
 mod observed_state;
+mod own_instance;
 mod own_row;
 mod quiet_stream;
 mod reconcile;
@@ -25,6 +26,7 @@ mod state;
 
 pub use in_flight::{InFlight, InFlightRequest};
 pub use in_process_check::InProcessCheck;
+pub(crate) use own_instance::OwnInstance;
 pub(crate) use register::{RegistrationContext, register};
 pub use registered::{Drain, Drained, Registered};
 pub use service::Service;

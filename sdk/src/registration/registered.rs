@@ -8,6 +8,7 @@ use callboard_proto::definition::Figures;
 use tokio_util::sync::CancellationToken;
 
 use super::in_flight::InFlight;
+use super::own_instance::OwnInstance;
 use super::own_row::OwnRow;
 use super::state::{Phase, RegistrationState, SharedState};
 use crate::balance::Owners;
@@ -81,6 +82,12 @@ impl Registered {
     pub fn owns(&self, owners: &Owners, key: impl AsRef<[u8]>) -> bool {
         let owner = owners.of(key);
         owner.is_some_and(|owner| self.own_row.is(owner, self.id(), owners.snapshot()))
+    }
+
+    /// Returns the means to name the instance as the catalog does.
+    pub(crate) fn own_instance(&self) -> OwnInstance {
+        let OwnRow { service, mark, .. } = &self.own_row;
+        OwnInstance::new(Arc::clone(&self.state), service.clone(), mark.clone())
     }
 
     /// Returns the state of the registration.

@@ -93,7 +93,7 @@ async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
 
     let result = addresses(plan.target.balancer, &destination.mesh).await;
     match &result {
-        Ok(_) => plan.answered(None),
+        Ok(_) => plan.succeeded(),
         Err(_) => plan.failed(Reason::NoEndpoint),
     }
     result

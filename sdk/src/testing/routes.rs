@@ -12,6 +12,7 @@ use callboard_proto::api::check::CheckUpdate;
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::parse_bool;
+use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt};
 use callboard_proto::check::AggregatedStatus;
 use callboard_proto::filter::Filter;
 use callboard_proto::text::Text;
@@ -22,12 +23,19 @@ use super::rows::Row;
 use super::state::{NODE, State};
 use super::{mesh_routes, store_routes};
 
+/// The maximum number of traffic summaries that are kept.
+const SUMMARIES_MAX: usize = 1_000;
+
 /// Handles a request.
 pub(super) fn handle(state: &mut State, call: &Call<'_>) -> Reply {
     if *call.method == Method::OPTIONS && call.path == "/v1/openapi.json" {
         // By this route, clients recognize a control node that understands more than Consul's
         // fields.
         return Reply::text(200, "");
+    }
+
+    if *call.method == Method::PUT && call.path == "/v1/traffic" {
+        return keep_summary(state, call);
     }
 
     // The mesh comes first, because some of its routes are below `/v1/agent/`.
@@ -45,6 +53,22 @@ pub(super) fn handle(state: &mut State, call: &Call<'_>) -> Reply {
     store_routes::handle(state, call)
         .or_else(|| catalog(state, call))
         .unwrap_or_else(|| no_route(call.method, call.path))
+}
+
+fn keep_summary(state: &mut State, call: &Call<'_>) -> Reply {
+    match from_slice(call.body, Unknown::Refuse) {
+        Ok(summary) => state.summaries.push_back(summary),
+        Err(error) => return Reply::text(400, error.to_string()),
+    }
+    if state.summaries.len() > SUMMARIES_MAX {
+        state.summaries.pop_front();
+    }
+
+    let mut receipt = TrafficReceipt::default();
+    receipt.stored = true;
+    receipt.next_ms = INTERVAL_MS;
+    receipt.detailed = true;
+    Reply::json(&receipt)
 }
 
 fn no_route(method: &Method, path: &str) -> Reply {

@@ -12,6 +12,7 @@ use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::CheckUpdate;
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::event::UserEvent;
+use callboard_proto::api::traffic::TrafficSummary;
 use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::check::{Check, SERVICE_MAINTENANCE, TTL_EXPIRED};
 use callboard_proto::kv::KvEntry;
@@ -35,6 +36,7 @@ pub struct State {
     services: BTreeMap<String, u64>,
     last_removal: u64,
     pub(super) beats: Vec<CheckUpdate>,
+    pub(super) summaries: VecDeque<TrafficSummary>,
     pub(super) kv: BTreeMap<String, KvEntry>,
     pub(super) tombstones: BTreeMap<String, u64>,
     pub(super) kv_index: u64,
@@ -57,6 +59,7 @@ impl Default for State {
             services: BTreeMap::new(),
             last_removal: 0,
             beats: Vec::new(),
+            summaries: VecDeque::new(),
             kv: BTreeMap::new(),
             tombstones: BTreeMap::new(),
             kv_index: 0,
@@ -95,6 +98,12 @@ impl State {
     #[must_use]
     pub fn beats(&self) -> &[CheckUpdate] {
         &self.beats
+    }
+
+    /// Returns the last 1,000 traffic summaries in order. A client in memory sends them only with
+    /// [`crate::ClientBuilder::report_traffic`].
+    pub fn summaries(&self) -> impl Iterator<Item = &TrafficSummary> {
+        self.summaries.iter()
     }
 
     /// Returns a key.

@@ -24,7 +24,7 @@ use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::call::{
     AttemptLog, CallPlan, CallTarget, Deadline, Destination, Fault, HttpSettings, OpenAttempt,
-    PlaintextCall, Subject, TimeLimits,
+    PlaintextCall, Subject, TimeLimits, record_response,
 };
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
@@ -439,12 +439,18 @@ enum AttemptOutcome<T, R> {
 fn accept_or_retry<K: Keep<T>, T, R>(
     plan: &CallPlan<'_>,
     attempts: &mut AttemptLog<'_>,
-    attempt: OpenAttempt,
+    mut attempt: OpenAttempt,
     mut response: T,
     copy: Option<R>,
 ) -> AttemptOutcome<K::Response, R> {
-    let status = K::head(&mut response).map(|(status, _)| status);
-    attempt.span.answered(status);
+    if let Some((status, headers)) = K::head(&mut response) {
+        record_response(
+            &attempt.span,
+            None,
+            (status, &*headers),
+            &mut attempt.picked,
+        );
+    }
 
     if let Some(copy) = copy
         && let Some(pick) = pick_for_retry::<K, _>(plan, attempts, &attempt, &mut response)
@@ -458,7 +464,10 @@ fn accept_or_retry<K: Keep<T>, T, R>(
     }
 
     // `keep` judges the response, and counts the call as in flight until it ends.
-    plan.answered(K::head(&mut response));
+    match K::head(&mut response) {
+        Some((status, headers)) => plan.answered(status, headers, &mut attempt.picked),
+        None => plan.succeeded(),
+    }
     AttemptOutcome::Accept(K::keep(response, attempt.picked))
 }
 

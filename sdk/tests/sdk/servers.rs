@@ -243,7 +243,7 @@ async fn traffic_summaries_go_only_where_they_are_wanted() {
             "no permission",
             true,
             (STORED.0, Fault::Status(403, "")),
-            1..=1,
+            24..=27,
         ),
     ] {
         let registry = Registry::start();

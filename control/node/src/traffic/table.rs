@@ -117,6 +117,7 @@ impl TrafficTable {
         let size = size(&summary);
         let mut receipt = TrafficReceipt::default();
         receipt.next_ms = self.interval_ms();
+        receipt.detailed = true;
         receipt.stored = self.size + size <= SIZE_MAX;
         if !receipt.stored {
             if self.full.replace(now).is_none() {

@@ -5,21 +5,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use callboard::balance::{PickRequest, Policy};
 use callboard::endpoint::{Health, Outcome};
 use callboard::metrics::{
     ABANDONED, CALL_DURATION, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT,
-    OUTCOMES_FAILED, PICKS, PLAINTEXT, RESPONSES, RETRIES, Reporter, SNAPSHOT_AGE, TRIES_FAILED,
+    OUTCOMES_FAILED, PICKS, PLAINTEXT, RESPONSES, RETRIES, Reporter, SERVER_DURATION,
+    SERVER_REQUESTS, SNAPSHOT_AGE, TRIES_FAILED,
 };
 use callboard::tower::HttpService;
 use http::Request;
-use http_body_util::Empty;
+use http_body::Frame;
+use http_body_util::{Empty, StreamBody};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use parking_lot::Mutex;
 
-use crate::adapters::backend::{catalog, closed_port, echo, endpoints};
+use crate::adapters::backend::{catalog, closed_port, echo, endpoints, until};
 use crate::adapters::into_the_mesh::{Front, get, shop, web};
+use crate::adapters::serve::{listener, start};
+use crate::adapters::summaries::Log;
 use callboard::testing::Registry;
 
 /// Keeps the value of each metric as `name{label=value,…}`; gauges as the bits of their value.
@@ -287,4 +292,109 @@ async fn a_server_counts_the_requests_that_strict_mode_would_refuse() {
         assert_eq!(get(front, &client, path).await.unwrap(), 200);
         assert_eq!(recorded.count(PLAINTEXT, "service=web"), count);
     }
+}
+
+/// Serves gRPC methods that end with the status in their name, such as `/t.Codes/Trailers13` or
+/// `/t.Codes/Head13`.
+fn grpc_statuses() -> tonic::service::Routes {
+    let respond = |uri: http::Uri| async move {
+        let code = uri
+            .path()
+            .trim_start_matches(|letter: char| !letter.is_ascii_digit());
+        let status = http::HeaderMap::from_iter([(
+            http::HeaderName::from_static("grpc-status"),
+            code.parse().unwrap(),
+        )]);
+
+        let content_type = [("content-type", "application/grpc")];
+        if uri.path().contains("Head") {
+            return (content_type, status).into_response();
+        }
+        let frames = [
+            Frame::data(Bytes::from_static(&[0; 5])),
+            Frame::trailers(status),
+        ];
+        let frames = futures_util::stream::iter(frames.map(Ok::<_, std::convert::Infallible>));
+        (content_type, axum::body::Body::new(StreamBody::new(frames))).into_response()
+    };
+    let router = axum::Router::new().route("/t.Codes/{*method}", axum::routing::post(respond));
+    router.into()
+}
+
+#[tokio::test]
+async fn grpc_counts_by_its_status_in_the_metrics_and_spans_of_both_ends() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let log = Log::record();
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let server = callboard::tonic::serve(listener().await, grpc_statuses());
+    let _codes = start(&client, "codes", server).await;
+
+    let codes = client.http::<String>("codes", Policy::default()).unwrap();
+    let cases = [
+        ("Trailers0", "2xx"),
+        ("Trailers5", "4xx"),
+        ("Trailers13", "5xx"),
+        ("Head13", "5xx"),
+    ];
+    for (method, _) in cases {
+        let request = Request::post(format!("/t.Codes/{method}"));
+        let request = request.header("content-type", "application/grpc");
+        let response = codes.send(request.body(String::new()).unwrap()).await;
+        response.unwrap().into_body().bytes().await.unwrap();
+    }
+
+    assert_eq!(codes.stats().counts().responses(), [0, 1, 0, 1, 2]);
+    for (method, class) in cases {
+        let labels = format!("service=codes,route=POST /t.Codes/{method}");
+        until(|| recorded.count(SERVER_REQUESTS, &format!("{labels},class={class}")) == 1).await;
+        assert_eq!(recorded.count(SERVER_DURATION, &labels), 1);
+
+        // The line of an attempt has the fields of its call too.
+        let is_error = usize::from(class == "5xx");
+        let path = format!("url.path=\"/t.Codes/{method}\"");
+        let name = format!("otel.name=\"t.Codes/{method}\"");
+        for span in [["attempt{", &path], ["request{", &name]] {
+            until(|| log.count(&[span[0], span[1], "rpc.grpc.status_code="]) == 1).await;
+            assert_eq!(
+                log.count(&[span[0], span[1], "ERROR"]),
+                is_error,
+                "{}",
+                log.text()
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_server_counts_by_the_patterns_of_its_router_and_leaves_out_probes() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let log = Log::record();
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let router = axum::Router::new().route("/users/{name}", axum::routing::get(async || "hello"));
+    let _web = start(
+        &client,
+        "web",
+        callboard::axum::serve(listener().await, router),
+    )
+    .await;
+
+    for path in ["/ready", "/users/alice", "/users/bob", "/missing"] {
+        let response = client.service("web").unwrap().get(path).send().await;
+        response.unwrap().text().await.unwrap();
+    }
+
+    let count = |labels| recorded.count(SERVER_REQUESTS, &format!("service=web,{labels}"));
+    until(|| count("route=other,class=4xx") == 1).await;
+    assert_eq!(count("route=GET /users/{name},class=2xx"), 2);
+    assert_eq!(count("route=GET /ready,class=2xx"), 0);
+    assert_eq!(
+        log.count(&["otel.name=\"GET /users/{name}\""]),
+        2,
+        "{}",
+        log.text()
+    );
 }

@@ -21,6 +21,7 @@ mod reqwest_client;
 mod reqwest_settings;
 #[cfg(feature = "tonic")]
 mod serve;
+mod summaries;
 #[cfg(feature = "tonic")]
 mod tonic_channel;
 #[cfg(feature = "tower")]

@@ -46,7 +46,7 @@ impl Numbers {
 /// Returns the number of this thread, which no other living thread has. Threads that are ending
 /// share `usize::MAX - 1`.
 #[inline]
-pub(super) fn thread_index() -> usize {
+pub(crate) fn thread_index() -> usize {
     let index = INDEX.get();
     if index == UNASSIGNED { assign() } else { index }
 }

@@ -1,0 +1,153 @@
+//! What a traffic summary says about single calls: their routes, their causes of failure, samples,
+//! and raw connections. Callers have one log for each watched service, and servers one for each
+//! caller.
+//!
+//! A call that ends is appended to a batch of its thread, without an allocation or a contended
+//! lock. A full batch is added to the `tally`, which `client::traffic` takes for each summary.
+
+mod ended_call;
+mod route_tree;
+mod samples;
+mod tally;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use callboard_proto::api::traffic::Connections;
+
+pub(crate) use ended_call::{CallRecord, EndedCall};
+pub(crate) use tally::Period;
+use tally::Tally;
+
+use crate::thread_index::thread_index;
+
+/// The number of batches. Further threads share them.
+const BATCHES: usize = 32;
+/// The number of calls in a full batch.
+const BATCH_LEN: usize = 32;
+
+/// The calls to one service since the last summary.
+#[derive(Debug, Default)]
+pub(crate) struct CallLog {
+    batches: [OnceLock<Box<Batch>>; BATCHES],
+    tally: Mutex<Tally>,
+    /// Only servers count here. Callers count in the statistics of their endpoints.
+    begun: AtomicU64,
+    open: AtomicU64,
+    sent_bytes: AtomicU64,
+    received_bytes: AtomicU64,
+}
+
+/// The calls of one thread, on a cache line of their own.
+#[derive(Debug)]
+#[repr(align(128))]
+struct Batch(Mutex<Vec<EndedCall>>);
+
+impl CallLog {
+    /// Counts a call that a server has received.
+    #[inline]
+    pub(crate) fn begin(&self) {
+        self.begun.fetch_add(1, Relaxed);
+    }
+
+    /// Logs a call that has ended.
+    pub(crate) fn add(&self, call: EndedCall) {
+        let batch = self.batches[thread_index() % BATCHES]
+            .get_or_init(|| Box::new(Batch(Mutex::new(Vec::with_capacity(BATCH_LEN)))));
+
+        let mut calls = lock(&batch.0);
+        calls.push(call);
+        if calls.len() == BATCH_LEN {
+            self.add_up(&mut calls);
+        }
+    }
+
+    /// Takes what was logged since the last time. `now_ms` is of the clock of the calls.
+    pub(crate) fn take(&self, now_ms: u64) -> Period {
+        for batch in self.batches.iter().filter_map(OnceLock::get) {
+            self.add_up(&mut lock(&batch.0));
+        }
+        let mut period = lock(&self.tally).take(now_ms);
+        period.begun = self.begun.swap(0, Relaxed);
+
+        let mut connections = Connections::default();
+        connections.open = self.open.load(Relaxed);
+        connections.sent_bytes = self.sent_bytes.swap(0, Relaxed);
+        connections.received_bytes = self.received_bytes.swap(0, Relaxed);
+        period.connections = (connections != Connections::default()).then_some(connections);
+        period
+    }
+
+    fn add_up(&self, calls: &mut Vec<EndedCall>) {
+        let mut tally = lock(&self.tally);
+        for call in calls.drain(..) {
+            tally.add(call);
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Counts a raw connection as open until it is dropped, and counts its bytes.
+#[derive(Debug)]
+pub struct OpenConnection {
+    log: Arc<CallLog>,
+    /// Whether the connection is counted as a call.
+    is_call: AtomicBool,
+}
+
+impl OpenConnection {
+    /// A connection of a caller, whose pick has counted it as a call.
+    pub(crate) fn of_caller(log: &Arc<CallLog>) -> Self {
+        let mut connection = Self::of_server(Arc::clone(log));
+        *connection.is_call.get_mut() = true;
+        connection
+    }
+
+    /// A connection at a server. It becomes a call with the first byte of its caller, because a TCP
+    /// health check sends none.
+    pub(crate) fn of_server(log: Arc<CallLog>) -> Self {
+        log.open.fetch_add(1, Relaxed);
+        Self {
+            log,
+            is_call: AtomicBool::new(false),
+        }
+    }
+
+    /// Counts bytes from the caller to the service.
+    #[inline]
+    pub fn sent(&self, bytes: usize) {
+        self.count_as_call();
+        self.log.sent_bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Counts bytes from the service to the caller.
+    #[inline]
+    pub fn received(&self, bytes: usize) {
+        self.log.received_bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Logs the failure of a connection at a server.
+    pub(crate) fn end(&self, failed: EndedCall) {
+        self.count_as_call();
+        self.log.add(failed);
+    }
+
+    #[inline]
+    fn count_as_call(&self) {
+        if !self.is_call.load(Relaxed) && !self.is_call.swap(true, Relaxed) {
+            self.log.begin();
+        }
+    }
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        self.log.open.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests;

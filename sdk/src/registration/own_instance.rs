@@ -1,0 +1,108 @@
+//! The ID and the node under which the catalog has the instance of this process, for the summaries
+//! of its served calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_proto::api::agent::OWNER_META;
+use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::api::query::{Consistency, ReadOptions, escape};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::state::SharedState;
+use crate::error::{Error, chain};
+use crate::registry::Api;
+
+/// How often the catalog is asked at once, before it is asked only after [`ASK_AGAIN_AFTER`]. It
+/// never shows the instance to a token that may not read its node.
+const QUICK_LOOKUPS: u32 = 3;
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+/// The instance of one registration. It may outlive the guard.
+#[derive(Debug)]
+pub(crate) struct OwnInstance {
+    state: Arc<SharedState>,
+    service: String,
+    /// The value of [`OWNER_META`].
+    mark: String,
+    lookup: Mutex<Lookup>,
+}
+
+/// What the catalog has said about one confirmed registration.
+#[derive(Debug, Default)]
+struct Lookup {
+    registrations: u64,
+    node: Option<String>,
+    attempts: u32,
+    last_attempt: Option<Instant>,
+}
+
+impl OwnInstance {
+    pub(super) fn new(state: Arc<SharedState>, service: String, mark: String) -> Self {
+        Self {
+            state,
+            service,
+            mark,
+            lookup: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        self.state.instance()
+    }
+
+    /// Returns the node; none while the catalog does not show the instance.
+    pub(crate) async fn node(&self, api: &Api) -> Option<String> {
+        if self.begin_lookup() {
+            match self.read_node(api).await {
+                Ok(node) => self.lookup.lock().node = node,
+                Err(error) => debug!(error = chain(&error), "could not read the instance's node"),
+            }
+        }
+        self.lookup.lock().node.clone()
+    }
+
+    /// Returns whether the catalog is to be asked now.
+    fn begin_lookup(&self) -> bool {
+        // After a failover, the instance is registered again at another node.
+        let registrations = self.state.published.borrow().registrations;
+        let mut lookup = self.lookup.lock();
+        if lookup.registrations != registrations {
+            *lookup = Lookup {
+                registrations,
+                ..Lookup::default()
+            };
+        }
+
+        let asked_lately = |at: Instant| at.elapsed() < ASK_AGAIN_AFTER;
+        let pauses =
+            lookup.attempts >= QUICK_LOOKUPS && lookup.last_attempt.is_some_and(asked_lately);
+        if lookup.node.is_some() || pauses {
+            return false;
+        }
+        lookup.attempts += 1;
+        lookup.last_attempt = Some(Instant::now());
+        true
+    }
+
+    async fn read_node(&self, api: &Api) -> Result<Option<String>, Error> {
+        // The ID would not do: by default it is the same on every node.
+        let options = ReadOptions {
+            filter: Some(format!(
+                "Service.Meta[\"{OWNER_META}\"] == \"{}\"",
+                self.mark
+            )),
+            consistency: Consistency::Stale,
+            ..ReadOptions::default()
+        };
+        let path = format!("/v1/health/service/{}", escape(&self.service));
+        let entries: Vec<ServiceEntry> = api.read(&path, &options).await?.value;
+
+        // The node that lost the instance may list it for a while, with an expired check.
+        let entries = entries.into_iter();
+        let newest = entries.max_by_key(|entry| entry.service.create_index);
+        Ok(newest.map(|entry| entry.node.node.to_string()))
+    }
+}
