@@ -3,7 +3,7 @@
 //! Responses, metrics and logs share these names. This is the only place that chooses the status
 //! for a failure.
 
-use callboard::endpoint::Outcome;
+use callboard::endpoint::{Failure as Cause, Outcome};
 use http::{HeaderName, StatusCode};
 
 /// The header with the kind of failure. Only responses of a sidecar itself have it.
@@ -140,6 +140,24 @@ impl Failure {
             }
             _ => CallOutcome::Failure,
         }
+    }
+
+    /// The cause in the traffic summary of an inbound port; none where the status says enough.
+    pub(crate) fn served_cause(self) -> Option<Cause> {
+        Some(match self {
+            Failure::Denied => Cause::Denied,
+            Failure::RateLimited => Cause::RateLimited,
+            Failure::NoEndpoint | Failure::Connect => Cause::Unreachable,
+            Failure::Reset | Failure::BadResponse => Cause::Broken,
+            Failure::Timeout => Cause::Timeout,
+            Failure::Closing => Cause::Closing,
+            Failure::Overloaded => Cause::ServerLimit,
+            Failure::ClientTimeout | Failure::Cancelled => Cause::Cancelled,
+            Failure::BadRequest
+            | Failure::NoRoute
+            | Failure::TooManyServices
+            | Failure::Unsupported => return None,
+        })
     }
 
     /// The status of the response.

@@ -4,6 +4,7 @@
 pub(crate) mod drain;
 mod events;
 mod port;
+mod requests;
 mod response;
 mod server;
 mod state;

@@ -1,5 +1,5 @@
 //! Serves the admin port: `/`, `/ready`, `/live`, `/metrics`, `/upstreams`, `/config`,
-//! `/certificates`, `/events`. Read-only apart from `drain`, on the main thread.
+//! `/certificates`, `/events`, `/requests`. Read-only apart from `drain`, on the main thread.
 //!
 //! Ready means: the application is registered, if configured, and every upstream has an instance to
 //! call, unless it may start empty. Run by `server`.
@@ -15,10 +15,11 @@ use tokio::sync::watch;
 use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text, with_type};
-use super::{port, state};
+use super::{port, requests, state};
 use crate::clients::request_body::RequestBody;
 use crate::ports::socket::Listener;
 use crate::registration::ApplicationReadiness;
+use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
 use crate::worker::{ShutdownPhase, Worker};
@@ -35,6 +36,8 @@ pub(crate) struct Admin {
     pub(crate) phase: watch::Receiver<ShutdownPhase>,
     /// User events, for the local application.
     pub(crate) events: Events,
+    /// The access log, shared by all workers.
+    pub(crate) log: Arc<AccessLog>,
     /// The hooks of a pod, if they are on.
     pub(crate) hooks: Option<DrainHooks>,
     /// The settings in effect.
@@ -54,7 +57,7 @@ impl Admin {
     }
 
     /// Serves one request to the admin port. `is_local` says whether the client has a loopback
-    /// address; only such a client may start a drain.
+    /// address; only such a client may start a drain or follow the requests.
     async fn respond<B>(&self, request: &Request<B>, is_local: bool) -> Response<Body> {
         let method = request.method();
         let path = request.uri().path();
@@ -84,12 +87,13 @@ impl Admin {
             "/config" => json(&*self.settings.read()),
             "/certificates" => json(&self.certificates()),
             "/metrics" => self.metrics(),
-            "/events" if method == Method::HEAD => method_not_allowed(),
+            "/events" | "/requests" if method == Method::HEAD => method_not_allowed(),
             "/events" => self.events.respond(query).await,
+            "/requests" => requests::respond(&self.log, query, is_local),
             _ => text(
                 StatusCode::NOT_FOUND,
                 "not found; available: /, /ready, /live, /metrics, /upstreams, /config, \
-                 /certificates, /events\n",
+                 /certificates, /events, /requests\n",
             ),
         }
     }
@@ -159,11 +163,7 @@ impl Admin {
         let scrape = Scrape {
             upstreams: upstreams.iter().map(|upstream| upstream.view()).collect(),
             workers: counters.collect(),
-            // All workers share one log.
-            log_dropped: self
-                .workers
-                .first()
-                .map_or(0, |worker| worker.log.dropped()),
+            log_dropped: self.log.dropped(),
             ready: self.unready().is_empty(),
         };
 

@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use callboard::balance::PickGuard;
-use callboard::endpoint::Outcome;
+use callboard::endpoint::{OpenConnection, Outcome};
 use parking_lot::Mutex;
 
 use super::websocket::Frames;
@@ -44,6 +44,8 @@ impl Side {
 pub(crate) struct Flow<'a> {
     state: &'a Arc<ConnectionState>,
     counters: &'a Counters,
+    /// Counts a raw connection in the traffic summary.
+    summarized: OnceLock<OpenConnection>,
     /// Indexed by the sending side.
     bytes: [AtomicU64; 2],
     first_to_end: OnceLock<Side>,
@@ -58,10 +60,23 @@ impl<'a> Flow<'a> {
         Flow {
             state,
             counters,
+            summarized: OnceLock::new(),
             bytes: Default::default(),
             first_to_end: OnceLock::new(),
             broken: OnceLock::new(),
             frames: None,
+        }
+    }
+
+    /// Counts the connection as one that the inbound port serves, and not as a call of this process.
+    pub(super) fn count_as_served(&mut self, connection: OpenConnection) {
+        self.summarized = connection.into();
+    }
+
+    /// Gives the traffic summary the cause for which a served connection has failed.
+    pub(super) fn fail_served(&self, failure: Failure) {
+        if let (Some(connection), Some(cause)) = (self.summarized.get(), failure.served_cause()) {
+            connection.fail(cause);
         }
     }
 
@@ -104,6 +119,12 @@ impl<'a> Flow<'a> {
         total.fetch_add(length as u64, Relaxed);
         self.bytes[from as usize].fetch_add(length as u64, Relaxed);
         self.state.record_activity();
+
+        match (self.summarized.get(), from) {
+            (Some(connection), Side::Client) => connection.sent(length),
+            (Some(connection), Side::Instance) => connection.received(length),
+            (None, _) => {}
+        }
     }
 
     /// Returns how many bytes a side has sent.
@@ -131,6 +152,8 @@ impl<'a> Flow<'a> {
     /// Runs the copying of the connection, and records its outcome for the instance. A connection
     /// may stay open for days, so the outcome is recorded as soon as it is clear.
     pub(crate) async fn watch(&self, picked: &mut PickGuard, copying: impl Future<Output = ()>) {
+        self.summarized.get_or_init(|| picked.open_connection());
+
         let mut copying = pin!(copying);
         let is_open = tokio::select! {
             biased;

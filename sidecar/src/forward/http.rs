@@ -9,7 +9,10 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::call::{CallError, DefaultResponseTimeout, Reason, Undelivered, is_grpc};
+use callboard::call::{
+    CallError, DefaultResponseTimeout, Reason, Undelivered, awaits_grpc_status, counted_status,
+    is_grpc,
+};
 use callboard::catalog::Member;
 use callboard::http::{UploadStalled, has_header};
 use callboard::load;
@@ -143,9 +146,12 @@ pub(crate) async fn forward(
 
     match result {
         Ok(response) => {
-            upstream
-                .counters()
-                .answered(response.status().as_u16(), started.elapsed());
+            let counters = upstream.counters();
+            counters.timed(started.elapsed());
+            // `report` counts a gRPC call whose status is still to come.
+            if !awaits_grpc_status(response.status(), response.headers()) {
+                counters.responded(counted_status(response.status(), response.headers()));
+            }
             exchange.respond(response)
         }
         Err(error) => exchange.fail(&error),

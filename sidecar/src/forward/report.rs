@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard::call::{ResponseClassifier, is_grpc};
+use callboard::call::{ResponseClassifier, ServedCall, awaits_grpc_status, is_grpc};
 use callboard::catalog::Member;
+use callboard::endpoint::Failure as Cause;
 use callboard::http::find_header;
 use callboard::load::Serving;
-use http::{HeaderMap, Response, StatusCode};
+use http::{HeaderMap, Request, Response, StatusCode};
 use parking_lot::Mutex;
 
 use crate::outcome::{CallOutcome, ERROR_HEADER, Failure, GRPC_MESSAGE, GRPC_STATUS};
@@ -32,11 +33,16 @@ pub(crate) struct Report {
     last_attempt: Mutex<Option<Arc<Member>>>,
     /// On the inbound port: counts the request in the load that is reported to callers.
     load_guard: Option<Serving>,
+    /// On the inbound port: the request for the traffic summary, unless its caller reports it. In a
+    /// box, because most requests have none.
+    served: Option<Box<ServedCall>>,
     /// None until there is a response.
     status: Option<StatusCode>,
     /// None until it is known, which for gRPC is at the end of the response.
     outcome: Option<CallOutcome>,
     grpc_status: Option<u16>,
+    /// Whether the class of the response is still to be counted, by its gRPC status.
+    awaits_class: bool,
     failure: Option<(Failure, Bytes)>,
     /// The bytes of the response body so far.
     body_bytes: u64,
@@ -68,9 +74,11 @@ impl Report {
             trace: None,
             last_attempt: Mutex::new(None),
             load_guard: None,
+            served: None,
             status: None,
             outcome: None,
             grpc_status: None,
+            awaits_class: false,
             failure: None,
             body_bytes: 0,
             complete: false,
@@ -115,6 +123,29 @@ impl Report {
             && log.spans.is_some()
         {
             record.span = Span::begin(trace, headers);
+        }
+    }
+
+    /// On the inbound port, takes the caller's mark off the request, and follows a request without
+    /// one for the traffic summary.
+    #[inline]
+    pub(crate) fn begin_served<B>(&mut self, client: &Client, request: &mut Request<B>) {
+        if let Some(log) = self
+            .service
+            .as_ref()
+            .and_then(|service| service.shared.served())
+        {
+            let caller = client.caller.as_ref().map(|caller| caller.service());
+            self.served = log.begin(request, caller).map(Box::new);
+        }
+    }
+
+    /// Gives the traffic summary of the inbound port the cause of a failure, if there is one. The
+    /// first one counts.
+    #[cold]
+    pub(crate) fn record_cause(&mut self, cause: Option<Cause>) {
+        if let (Some(served), Some(cause)) = (&mut self.served, cause) {
+            served.fail(cause);
         }
     }
 
@@ -166,9 +197,16 @@ impl Report {
                 .map(CallOutcome::from)
         };
 
+        self.awaits_class =
+            self.outcome.is_none() && awaits_grpc_status(response.status(), headers);
+
         // A local reply says nothing about the application's speed.
         if local_outcome.is_some() {
             self.exclude_from_reported_latency();
+            self.record_cause(sidecar_failure.and_then(Failure::served_cause));
+        }
+        if let Some(served) = &mut self.served {
+            served.answered(response);
         }
 
         // Only the access log and the spans need the gRPC status and the error text.
@@ -196,6 +234,9 @@ impl Report {
     #[inline]
     pub(crate) fn record_end(&mut self, trailers: Option<&HeaderMap>) {
         self.complete = !self.broken;
+        if let Some(served) = &mut self.served {
+            served.ended(trailers);
+        }
         if self.outcome.is_none() {
             self.outcome = ResponseClassifier::Grpc
                 .end(trailers)
@@ -208,6 +249,7 @@ impl Report {
     #[cold]
     pub(crate) fn record_error(&mut self, failure: Failure, text: String) {
         self.broken = true;
+        self.record_cause(failure.served_cause());
         if self.outcome != Some(CallOutcome::Failure) {
             self.outcome = Some(failure.outcome());
         }
@@ -234,6 +276,9 @@ impl Report {
         let outcome = self.outcome.unwrap_or(CallOutcome::Unanswered);
         if let Some(service) = &service {
             service.counters().ended(outcome);
+            if self.awaits_class {
+                service.counters().responded(self.grpc_class());
+            }
             // `ended` counts every request. A cancelled one also counts in `failed`, but only if it
             // got no response head.
             if self.status.is_none() {
@@ -247,6 +292,17 @@ impl Report {
         }
 
         self.write_log(service.as_deref(), responder, outcome);
+    }
+
+    /// Returns the HTTP status that stands for the end of a gRPC call in the metrics.
+    fn grpc_class(&self) -> StatusCode {
+        match (self.outcome, self.grpc_status) {
+            (Some(CallOutcome::Failure | CallOutcome::Unanswered), _) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+            (_, None | Some(0)) => StatusCode::OK,
+            (_, Some(_)) => StatusCode::BAD_REQUEST,
+        }
     }
 
     /// Keeps this request out of the latency that the inbound port reports to callers. Does nothing

@@ -62,7 +62,11 @@ pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, 
     let record = Record::new(client.address, client.caller.clone(), Subject::Connection);
     let state = worker.connections.add(ConnectionKind::Tunnel);
     // `flow` counts the bytes of each side, and notes which side breaks the connection.
-    let flow = Flow::new(&state, counters);
+    let mut flow = Flow::new(&state, counters);
+    let served = upstream.shared.served();
+    if let Some(connection) = served.and_then(|log| log.connection(client.caller.as_deref())) {
+        flow.count_as_served(connection);
+    }
 
     let relayed = relay(&mut client, worker, &upstream, &flow).await;
     if let Err(error) = &relayed {
@@ -82,6 +86,9 @@ pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, 
     };
     let outcome = failure.map_or(CallOutcome::Success, |(failure, _)| failure.outcome());
     counters.ended(outcome);
+    if let Some((failure, _)) = failure.filter(|_| served.is_some()) {
+        flow.fail_served(failure);
+    }
     // `ended` counts every connection. As with HTTP, `failed` counts only those for which no
     // instance has sent anything.
     if let Some((failure, _)) = failure

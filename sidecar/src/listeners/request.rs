@@ -41,12 +41,13 @@ pub(super) fn start(
     // The report begins outside of the future, which is never polled if the client has closed
     // already.
     let routed = target.find(&mut request, client.address);
-    let report = Report::begin(&client, routed.as_ref().ok().cloned(), || {
+    let mut report = Report::begin(&client, routed.as_ref().ok().cloned(), || {
         Subject::Request {
             method: request.method().clone(),
             target: request.uri().path_and_query().cloned(),
         }
     });
+    report.begin_served(&client, &mut *request);
 
     // Allocating first lets the compiler build the future in place; `Box::pin` would copy its
     // kilobytes.

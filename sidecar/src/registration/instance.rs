@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use callboard::call::ServedLog;
 use callboard::registration::{Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;
@@ -53,6 +54,8 @@ pub(crate) struct InboundPorts {
     pub(crate) application: ListenAddress,
     /// The port for load probes.
     pub(crate) probes: u16,
+    /// The calls that the port reports, under the name of the registered instance.
+    pub(crate) served: Option<Arc<ServedLog>>,
 }
 
 /// The registration of the process that this one replaces.
@@ -108,6 +111,8 @@ impl Registration {
             definition = declare_inbound(definition, inbound_config);
         }
 
+        let served = inbound.as_ref().and_then(|ports| ports.served.clone());
+
         // The checks go to the application directly, not through the inbound port.
         let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service_config.port));
         let (application, front) = match inbound {
@@ -135,6 +140,9 @@ impl Registration {
                 service: service.clone(),
                 source: source.into(),
             })?;
+        if let Some(served) = served {
+            served.registered_as(&registered);
+        }
 
         // `/ready` reports this reason until the registry has confirmed the registration.
         let reason = Some(format!("service {service}: not registered yet"));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use callboard::call::Undelivered;
-use callboard::endpoint::Load;
+use callboard::endpoint::{Failure as Cause, Load};
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
 use callboard::mesh::{Caller, Mesh, Plaintext, Refusal};
 use callboard::rate_limit::RateLimiter;
@@ -124,12 +124,20 @@ impl Inbound {
             // Unlike `authenticate`, this also applies the intentions. It offers no ALPN protocol.
             mesh.accept_with_alpn(socket, &[])
                 .await
-                .inspect_err(|_| self.application.counters().failed(Failure::Denied))
+                .inspect_err(|_| self.count_refused_connection(None, Cause::Denied))
         };
         accepted.map(ClientStream::Mesh).map_err(|error| {
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)
         })
+    }
+
+    /// Counts a connection that is refused before any request.
+    fn count_refused_connection(&self, caller: Option<&str>, cause: Cause) {
+        self.application.counters().failed(Failure::Denied);
+        if let Some(served) = self.application.shared.served() {
+            served.refuse_connection(caller, cause);
+        }
     }
 
     /// Handles one request of a caller with a certificate, for as long as the intentions allow it.
@@ -197,6 +205,7 @@ impl Inbound {
             && client.caller.is_none()
         {
             if !plaintext.admit(&mut request) {
+                report.record_cause(Some(Cause::Plaintext));
                 let format = ReplyFormat::of(request.headers());
                 return self.refuse(Failure::Denied, format, Plaintext::REFUSAL);
             }

@@ -5,6 +5,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use callboard::call::ServedLog;
 use callboard::load::{LoadReporter, Responder};
 use callboard::mesh::{Mesh, Plaintext};
 use tokio::sync::mpsc::UnboundedSender;
@@ -27,6 +28,7 @@ pub(super) struct OpenInbound {
     /// Where the application listens.
     application: ListenAddress,
     responder: Responder,
+    served: Option<Arc<ServedLog>>,
     /// Cancelling it closes the port.
     pub(super) close_signal: CancellationToken,
 }
@@ -38,6 +40,7 @@ impl OpenInbound {
             requests: self.address,
             application: self.application.clone(),
             probes: self.responder.port(),
+            served: self.served.clone(),
         }
     }
 }
@@ -105,6 +108,7 @@ pub(super) async fn open_inbound(
     let per_worker = directory
         .open_application(service, inbound, &application)
         .map_err(Error::Client)?;
+    let served = per_worker[0].shared.served().cloned();
     let targets = per_worker.into_iter().map(|application| {
         ListenerTarget::Inbound(Inbound::new(
             application,
@@ -130,6 +134,7 @@ pub(super) async fn open_inbound(
         address,
         application,
         responder,
+        served,
         close_signal,
     }))
 }

@@ -283,6 +283,7 @@ impl Server {
             registration: registration.state(),
             phase: phase.subscribe(),
             events,
+            log: Arc::clone(&log),
             hooks: config.drain_hooks.then(|| hooks.clone()),
             settings: Arc::clone(&settings_json),
             mesh,

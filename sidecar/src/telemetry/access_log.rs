@@ -1,20 +1,21 @@
 //! The access log: a line for each request and raw connection, written by a thread of its own.
 //!
 //! Requests never wait for it. When the writer cannot keep up, lines are dropped and counted.
-//! Workers fill in a [`Record`] per call, and send it at the end.
+//! Workers fill in a [`Record`] per call, and send it at the end. Clients of the admin port can
+//! follow the lines of all calls, whatever the settings select for the log.
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use http::uri::PathAndQuery;
 use serde_json::json;
+use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::collector::Collector;
 use super::record::{Ending, Record};
@@ -25,6 +26,10 @@ use crate::outcome::CallOutcome;
 
 /// The maximum number of queued lines.
 const WAITING_MAX: usize = 4_096;
+/// The maximum number of followers.
+pub(crate) const FOLLOWERS_MAX: usize = 8;
+/// How many lines a follower may be behind before it misses some.
+const FOLLOWER_LAG_MAX: usize = 1_024;
 
 /// Accepts the records of all workers.
 pub(crate) struct AccessLog {
@@ -32,6 +37,7 @@ pub(crate) struct AccessLog {
     sample: Option<u8>,
     sender: Option<SyncSender<Line>>,
     shared: Arc<Shared>,
+    followed: broadcast::Sender<Arc<Line>>,
     /// Where sampled requests are sent as spans.
     pub(crate) spans: Option<Spans>,
 }
@@ -40,10 +46,33 @@ pub(crate) struct AccessLog {
 struct Shared {
     dropped: AtomicU64,
     reopen: AtomicBool,
+    /// The channel knows it too, but only behind its lock.
+    followers: AtomicUsize,
+}
+
+/// Receives the line of every call, without its query.
+pub(crate) struct Follower {
+    lines: broadcast::Receiver<Arc<Line>>,
+    shared: Arc<Shared>,
+}
+
+impl Follower {
+    /// Waits for the next line. The error says how many were missed, or that the log has ended.
+    pub(crate) async fn next(&mut self) -> Result<Arc<Line>, RecvError> {
+        self.lines.recv().await
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.shared.followers.fetch_sub(1, Relaxed);
+    }
 }
 
 /// A record with the time at which it was made.
-struct Line {
+pub(crate) struct Line {
+    pub(crate) is_error: bool,
+    shows_query: bool,
     time: SystemTime,
     took: Duration,
     record: Record,
@@ -77,6 +106,7 @@ impl AccessLog {
             sample: config.sample,
             sender: None,
             shared,
+            followed: broadcast::Sender::new(FOLLOWER_LAG_MAX),
             spans,
         };
         if config.requests == LoggedRequests::None {
@@ -94,7 +124,25 @@ impl AccessLog {
     /// Returns whether requests have to be recorded.
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
-        self.sender.is_some() || self.spans.is_some()
+        self.sender.is_some() || self.spans.is_some() || self.is_followed()
+    }
+
+    #[inline]
+    fn is_followed(&self) -> bool {
+        self.shared.followers.load(Relaxed) > 0
+    }
+
+    /// Begins to follow the calls; none if there are [`FOLLOWERS_MAX`] followers.
+    pub(crate) fn follow(&self) -> Option<Follower> {
+        let one_more = |count| (count < FOLLOWERS_MAX).then_some(count + 1);
+        self.shared
+            .followers
+            .fetch_update(Relaxed, Relaxed, one_more)
+            .ok()?;
+        Some(Follower {
+            lines: self.followed.subscribe(),
+            shared: Arc::clone(&self.shared),
+        })
     }
 
     /// Lines and spans that were dropped because their receiver could not keep up.
@@ -114,6 +162,10 @@ impl AccessLog {
             spans.end(span, &record, ending);
         }
 
+        if self.is_followed() {
+            self.send_to_followers(record.clone(), ending);
+        }
+
         // Errors are never sampled out.
         if ending.is_error() || self.samples_success() {
             self.send(record, ending);
@@ -129,30 +181,22 @@ impl AccessLog {
                 .is_none_or(|percent| fastrand::u8(..100) < percent)
     }
 
+    /// Overwrites the oldest line of a follower that is too far behind.
+    #[cold]
+    fn send_to_followers(&self, record: Record, ending: &Ending<'_>) {
+        let line = Line {
+            shows_query: false,
+            ..Line::new(record, ending)
+        };
+        // Fails only if the last follower has just left.
+        let _ = self.followed.send(Arc::new(line));
+    }
+
     /// Queues a line for the writer, or counts it as dropped.
     #[cold]
     fn send(&self, record: Record, ending: &Ending<'_>) {
         let Some(sender) = &self.sender else { return };
-        let line = Line {
-            time: SystemTime::now(),
-            took: record.begun.elapsed(),
-            record,
-            service: ending.service.to_owned(),
-            instance: ending
-                .instance
-                .map(|(id, address)| (id.to_owned(), address.to_owned())),
-            outcome: ending.outcome,
-            status: ending.status.map_or(0, |status| status.as_u16()),
-            grpc_status: ending.grpc_status,
-            failure: ending
-                .failure
-                .map(|(kind, text)| (kind, text.trim_end().to_owned())),
-            bytes_to_client: ending.bytes_to_client,
-            bytes_from_client: ending.bytes_from_client,
-            complete: ending.complete,
-        };
-
-        if sender.try_send(line).is_err() {
+        if sender.try_send(Line::new(record, ending)).is_err() {
             self.shared.dropped.fetch_add(1, Relaxed);
         }
     }
@@ -237,18 +281,49 @@ fn write_batch(
     format: LogFormat,
 ) -> io::Result<()> {
     for line in lines {
-        let text = match format {
-            LogFormat::Text => line.text(),
-            LogFormat::Json => line.json(),
-        };
-        writer.write_all(text.as_bytes())?;
+        writer.write_all(line.formatted(format).as_bytes())?;
     }
     writer.flush()
 }
 
 impl Line {
+    fn new(record: Record, ending: &Ending<'_>) -> Line {
+        Line {
+            is_error: ending.is_error(),
+            shows_query: true,
+            time: SystemTime::now(),
+            took: record.begun.elapsed(),
+            record,
+            service: ending.service.to_owned(),
+            instance: ending
+                .instance
+                .map(|(id, address)| (id.to_owned(), address.to_owned())),
+            outcome: ending.outcome,
+            status: ending.status.map_or(0, |status| status.as_u16()),
+            grpc_status: ending.grpc_status,
+            failure: ending
+                .failure
+                .map(|(kind, text)| (kind, text.trim_end().to_owned())),
+            bytes_to_client: ending.bytes_to_client,
+            bytes_from_client: ending.bytes_from_client,
+            complete: ending.complete,
+        }
+    }
+
+    /// Returns the line with its line break.
+    pub(crate) fn formatted(&self, format: LogFormat) -> String {
+        match format {
+            LogFormat::Text => self.text(),
+            LogFormat::Json => self.json(),
+        }
+    }
+
     fn target(&self) -> &str {
-        self.record.target().map_or("-", PathAndQuery::as_str)
+        match self.record.target() {
+            Some(target) if self.shows_query => target.as_str(),
+            Some(target) => target.path(),
+            None => "-",
+        }
     }
 
     /// Returns the second field of the request's `traceparent`.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use callboard::call::CallCounts;
 use callboard_proto::api::traffic::{BOUNDS_US, Durations};
+use http::StatusCode;
 use serde::Serialize;
 
 use crate::outcome::{CallOutcome, Failure};
@@ -35,11 +36,16 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Counts a response of an instance, and the time to its head.
+    /// Counts a response of an instance by the class of its status.
     #[inline]
-    pub(crate) fn answered(&self, status: u16, took: Duration) {
-        let class = usize::from((status / 100).clamp(1, 5)) - 1;
+    pub(crate) fn responded(&self, status: StatusCode) {
+        let class = usize::from((status.as_u16() / 100).clamp(1, 5)) - 1;
         self.classes[class].fetch_add(1, Relaxed);
+    }
+
+    /// Counts the time to the head of a response.
+    #[inline]
+    pub(crate) fn timed(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_US.partition_point(|bound| *bound < us);
         self.buckets[bucket].fetch_add(1, Relaxed);
@@ -106,6 +112,9 @@ pub(crate) struct InstanceView {
     /// Its service, which differs from that of the upstream after a redirect or failover.
     pub(crate) service: String,
     pub(crate) id: String,
+    /// An id is unique only on its node. Empty outside a registry.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) node: String,
     pub(crate) address: String,
     /// The health according to the registry.
     pub(crate) health: &'static str,

@@ -14,6 +14,7 @@ use crate::outcome::CallOutcome;
 pub(crate) const INBOUND_PREFIX: &str = "inbound:";
 
 /// The kind of call.
+#[derive(Clone)]
 pub(crate) enum Subject {
     /// An HTTP request.
     Request {
@@ -27,6 +28,7 @@ pub(crate) enum Subject {
 }
 
 /// The data of a call that is known before its response.
+#[derive(Clone)]
 pub(crate) struct Record {
     pub(crate) client: IpAddr,
     /// The calling service, if its certificate was verified.

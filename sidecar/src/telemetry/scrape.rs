@@ -307,12 +307,25 @@ impl<'a> Family<'a> {
         Ok(())
     }
 
-    fn by_instance<V: EncodeGaugeValue>(self, value: fn(&InstanceView) -> V) -> fmt::Result {
-        self.by_service_and("instance", |view| {
-            view.instances
-                .iter()
-                .map(move |instance| (instance.id.as_str(), value(instance)))
-        })
+    /// An id alone does not tell instances apart, and Prometheus keeps one of equal series. So
+    /// `node` is added, and `target` where rules lead to several services or datacenters.
+    fn by_instance<V: EncodeGaugeValue>(mut self, value: fn(&InstanceView) -> V) -> fmt::Result {
+        for view in self.upstreams {
+            let mut pairs = view.instances.windows(2);
+            let has_several_targets = pairs.any(|pair| pair[0].service != pair[1].service);
+
+            for instance in &view.instances {
+                let mut labels = vec![("service", &*view.service), ("instance", &*instance.id)];
+                if !instance.node.is_empty() {
+                    labels.push(("node", &instance.node));
+                }
+                if has_several_targets {
+                    labels.push(("target", &instance.service));
+                }
+                self.sample(&labels, value(instance))?;
+            }
+        }
+        Ok(())
     }
 
     fn of_calls(self, count: fn(&CallCounts) -> u64) -> fmt::Result {
@@ -336,9 +349,10 @@ mod tests {
     #[test]
     fn the_page_adds_up_the_counters_of_all_workers() {
         let counters = [Counters::default(), Counters::default()];
-        counters[0].answered(200, Duration::from_micros(700));
-        counters[1].answered(204, Duration::from_secs(60));
-        counters[1].answered(503, Duration::from_micros(500));
+        for (worker, status, took_us) in [(0, 200, 700), (1, 204, 60_000_000), (1, 503, 500)] {
+            counters[worker].responded(http::StatusCode::from_u16(status).unwrap());
+            counters[worker].timed(Duration::from_micros(took_us));
+        }
         counters[0].failed(Failure::Connect);
         let view = UpstreamView {
             service: "a\"b".into(),

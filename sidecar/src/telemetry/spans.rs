@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use callboard_proto::api::traffic::CallRoute;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -188,7 +189,7 @@ fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
         "traceId": format!("{:032x}", span.trace),
         "spanId": format!("{:016x}", span.id),
         "kind": kind,
-        "name": record.method(),
+        "name": name(record, ending, is_server),
         "startTimeUnixNano": unix_nanos(start),
         "endTimeUnixNano": unix_nanos(end),
         "attributes": attributes(record, ending, is_server),
@@ -198,6 +199,15 @@ fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
         described["parentSpanId"] = format!("{parent:016x}").into();
     }
     described
+}
+
+/// Names a span by its gRPC method, a server's by its route, and any other by its HTTP method.
+fn name(record: &Record, ending: &Ending<'_>, is_server: bool) -> String {
+    match record.target().map(|target| target.path()) {
+        Some(path) if ending.grpc_status.is_some() => path.trim_start_matches('/').to_owned(),
+        Some(path) if is_server => CallRoute::new(record.method(), path).to_string(),
+        _ => record.method().to_owned(),
+    }
 }
 
 /// Returns the attributes of a request's span, named by OpenTelemetry's conventions for HTTP.

@@ -242,13 +242,19 @@ impl Directory {
         };
 
         // The registry may still declare the protocol, in `service-defaults`.
-        let declarations = self.local_client()?.as_ref().map(Client::declarations);
+        let client = self.local_client()?;
+        let declarations = client.as_ref().map(Client::declarations);
         let label = format!("{INBOUND_PREFIX}{}", service.name);
         let endpoint = application_endpoint(service, application);
         let timeouts = self.open.lock().timeouts;
         let upstream = self.single(label, endpoint, declarations, settings, timeouts)?;
 
-        let upstream = Arc::new(upstream.into_application());
+        // Health checks and requests for exposed paths are no calls.
+        let probed = service.check_http.iter().chain(&inbound.expose);
+        let served =
+            client.map(|client| client.served_log(&service.name, probed.map(String::as_str)));
+
+        let upstream = Arc::new(upstream.into_application(served));
         // Kept for the admin port, and for the drain, which waits for its requests.
         *self.application.lock() = Some(Arc::clone(&upstream));
         Ok(upstream.per_worker())

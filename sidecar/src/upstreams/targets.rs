@@ -106,6 +106,7 @@ impl Targets {
             InstanceView {
                 service: view.service.to_string(),
                 id: endpoint.id().to_owned(),
+                node: endpoint.node().to_owned(),
                 address: endpoint.authority().to_owned(),
                 health: match endpoint.health() {
                     Health::Passing => "passing",

@@ -14,6 +14,7 @@ use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, Sl
 use callboard::call::{
     BreakerSettings, CallTotals, Declarations, Declared, DeclaredProtocol, HedgeSettings,
     HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget, RetryPolicy, RulesState,
+    ServedLog,
 };
 use callboard::catalog::Member;
 use callboard::connect::Connector;
@@ -124,6 +125,9 @@ pub(crate) struct Upstream {
     /// Time limits.
     pub(crate) timeouts: Timeouts,
     is_application: bool,
+    /// For the local application: its calls that their callers do not report. None without a
+    /// registry.
+    served: Option<Arc<ServedLog>>,
     settings: Settings,
     /// Keeps the service watched.
     watch: Watch,
@@ -184,6 +188,7 @@ impl Upstream {
             connector: services[0][0].connector(),
             timeouts,
             is_application: false,
+            served: None,
             settings,
             watch,
             declarations,
@@ -209,11 +214,18 @@ impl Upstream {
     }
 
     /// Declares that this is the local application behind the inbound port.
-    pub(crate) fn into_application(self) -> Upstream {
+    pub(crate) fn into_application(self, served: Option<Arc<ServedLog>>) -> Upstream {
         Upstream {
             is_application: true,
+            served,
             ..self
         }
+    }
+
+    /// Returns the log of served calls, if this is the local application.
+    #[inline]
+    pub(crate) fn served(&self) -> Option<&Arc<ServedLog>> {
+        self.served.as_ref()
     }
 
     /// Returns whether this is the local application behind the inbound port.

@@ -97,7 +97,11 @@ async fn the_metrics_reference_is_up_to_date() {
     let mut page = String::from(
         "# Metrics\n\nThe admin port serves these metrics at `/metrics`, in Prometheus' text \
          format. `service` is the name of the called\nservice, with tag and datacenter where the \
-         shared port was asked for them.\n\n| Name | Type | Meaning |\n| --- | --- | --- |\n",
+         shared port was asked for them.\n\n\
+         A metric of an instance has its id in `instance`, and its node in `node`. Where rules lead \
+         to several services or\ndatacenters, `target` tells them apart.\n\n\
+         A gRPC call counts in `class` by its status: `OK` as 2xx, an error of the server as 5xx, \
+         and any other as 4xx.\n\n| Name | Type | Meaning |\n| --- | --- | --- |\n",
     );
     for line in metrics.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {

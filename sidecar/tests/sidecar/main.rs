@@ -22,4 +22,5 @@ mod registration;
 mod request_forms;
 mod seen;
 mod stop;
+mod summaries;
 mod traces;

@@ -144,6 +144,10 @@ async fn a_grpc_call_counts_by_its_trailers() {
             .expect(json!({"status": 200, "grpc_status": code, "outcome": outcome}))
             .await;
     }
+    for (class, calls) in [("2xx", 1), ("4xx", 1), ("5xx", 2)] {
+        let line = format!("callboard_client_requests_total{{service=\"web\",class=\"{class}\"}}");
+        assert_eq!(observed.sidecar.metric(&line).await, calls, "{class}");
+    }
     observed.end([2, 2, 0]).await;
 }
 

@@ -8,6 +8,7 @@
 mod application;
 mod process_group;
 mod reload;
+mod tail;
 
 use std::ffi::OsString;
 use std::future::pending;
@@ -81,6 +82,12 @@ Examples:
         /// Its admin port
         port: u16,
     },
+    /// Print the requests of a running sidecar on this host as they end, without their queries
+    #[command(after_help = "\
+Examples:
+  callboard-sidecar tail 9102
+  callboard-sidecar tail 9102 --errors --json")]
+    Tail(tail::Tail),
     /// Print the JSON schema of the settings file
     #[command(after_help = "Examples:\n  callboard-sidecar schema > sidecar.schema.json")]
     Schema,
@@ -136,6 +143,7 @@ fn execute(arguments: Arguments) -> anyhow::Result<ExitCode> {
             Config::load(*flags)?;
         }
         Command::Drain { port } => drain(port)?,
+        Command::Tail(tail) => single_thread_runtime()?.block_on(tail.run())?,
         Command::Schema => print(&format!("{:#}\n", Config::schema()))?,
         Command::Completion { shell } => print_completion(shell)?,
         Command::Man { directory } => std::fs::create_dir_all(&directory)

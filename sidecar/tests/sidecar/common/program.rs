@@ -44,10 +44,15 @@ pub(crate) struct Program {
 
 /// Starts the program for a control node.
 pub(crate) async fn start(control: &Instance, arguments: &[&str]) -> Program {
+    start_at(control.address, arguments).await
+}
+
+/// Starts the program for the control node at an address.
+pub(crate) async fn start_at(control: SocketAddr, arguments: &[&str]) -> Program {
     let process = Process::start(
         Command::new(env!("CARGO_BIN_EXE_callboard-sidecar"))
             .args(arguments)
-            .env("CALLBOARD_HTTP_ADDR", format!("http://{}", control.address))
+            .env("CALLBOARD_HTTP_ADDR", format!("http://{control}"))
             .env("CALLBOARD_SIDECAR_SETTLE", "0s"),
     );
     // The control node runs on this thread, and must respond meanwhile.
