@@ -17,6 +17,9 @@ pub const SERF_HEALTH: &str = "serfHealth";
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 /// The prefix of the check that puts an instance in maintenance; the instance id follows.
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+/// The prefix of the check by which a release holds an instance back. It begins with
+/// [`SERVICE_MAINTENANCE`], so that every client treats the instance as out of use on purpose.
+pub const RELEASE_HOLD: &str = "_service_maintenance:_release:";
 /// How the output of a heartbeat check begins when no heartbeat arrived in time.
 pub const TTL_EXPIRED: &str = "TTL expired";
 /// How a sidecar begins the output of a check if its instance does not listen at the registered
@@ -162,6 +165,12 @@ impl Check {
             "a check of the catalog is not run with a token"
         );
         self.shown_definition = accessor;
+    }
+
+    /// Whether it is the check by which a release holds its instance back.
+    #[must_use]
+    pub fn is_hold(&self) -> bool {
+        self.id.as_str().starts_with(RELEASE_HOLD)
     }
 
     /// Returns whether the rows are equal apart from their indexes.

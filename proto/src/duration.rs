@@ -188,7 +188,12 @@ impl Serialize for GoDuration {
 
 impl<'de> Deserialize<'de> for GoDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<GoDuration, D::Error> {
-        deserializer.deserialize_any(Visitor)
+        // A binary format cannot tell text from a number, and has only what `serialize` wrote.
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(Visitor)
+        } else {
+            deserializer.deserialize_string(Visitor)
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_node::api_target::Target;
 use callboard_proto::bridge::{BRIDGE, MASK};
-use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::check::{RELEASE_HOLD, SERF_HEALTH};
 use serde_json::{Value, json};
 
 use crate::document::{Change, RegistryContents, Row, RowKind};
@@ -98,6 +98,8 @@ impl Host {
         let is_server = services.remove(CONSUL_SERVICE).is_some();
         let is_masked = checks.remove(MASK).is_some();
         checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
+        // It belongs to a release, which stays in its cluster.
+        checks.retain(|id, _| !id.starts_with(RELEASE_HOLD));
         let node = kept(&unreserved(found, "Meta"), &NODE);
         Host {
             name: text(&node, "Node"),

@@ -13,6 +13,7 @@ impl Registry {
             touched,
         };
         let facts = self.facts_at_stake(&command);
+        let steered = self.before_steering();
         let outcome = match command {
             Command::Register(registration) => self.register(*registration, &mut change),
             Command::DeregisterNode { node } => self.deregister_node(&node, &mut change),
@@ -55,6 +56,7 @@ impl Registry {
             Command::Decide(command) => self.decide(command, &mut change),
             Command::Replicate(command) => self.replicate(*command, &mut change),
             Command::Federate(command) => self.federate(command, &mut change),
+            Command::Release(command) => self.apply_release(command, &mut change),
             Command::Noted(command, note) => {
                 let before = self.before_write(&command);
                 let outcome = self.apply(*command, change.touched);
@@ -73,6 +75,9 @@ impl Registry {
             }
         };
         if change.changed {
+            if let Some(before) = steered {
+                self.keep_steering(&before, &mut change);
+            }
             self.record_facts(facts);
             self.index = change.at;
         }

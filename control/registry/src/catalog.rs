@@ -153,6 +153,13 @@ impl Registry {
     }
 
     pub(crate) fn put_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
+        // No release would lift a hold that a client has copied from another cluster.
+        if !new.check.is_hold() {
+            self.write_check(key, new, change);
+        }
+    }
+
+    pub(crate) fn write_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
         let NewCheck {
             mut check,
             status_given,
@@ -205,6 +212,7 @@ impl Registry {
             .filter(|check| {
                 !listed.iter().any(|new| new.check.id == check.id)
                     && !self.is_decided(key, &check.id)
+                    && !check.is_hold()
             })
             .map(|check| check.id.clone())
             .collect();
@@ -225,7 +233,8 @@ impl Registry {
         let Some(known) = self.check(&key, id.as_str()) else {
             return Outcome::Refused(Refusal::UnknownCheck(id.clone()));
         };
-        if known.status == status && known.output == output || self.is_decided(&key, id) {
+        let is_fixed = self.is_decided(&key, id) || known.is_hold();
+        if known.status == status && known.output == output || is_fixed {
             return Outcome::Done;
         }
         let mut check = (**known).clone();

@@ -17,7 +17,7 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{
-    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, REPLICATION_COMMANDS,
+    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, RELEASE_COMMANDS, REPLICATION_COMMANDS,
     RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
 };
 use crate::decoder::Decoder;
@@ -42,6 +42,8 @@ const FORMAT_WITH_DECISIONS: u8 = 8;
 const FORMAT_WITH_PRIMARY: u8 = 9;
 /// [`FORMAT_WITH_PRIMARY`] followed by the facts of the federation. Written only if there are some.
 const FORMAT_WITH_FACTS: u8 = 10;
+/// [`FORMAT_WITH_FACTS`] followed by the releases of services. Written only if there are some.
+const FORMAT_WITH_RELEASES: u8 = 11;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
 
@@ -56,7 +58,7 @@ pub enum CheckpointError {
     /// Another version wrote it.
     #[error(
         "checkpoint format {0} is unknown; this version reads formats {FORMAT} to \
-         {FORMAT_WITH_FACTS}"
+         {FORMAT_WITH_RELEASES}"
     )]
     Format(u8),
     /// The bytes are damaged.
@@ -341,6 +343,7 @@ impl Registry {
     pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
         let format = match (self.decisions.is_empty(), secrets.is_empty()) {
+            _ if !self.releases.rows.is_empty() => FORMAT_WITH_RELEASES,
             _ if self.federation.is_on() => FORMAT_WITH_FACTS,
             _ if self.primary.is_some() => FORMAT_WITH_PRIMARY,
             (true, true) => FORMAT,
@@ -360,6 +363,10 @@ impl Registry {
         }
         if format >= FORMAT_WITH_FACTS {
             postcard::to_io(&self.federation, &mut to)?;
+        }
+        if format >= FORMAT_WITH_RELEASES {
+            let releases: Vec<_> = self.releases.rows.values().flatten().collect();
+            postcard::to_io(&releases, &mut to)?;
         }
         let limits = self.history.limits;
         let rows = self.history.rows();
@@ -381,6 +388,7 @@ impl Registry {
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
         match state.first() {
+            Some(&FORMAT_WITH_RELEASES) => RELEASE_COMMANDS,
             Some(&FORMAT_WITH_FACTS) => RISING_INDEX_COMMANDS,
             Some(&FORMAT_WITH_PRIMARY) => REPLICATION_COMMANDS,
             Some(&FORMAT_WITH_DECISIONS) => DECISION_COMMANDS,
@@ -417,7 +425,7 @@ impl Registry {
     fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
         let mut from = Decoder::new(from);
         let format: u8 = from.value()??;
-        if !(FORMAT..=FORMAT_WITH_FACTS).contains(&format) {
+        if !(FORMAT..=FORMAT_WITH_RELEASES).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
         let rows = CheckpointV1::read(&mut from, self, keys)?;
@@ -441,6 +449,9 @@ impl Registry {
         }
         if format >= FORMAT_WITH_FACTS {
             registry.federation = from.value()??;
+        }
+        if format >= FORMAT_WITH_RELEASES {
+            registry.restore_releases(from.value()??);
         }
         if !from.is_at_end()? && from.value::<u8>()?? == HISTORY_FORMAT {
             registry.history.limits = from.value()??;

@@ -96,12 +96,16 @@ impl Registry {
         self.config.rows.get(&(kind, folded(name)))
     }
 
-    /// Compiles the discovery chain of a service.
+    /// Compiles the discovery chain of a service, with the shares of releases.
     ///
     /// # Errors
     /// When entries contradict each other, which writes prevent.
     pub fn chain(&self, asked: CompileRequest<'_>) -> Result<Chain, InvalidEntry> {
-        compile(&self.config, asked)
+        if self.releases.rules.is_empty() {
+            return compile(&self.config, asked);
+        }
+        // A TCP service may have come to lead to a service for which a release assumes HTTP.
+        compile(&self.config_with_releases(), asked).or_else(|_| compile(&self.config, asked))
     }
 
     /// The intentions that can apply to calls to a service: its own, and those for every

@@ -114,6 +114,7 @@ impl Registry {
             | Command::KeepAddresses(_)
             | Command::Replicate(_)
             | Command::Federate(_)
+            | Command::Release(_)
             | Command::Noted(..) => Vec::new(),
         };
         facts

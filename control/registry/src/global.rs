@@ -1,5 +1,5 @@
-//! Reads and replaces the global entries: policies, roles, global tokens, config entries and the
-//! CA.
+//! Reads and replaces the global entries: policies, roles, global tokens, config entries,
+//! releases and the CA.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use callboard_proto::acl::rows::{PolicyRow, RoleRow, TokenRow};
 use callboard_proto::text::Text;
 
 use crate::command::{
-    CaRoot, CaSettings, GlobalKey, GlobalRow, Hidden, Outcome, PrimaryRow, Refusal, Replicate,
+    CaRoot, CaSettings, GlobalKey, GlobalRow, Hidden, Outcome, PrimaryRow, Refusal, Release,
+    Replicate,
 };
 use crate::state::{Change, Registry};
 use crate::table::{ConfigRow, ConnectTable, folded};
@@ -78,6 +79,12 @@ impl Registry {
                 GlobalRow::Config(row.body.clone()),
             );
         }
+        for release in self.releases() {
+            rows.insert(
+                GlobalKey::Release(release.service.folded()),
+                GlobalRow::Release(Box::new(Release::clone(release))),
+            );
+        }
         let ConnectTable {
             trust_domain,
             roots,
@@ -104,6 +111,26 @@ impl Registry {
                         ..settings.clone()
                     },
                 ),
+            );
+        }
+        rows
+    }
+
+    /// The global entries for a datacenter that cannot read releases. It gets their rules as config
+    /// entries, so that its callers still follow them.
+    #[must_use]
+    pub fn global_rows_without_releases(&self) -> BTreeMap<GlobalKey, GlobalRow> {
+        let mut rows = self.global_rows();
+        rows.retain(|key, _| !matches!(key, GlobalKey::Release(_)));
+
+        // That datacenter would refuse all entries if some contradicted each other.
+        if self.releases.rules.is_empty() || self.config_with_releases().check().is_err() {
+            return rows;
+        }
+        for ((kind, name), row) in &self.releases.rules {
+            rows.insert(
+                GlobalKey::Config(*kind, name.clone()),
+                GlobalRow::Config(row.body.clone()),
             );
         }
         rows
@@ -200,6 +227,7 @@ impl Registry {
                     .changed
                     .insert(kind, change.touch(Topic::Config(kind)));
             }
+            GlobalKey::Release(service) => self.forget_releases(&service, change),
             GlobalKey::Authority => {
                 self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change);
             }
@@ -243,6 +271,7 @@ impl Registry {
                     .insert(place.0, change.touch(Topic::Config(place.0)));
                 self.config.rows.insert(place, ConfigRow { created, ..row });
             }
+            GlobalRow::Release(release) => self.put_release(*release, change),
             GlobalRow::Authority(trust_domain, roots, settings) => {
                 self.put_authority(trust_domain, roots, settings, change);
             }

@@ -164,6 +164,7 @@ impl Registry {
             | Command::Decide(..)
             | Command::KeepAddresses(..)
             | Command::Federate(..)
+            | Command::Release(..)
             | Command::Noted(..) => Vec::new(),
         }
     }

@@ -30,6 +30,7 @@ mod mesh;
 mod node;
 pub mod prepared_query;
 mod query;
+mod release;
 mod restore;
 mod row_change;
 pub mod service_copy;
@@ -50,18 +51,20 @@ mod tests;
 pub use checkpoint::CheckpointError;
 pub use command::{
     ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, CaRoot,
-    CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand,
-    DecisionVerb, Fact, FactKey, Federate, GlobalKey, GlobalRow, Hidden, HistoryLimits,
-    KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate,
-    NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
-    REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration,
-    Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome,
-    TxnRow, Write, entry_beginning, known_entry,
+    CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, Decision,
+    DecisionCommand, DecisionVerb, Fact, FactKey, Federate, Figures, GlobalKey, GlobalRow, Hidden,
+    HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
+    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody,
+    QueryCommand, RELEASE_COMMANDS, REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS,
+    ROOTS_MAX, Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb,
+    SECRET_COMMANDS, Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
+    known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
 pub use excerpt_changes::{ExcerptChanges, ExcerptVersion};
 pub use query::Resolved;
+pub use release::{ReleaseMember, Side};
 pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use size::SizeMeter;

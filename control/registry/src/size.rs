@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::command::{
     AclCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand, Registration,
-    RowVerb, TxnOp, Write,
+    ReleaseCommand, RowVerb, TxnOp, Write,
 };
 use crate::state::Registry;
 use crate::table::ConfigRow;
@@ -36,6 +36,7 @@ impl SizeMeter {
         track(bytes, &mut seen.instances, &now.instances, encoded);
         track(bytes, &mut seen.checks, &now.checks, encoded);
         track(bytes, &mut seen.decisions, &now.decisions, encoded);
+        track(bytes, &mut seen.releases.rows, &now.releases.rows, encoded);
         track(bytes, &mut seen.sessions, &now.sessions, encoded);
         track(bytes, &mut seen.config.rows, &now.config.rows, |row| {
             encoded(&row.body)
@@ -126,6 +127,10 @@ impl Registry {
                     _ => false,
                 })
             }
+            // An abort must work at the quota too.
+            Command::Release(ReleaseCommand::Put(release)) => {
+                self.release(release.service.as_str()).is_none()
+            }
             // Deleting one of several intentions writes a shorter entry.
             Command::ConfigSet { body, .. } => {
                 ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).is_ok_and(|row| {
@@ -179,6 +184,7 @@ impl Registry {
             | Command::KeepAddresses(MeshWrite::Decide(_))
             | Command::Replicate(..)
             | Command::Federate(..)
+            | Command::Release(..)
             | Command::Noted(..) => false,
         }
     }

@@ -11,8 +11,8 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::PrimaryRow;
 use crate::table::{
     AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, Federation,
-    HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ServiceRow, SlotTable, Spool, Staged,
-    TableIndexes, Tombstones,
+    HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable, ServiceRow, SlotTable,
+    Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -42,6 +42,7 @@ pub struct Registry {
     pub(crate) locks: OrdSet<(Text, Text)>,
     pub(crate) tombstones: Tombstones,
     pub(crate) config: ConfigTable,
+    pub(crate) releases: ReleaseTable,
     pub(crate) acl: AclTables,
     pub(crate) connect: ConnectTable,
     pub(crate) slots: SlotTable,

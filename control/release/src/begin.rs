@@ -3,143 +3,167 @@
 use callboard_node::catalog::chain_change::ChainChange;
 use callboard_node::catalog::declared_protocol::{self, Declared};
 use callboard_proto::ServiceName;
+use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, chain};
-use callboard_registry::Registry;
+use callboard_proto::filter::Filter;
+use callboard_registry::{Registry, Side};
 
 use crate::error::Error;
-use crate::fleet::{Fleet, Group};
-use crate::plan::ReleasePlan;
-use crate::release::{Release, ReleaseState};
-use crate::rules::{Rules, both};
+use crate::fleet::Fleet;
+use crate::plan::{ReleasePlan, validate};
+use crate::release::Release;
+use crate::release::ReleaseState::{self, Aborted, Held, Paused, Prepared, Promoted, Running};
 
 /// `state` is prepared or running. A request that repeats an earlier one returns the present
 /// release.
 pub(crate) fn begin(
     registry: &Registry,
-    rules: &Rules,
+    service: &str,
     plan: ReleasePlan,
     state: ReleaseState,
 ) -> Result<Release, Error> {
-    use ReleaseState::{Held, Paused, Prepared, Promoted, Running, Stopped};
-    let service = rules.service();
     let name = ServiceName::parse(service).map_err(|error| Error::Invalid(error.to_string()))?;
-    plan.validate(service)?;
-    let refuse = |cause: &str| {
-        Err(Error::Conflict(format!(
-            "{service} cannot be released: {cause}"
-        )))
-    };
-    let last = rules.release();
-    if let Some(last) = &last {
-        let is_same = last.plan.selector() == plan.selector();
-        match last.state {
-            Promoted if is_same => return Ok(last.clone()),
-            Prepared if state == Prepared && last.plan == plan => return Ok(last.clone()),
-            Running | Paused | Held if last.plan == plan || is_same && state == Prepared => {
-                return Ok(last.clone());
-            }
-            Running | Paused | Held | Stopped => {
-                return refuse(&format!(
-                    "the release of {} is {}; promote or abort it first",
-                    last.plan.label(),
-                    last.state
-                ));
-            }
-            _ => {}
-        }
+    validate(&plan, service)?;
+    let refuse = |cause: &str| Error::Conflict(format!("{service} cannot be released: {cause}"));
+
+    let last = registry.release(service).map(|last| &**last);
+    if let Some(last) = last.filter(|last| repeats(registry, last, &plan, state)) {
+        return Ok(last.clone());
     }
-    if rules.has_foreign_split() {
-        return refuse("it has a service-splitter of its own; delete that first");
+    if let Some(last) = last.filter(|last| matches!(last.state, Running | Paused | Held)) {
+        return Err(refuse(&format!(
+            "the release of {} is {}; promote or abort it first",
+            last.plan.label(),
+            last.state
+        )));
     }
-    if rules.resolver.redirect.is_some() || !rules.defaults.external_sni.is_empty() {
-        return refuse("a Redirect or an ExternalSNI leads its calls elsewhere");
+    if registry
+        .config(EntryKind::ServiceSplitter, service)
+        .is_some()
+    {
+        return Err(refuse(
+            "it has a service-splitter of its own; delete that first",
+        ));
     }
-    let protocol = match missing_protocol(registry, rules, &name) {
-        Ok(Some(protocol)) => protocol.to_owned(),
-        Ok(None) => last
-            .as_ref()
-            .map(|last| last.protocol.clone())
-            .unwrap_or_default(),
-        Err(cause) => return refuse(cause),
-    };
-    let old = old_filter(registry, service, &plan.selector(), last.as_ref());
-    let reason = "the new instances get no calls yet".to_owned();
-    let release = Release {
-        id: registry.index().0,
+
+    let mut release = Release {
+        // The index of a datacenter that has become the primary may be lower than the last id.
+        id: last.map_or(0, |last| last.id).max(registry.index().0) + 1,
+        protocol: protocol(registry, &name).map_err(refuse)?,
+        scope: scope(registry, service),
+        service: name,
         plan,
         state,
-        reason,
-        old,
-        protocol,
+        reason: "the new instances get no calls yet".to_owned(),
+        in_effect: true,
         ..Release::default()
     };
-    let fleet = Fleet::read(registry, rules, &release);
-    if fleet.old.usable == 0 {
-        return refuse(
-            "the primary datacenter has no usable instance of an old version to compare with",
-        );
-    }
-    if fleet.new.registered == 0
-        && Group::read(registry, service, &release.plan.selector()).registered > 0
+    let last = last.filter(|last| last.in_effect);
+    release.old = old_filter(registry, &release, last);
+    // Preparing and starting are two steps of one release.
+    if let Some(prepared) = last
+        .filter(|last| last.state == Prepared && last.plan.selector() == release.plan.selector())
     {
-        return refuse(
+        release.id = prepared.id;
+        release.earlier.clone_from(&prepared.earlier);
+    }
+
+    let mut new = registry.release_members(&release);
+    new.retain(|member| member.side == Side::New && !member.is_proxy);
+    if !new.is_empty() && new.iter().all(|member| !member.is_in_scope) {
+        return Err(refuse(
             "the DefaultSubset of its resolver excludes the new instances; remove it first",
-        );
+        ));
     }
     // The first step must not be the one to find that the service cannot have a split.
-    rules
-        .with(&Release {
-            percent: 1,
-            ..release.clone()
-        })
-        .commands(registry)?;
+    registry
+        .check_split(&release)
+        .map_err(|error| refuse(&error.0))?;
     Ok(release)
 }
 
-/// The protocol that the service must declare to have a split; none if it has one.
-fn missing_protocol(
-    registry: &Registry,
-    rules: &Rules,
-    name: &ServiceName,
-) -> Result<Option<&'static str>, &'static str> {
-    let entry = ConfigEntry::Defaults(rules.defaults.clone().into());
+/// Whether a request asks for what the last release has done or is doing, as that of a script that
+/// runs twice.
+fn repeats(registry: &Registry, last: &Release, plan: &ReleasePlan, state: ReleaseState) -> bool {
+    let is_same = last.plan.selector() == plan.selector();
+    match last.state {
+        Prepared => state == Prepared && last.plan == *plan,
+        Running | Paused | Held => last.plan == *plan || is_same && state == Prepared,
+        Promoted if is_same => {
+            let fleet = Fleet::read(registry, last);
+            // A version names one build, but a tag may be about to name the next.
+            let is_reused = state == Prepared && plan.version.is_empty();
+            fleet.new.registered > 0 && (fleet.others == 0 || last.in_effect && !is_reused)
+        }
+        Promoted | Aborted => false,
+    }
+}
+
+/// The filter of the default subset of a service; empty if it has none.
+fn scope(registry: &Registry, service: &str) -> String {
+    let stored = registry.config(EntryKind::ServiceResolver, service);
+    let Some(ConfigEntry::Resolver(resolver)) = stored.map(|row| &*row.entry) else {
+        return String::new();
+    };
+    let subset = resolver.subsets.get(&resolver.default_subset);
+    subset.map_or_else(String::new, |subset| subset.filter.clone())
+}
+
+/// The protocol of the service, as its entries or else its instances declare it.
+fn protocol(registry: &Registry, name: &ServiceName) -> Result<String, &'static str> {
+    let defaults = registry
+        .config(EntryKind::ServiceDefaults, name.as_str())
+        .map(|row| &*row.entry);
+    let declared = declared_protocol::by_instances(registry, name);
+    let is_tcp = matches!(defaults, Some(ConfigEntry::Defaults(entry)) if entry.protocol == "tcp");
+    if is_tcp || declared == Declared::Tcp {
+        return Err("its protocol is tcp, and a split needs http, http2 or grpc");
+    }
+
     let entries = ChainChange {
         registry,
         kind: EntryKind::ServiceDefaults,
         name: name.as_str(),
-        entry: Some(&entry),
+        entry: defaults,
     };
-    let declared = declared_protocol::by_instances(registry, name);
-    if rules.defaults.protocol == "tcp" || declared == Declared::Tcp {
-        return Err("its protocol is tcp, and a split needs http, http2 or grpc");
-    }
-    if chain::protocol(&entries, name.as_str()) != "tcp" {
-        return Ok(None);
-    }
-    match declared {
-        Declared::Proxied => Err(
+    match (chain::protocol(&entries, name.as_str()), declared) {
+        ("tcp", Declared::Proxied) => Err(
             "its proxies treat it as tcp; set Protocol in its service-defaults to http, http2 or \
              grpc",
         ),
-        Declared::Http(protocol) => Ok(Some(protocol)),
-        Declared::Tcp | Declared::Nothing => Ok(Some("http")),
+        ("tcp", Declared::Http(protocol)) => Ok(protocol.to_owned()),
+        ("tcp", Declared::Tcp | Declared::Nothing) => Ok("http".to_owned()),
+        (configured, _) => Ok(configured.to_owned()),
     }
 }
 
 /// The old instances are all but the new ones. Those that the last release has left without calls
-/// stay so.
-fn old_filter(registry: &Registry, service: &str, new: &str, last: Option<&Release>) -> String {
-    let not_new = format!("not ({new})");
+/// stay so, unless the service has no others.
+fn old_filter(registry: &Registry, release: &Release, last: Option<&Release>) -> String {
+    let not_new = format!("not ({})", release.plan.selector());
     let serving = match last {
         None => return not_new,
-        Some(last) if last.state == ReleaseState::Promoted => both(&last.plan.selector(), &not_new),
+        Some(last) if last.state == Promoted => format!("({}) and {not_new}", last.plan.selector()),
         Some(last) if last.old.contains(&not_new) => last.old.clone(),
         Some(last) => format!("{} and {not_new}", last.old),
     };
-    let count = |filter| Group::read(registry, service, filter).registered;
-    if count(&serving) == count(&not_new) {
-        not_new
-    } else {
+
+    let fleet = Fleet::read(
+        registry,
+        &Release {
+            old: serving.clone(),
+            ..release.clone()
+        },
+    );
+    let excludes_some = fleet.old.registered < fleet.others;
+    let excludes_all = excludes_some && fleet.old.registered == 0;
+    // Another pipeline has prepared its release, and may be about to start its instances.
+    let is_awaited = last.is_some_and(|last| last.state == Prepared);
+    // After very many releases, the filter would exceed the limits of its language.
+    let is_valid = Filter::<ServiceEntry>::parse(&serving).is_ok();
+    if is_valid && !excludes_all && (excludes_some || is_awaited) {
         serving
+    } else {
+        not_new
     }
 }

@@ -2,49 +2,31 @@
 
 use std::collections::HashSet;
 
-use callboard_node::catalog::service_entry;
-use callboard_node::traffic::is_critical;
-use callboard_proto::ServiceName;
-use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::filter::Filter;
-use callboard_proto::text::Text;
-use callboard_registry::Registry;
+use callboard_registry::{Registry, ReleaseMember, Side};
 
 use crate::release::Release;
-use crate::rules::{NEW, OLD, Rules};
 
-/// The instances that match a filter.
+/// The instances of one version.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     pub(crate) registered: usize,
-    /// Those that are not critical.
+    /// Those that could be called, whether or not the release holds them back.
     pub(crate) usable: usize,
+    /// Node and ID of each.
+    pub(crate) instances: Vec<(String, String)>,
     /// Node and ID of each, and of their proxies.
     pub(crate) places: HashSet<(String, String)>,
 }
 
 impl Group {
-    /// An invalid name or filter matches nothing.
-    pub(crate) fn read(registry: &Registry, service: &str, filter: &str) -> Self {
-        let mut group = Self::default();
-        let (Ok(name), Ok(filter)) = (
-            ServiceName::parse(service),
-            Filter::<ServiceEntry>::parse(filter),
-        ) else {
-            return group;
-        };
-        for (node, instance) in registry.service(&name).chain(registry.mesh_service(&name)) {
-            if filter.matches(&service_entry(registry, node, instance, &Text::default()))
-                && group
-                    .places
-                    .insert((node.name.to_string(), instance.id.to_string()))
-                && instance.service.folded() == name.folded()
-            {
-                group.registered += 1;
-                group.usable += usize::from(!is_critical(registry, &node.name, &instance.id));
-            }
+    fn add(&mut self, member: &ReleaseMember) {
+        let place = (member.node.name.to_string(), member.instance.id.to_string());
+        if !member.is_proxy {
+            self.registered += 1;
+            self.usable += usize::from(member.is_usable);
+            self.instances.push(place.clone());
         }
-        group
+        self.places.insert(place);
     }
 }
 
@@ -57,16 +39,24 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    pub(crate) fn read(registry: &Registry, rules: &Rules, release: &Release) -> Self {
-        let subsets = rules.with(release).resolver.subsets;
-        let [old, new] =
-            [OLD, NEW].map(|name| Group::read(registry, rules.service(), &subsets[name].filter));
-        let scope = subsets
-            .get(&release.scope)
-            .map_or("", |subset| &subset.filter);
-        let others = Group::read(registry, rules.service(), scope)
-            .registered
-            .saturating_sub(new.registered);
-        Self { old, new, others }
+    pub(crate) fn read(registry: &Registry, release: &Release) -> Self {
+        let mut fleet = Self::default();
+        let members = registry.release_members(release);
+        for member in members.iter().filter(|member| member.is_in_scope) {
+            match member.side {
+                Side::Old => fleet.old.add(member),
+                Side::New => fleet.new.add(member),
+                Side::Retired => {}
+            }
+            fleet.others += usize::from(member.side != Side::New && !member.is_proxy);
+        }
+        fleet
+    }
+
+    /// Whether there are no two versions to tell apart. A scheduler may also end the difference by
+    /// taking the tag from the new instances, as Nomad does with its canaries.
+    pub(crate) fn is_uniform(&self) -> bool {
+        let has_retired = self.others > self.old.registered;
+        self.others == 0 || self.new.registered == 0 && !has_retired
     }
 }

@@ -2,33 +2,38 @@
 //!
 //! The evidence is only in memory. A new leader collects it again, so the present step starts over.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::Cluster;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::traffic::ServiceCalls;
-use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use callboard_proto::ports;
-use callboard_registry::{Author, Registry};
+use callboard_registry::{Author, Command, Registry, ReleaseCommand};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use crate::course::{Action, act, advance};
+use crate::course::{Next, next};
 use crate::error::Error;
 use crate::evidence::{Calls, Evidence, Window};
 use crate::fleet::Fleet;
-use crate::release::{Release, ReleaseState};
+use crate::release::{Release, ReleaseState, following};
 use crate::report::ReleaseReport;
-use crate::rules::Rules;
+use crate::request::{Action, act, completed};
+use crate::upgrade;
+
+/// How long a request waits to learn that all servers can store releases.
+const STATEMENTS_PATIENCE: Duration = Duration::from_secs(2);
+/// How long the record of releases outlasts the last decision, if the service has no instances.
+const RECORD_KEPT_MS: u64 = 24 * 3600 * 1000;
 
 /// The releases of a cluster.
 pub struct Releases {
     cluster: Cluster,
     /// By the lower-case name of the service.
     watched: Mutex<HashMap<String, Watched>>,
-    /// Held from reading the rules until they are written.
+    /// Held from reading a release until it is written.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -50,21 +55,14 @@ impl Releases {
         }
     }
 
-    /// The services whose rules have a release.
+    /// The services with a release in effect, in lower case.
     #[must_use]
     pub fn services(&self) -> Vec<String> {
-        let has_release = |entry: &&ConfigEntry| match entry {
-            ConfigEntry::Resolver(resolver) => Release::read(&resolver.meta).is_some(),
-            _ => false,
-        };
         let registry = self.cluster.registry();
-        let resolvers = registry
-            .configs(EntryKind::ServiceResolver)
-            .map(|row| &*row.entry);
-        resolvers
-            .filter(has_release)
-            .map(|entry| entry.name().to_owned())
-            .collect()
+        let in_effect = registry.releases().filter(|release| release.in_effect);
+        let mut names: BTreeSet<_> = in_effect.map(|release| release.service.folded()).collect();
+        names.extend(upgrade::in_resolvers(&registry).map(|release| release.service.folded()));
+        names.iter().map(ToString::to_string).collect()
     }
 
     /// Counts the calls of a traffic summary.
@@ -89,93 +87,107 @@ impl Releases {
         evidence.add(&window, Instant::now());
     }
 
-    /// Describes the last release of a service.
+    /// Describes the release of a service with this id, or else its last one.
     #[must_use]
-    pub fn report(&self, service: &str) -> Option<ReleaseReport> {
+    pub fn report(&self, service: &str, id: Option<u64>) -> Option<ReleaseReport> {
+        let registry = self.cluster.registry();
+        let unmoved = upgrade::in_resolver(&registry, service);
+        let stored = registry.releases_of(service).iter().map(|row| &**row);
+        let release = unmoved
+            .iter()
+            .chain(stored)
+            .rfind(|release| id.is_none_or(|id| release.id == id))?;
+
         let now = Instant::now();
         let watched = self.watched.lock();
         let evidence = watched
             .get(&service.to_ascii_lowercase())
+            .filter(|it| it.release.id == release.id)
             .map(|it| &it.evidence);
-        ReleaseReport::new(
-            &self.cluster.registry(),
-            service,
+        Some(ReleaseReport::new(
+            &registry,
+            release,
             evidence.unwrap_or(&Evidence::new(now)),
             now,
-        )
+        ))
     }
 
-    /// Carries out a request.
+    /// Carries out a request. With an `id`, it is meant for that release only. Returns the id of
+    /// the release, unless there was none to clear.
     ///
     /// # Errors
     /// When the request is refused, or this node does not lead.
     pub async fn act(
         &self,
         service: &str,
+        id: Option<u64>,
         action: Action,
-        author: Option<Arc<Author>>,
-    ) -> Result<(), Error> {
-        let _turn = self.turn.lock().await;
-        let registry = self.cluster.query(Consistency::Leader).await?.registry;
-        // A script that runs twice finds its release complete.
-        if let (Action::Prepare(plan) | Action::Start(plan), Some(last)) =
-            (&action, self.report(service))
-            && last.current.state == ReleaseState::Promoted
-            && last.plan.selector() == plan.selector()
-            && last.old.instances == 0
-        {
-            return Ok(());
+    ) -> Result<Option<u64>, Error> {
+        if !self.cluster.reads_releases(STATEMENTS_PATIENCE).await {
+            return Err(Error::NeedsUpgrade);
         }
-        self.write(&registry, &act(&registry, service, action)?, author)
-            .await
+        let _turn = self.turn.lock().await;
+        let registry = self.upgraded(service).await?;
+        let Some(release) = act(&registry, service, id, action)? else {
+            return Ok(None);
+        };
+
+        let id = release.id;
+        if registry.release(service).map(|stored| &**stored) != Some(&release) {
+            self.write(&registry, release).await?;
+        }
+        Ok(Some(id))
     }
 
     /// Advances the release of a service by at most one decision, and returns that in a few words.
     ///
     /// # Errors
-    /// When the rules cannot be written.
+    /// When the decision cannot be written.
     pub async fn advance(&self, service: &str) -> Result<Option<String>, Error> {
+        if !self.cluster.reads_releases(Duration::ZERO).await {
+            return Ok(None);
+        }
         let _turn = self.turn.lock().await;
-        let registry = self.cluster.query(Consistency::Leader).await?.registry;
-        let rules = Rules::read(&registry, service);
-        self.follow(&registry, &rules);
-        let decide = |it: &Watched| {
-            advance(
-                &registry,
-                &rules,
-                &it.release,
-                &it.fleet,
-                &it.evidence,
-                Instant::now(),
-            )
-        };
-        let Some(next) = self
-            .watched
-            .lock()
-            .get(&service.to_ascii_lowercase())
-            .and_then(decide)
-        else {
+        let registry = self.upgraded(service).await?;
+        let Some(release) = registry.release(service) else {
             return Ok(None);
         };
-        let time = Duration::from_secs(callboard_cluster::acl::now().as_secs());
-        let author = Author {
-            time,
-            description: "the release".into(),
-            ..Author::default()
+
+        self.follow(&registry, release);
+        let Some(decided) = self.decide(service) else {
+            return Ok(None);
         };
-        self.write(
-            &registry,
-            &next,
-            registry
-                .history_limits()
-                .is_enabled()
-                .then(|| author.into()),
-        )
-        .await?;
-        Ok(Some(next.release().map_or_else(
-            || "cleared".to_owned(),
-            |it| format!("{} {} %", it.state, it.percent),
-        )))
+        let words = if decided.in_effect {
+            format!("{} {} %", decided.state, decided.percent)
+        } else {
+            "cleared".to_owned()
+        };
+        self.write(&registry, decided).await?;
+        Ok(Some(words))
+    }
+
+    /// Removes the records of the releases of services that are gone.
+    ///
+    /// # Errors
+    /// When this node does not lead.
+    pub async fn forget_unused(&self) -> Result<(), Error> {
+        let registry = self.cluster.registry();
+        let before_ms = now_ms().saturating_sub(RECORD_KEPT_MS);
+        let commands: Vec<Command> = registry
+            .releases()
+            .filter(|release| !release.in_effect && release.time_ms < before_ms)
+            .filter(|release| registry.service_row(&release.service).is_none())
+            .map(|release| {
+                Command::Release(ReleaseCommand::Forget {
+                    service: release.service.clone(),
+                    revision: release.revision,
+                })
+            })
+            .collect();
+        if !commands.is_empty() {
+            self.cluster.propose_as_leader(&commands).await?;
+        }
+        Ok(())
     }
 
     /// Drops the evidence of all services but these.
@@ -187,60 +199,67 @@ impl Releases {
         });
     }
 
-    /// Writes the entries in one log entry. If another writer came first, the release stops at its
-    /// next turn.
-    async fn write(
-        &self,
-        registry: &Registry,
-        rules: &Rules,
-        author: Option<Arc<Author>>,
-    ) -> Result<(), Error> {
-        let service = rules.service();
-        let commands: Vec<_> = rules
-            .commands(registry)?
+    /// What the release of a service becomes without a request; none if it stays.
+    fn decide(&self, service: &str) -> Option<Release> {
+        let watched = self.watched.lock();
+        let it = watched.get(&service.to_ascii_lowercase())?;
+        if !it.release.state.is_guarded() {
+            return completed(&it.release, &it.fleet);
+        }
+        match next(&it.release, &it.fleet, &it.evidence, Instant::now()) {
+            Next::Become(release) => Some(*release),
+            Next::Wait(_) => None,
+        }
+    }
+
+    /// Returns the leader's registry, in which the resolver of the service holds no release.
+    async fn upgraded(&self, service: &str) -> Result<Arc<Registry>, Error> {
+        let registry = self.cluster.query(Consistency::Leader).await?.registry;
+        let Some(commands) = upgrade::commands(&registry, service) else {
+            return Ok(registry);
+        };
+
+        let author = registry.history_limits().is_enabled().then(|| {
+            Arc::new(Author {
+                time: Duration::from_secs(callboard_cluster::acl::now().as_secs()),
+                description: "the release".into(),
+                ..Author::default()
+            })
+        });
+        let commands: Vec<Command> = commands
             .into_iter()
             .map(|command| command.by(author.clone()))
             .collect();
-        if commands.is_empty() {
-            return Ok(());
-        }
         self.cluster.propose_as_leader(&commands).await?;
+        info!(service, "moved a release out of the config entries");
+        Ok(self.cluster.query(Consistency::Consistent).await?.registry)
+    }
+
+    /// Writes the row that follows the one in `registry`.
+    async fn write(&self, registry: &Registry, release: Release) -> Result<(), Error> {
+        let service = release.service.clone();
+        let last = registry.release(service.as_str()).map(|last| &**last);
+        let release = following(last, release, now_ms());
+        let command = Command::Release(ReleaseCommand::Put(release.clone().into()));
+        self.cluster.propose_as_leader(&[command]).await?;
+
+        // A restore, or another leader, may have come first.
         let after = self.cluster.query(Consistency::Consistent).await?.registry;
-        if Rules::read(&after, service).release() != rules.release() {
+        if after.release(service.as_str()).map(|stored| &**stored) != Some(&release) {
             return Err(Error::Conflict(format!(
-                "another writer has changed the rules of {service} meanwhile"
+                "the release of {service} has changed meanwhile; try again"
             )));
         }
-        self.follow(&after, rules);
-        match rules.release() {
-            same if same == Rules::read(registry, service).release() => {}
-            None => info!(service, "removed a release from the rules"),
-            Some(Release {
-                state: state @ (ReleaseState::Aborted | ReleaseState::Held | ReleaseState::Stopped),
-                reason,
-                ..
-            }) => {
-                warn!(service, %state, reason, "a release did not succeed");
-            }
-            Some(Release {
-                state,
-                percent,
-                reason,
-                ..
-            }) => {
-                info!(service, %state, percent, reason, "a release has changed");
-            }
-        }
+        self.follow(&after, &release);
+        log(&release);
         Ok(())
     }
 
-    /// Brings the memory up to date with the rules and the instances.
-    fn follow(&self, registry: &Registry, rules: &Rules) {
-        let Some(release) = rules.release() else {
-            return;
-        };
-        let fleet = Fleet::read(registry, rules, &release);
-        let key = rules.service().to_ascii_lowercase();
+    /// Brings the memory up to date with the release and the instances.
+    fn follow(&self, registry: &Registry, release: &Release) {
+        let release = release.clone();
+        let fleet = Fleet::read(registry, &release);
+        let key = release.service.folded().to_string();
         let now = Instant::now();
         let mut watched = self.watched.lock();
         let continues = |last: &Watched| {
@@ -269,5 +288,27 @@ impl Watched {
     fn is_measured(&self) -> bool {
         self.release.percent > 0
             && (self.release.state.is_guarded() || self.release.state == ReleaseState::Held)
+    }
+}
+
+fn now_ms() -> u64 {
+    u64::try_from(callboard_cluster::acl::now().as_millis()).unwrap_or(u64::MAX)
+}
+
+fn log(release: &Release) {
+    let Release {
+        service,
+        id,
+        state,
+        percent,
+        reason,
+        ..
+    } = release;
+    if !release.in_effect {
+        info!(%service, id, %state, "a release no longer steers calls");
+    } else if matches!(state, ReleaseState::Aborted | ReleaseState::Held) {
+        warn!(%service, id, %state, reason, "a release did not succeed");
+    } else {
+        info!(%service, id, %state, percent, reason, "a release has changed");
     }
 }

@@ -1,10 +1,10 @@
 //! Releases that guard themselves: a new version of a service gets a growing share of the calls
 //! while it is as good as the old.
 //!
-//! A `release` follows a `plan`, and is stored in the `rules` of its service. `evidence` collects
-//! the calls to both versions of the `fleet`, and `judge` compares them. `begin` and `course` have
-//! the transitions. All of these are pure; `leader` runs them and writes the results, and `report`
-//! shows them.
+//! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it.
+//! `evidence` collects the calls to both versions of the `fleet`, and `judge` compares them. `begin`,
+//! `request` and `course` have the transitions. All of these are pure; `leader` runs them and writes
+//! the results, and `report` shows them.
 
 mod begin;
 mod course;
@@ -13,18 +13,26 @@ mod evidence;
 mod fleet;
 mod judge;
 mod leader;
+mod notes;
 mod plan;
+#[cfg(test)]
+mod property_tests;
 mod release;
 mod report;
-mod rules;
+mod request;
 #[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]
+mod steering_tests;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;
+mod upgrade;
 
-pub use course::Action;
 pub use error::Error;
 pub use leader::Releases;
 pub use plan::ReleasePlan;
-pub use release::ReleaseState;
+pub use release::{Cause, ReleaseState};
 pub use report::{ReleaseDecision, ReleaseReport, VersionFigures};
+pub use request::Action;

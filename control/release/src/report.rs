@@ -2,19 +2,18 @@
 
 use std::time::Instant;
 
-use callboard_node::history::VersionShown;
-use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceResolver};
+use callboard_node::text::timestamp::rfc3339;
 use callboard_proto::text::Text;
-use callboard_registry::{Registry, Subject};
+use callboard_registry::{Decision, Registry};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::course::{Next, next};
 use crate::evidence::{Calls, Evidence};
 use crate::fleet::{Fleet, Group};
+use crate::notes::notes;
 use crate::plan::ReleasePlan;
 use crate::release::{Release, ReleaseState};
-use crate::rules::Rules;
 
 /// The last release of a service.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -92,140 +91,48 @@ impl VersionFigures {
 }
 
 impl ReleaseDecision {
-    fn new((release, time): (Release, Option<Text>)) -> Self {
-        let Release {
-            id,
-            plan,
-            state,
-            percent,
-            reason,
-            ..
-        } = release;
+    fn new(release: &Release, decision: Decision) -> Self {
         Self {
-            release: id,
-            label: plan.label(),
-            state,
-            percent,
-            reason,
-            time,
+            release: release.id,
+            label: release.plan.label(),
+            state: decision.state,
+            percent: decision.percent,
+            reason: decision.reason,
+            time: (decision.time_ms > 0).then(|| rfc3339((decision.time_ms / 1000).cast_signed())),
         }
     }
 }
 
 impl ReleaseReport {
-    /// Returns none if neither the rules nor their history have a release.
     pub(crate) fn new(
         registry: &Registry,
-        service: &str,
+        release: &Release,
         evidence: &Evidence,
         now: Instant,
-    ) -> Option<Self> {
-        let rules = Rules::read(registry, service);
-        let in_rules = rules.release().is_some();
-        let mut past = past(registry, service);
-        let (last, _) = past.last()?;
-        if !in_rules && last.state != ReleaseState::Promoted {
-            past.push((
-                last.becoming(
-                    ReleaseState::Stopped,
-                    "it was removed from the service-resolver",
-                ),
-                None,
-            ));
+    ) -> Self {
+        let mut earlier = Vec::new();
+        let rows = registry.releases_of(release.service.as_str());
+        for row in rows.iter().filter(|row| row.id <= release.id) {
+            let last = (row.id < release.id).then(|| row.decision());
+            let decisions = row.earlier.iter().cloned().chain(last);
+            earlier.extend(decisions.map(|decision| ReleaseDecision::new(row, decision)));
         }
-        let (release, time) = past.pop()?;
-        let fleet = Fleet::read(registry, &rules, &release);
-        let waiting = match next(&release, &fleet, evidence, now) {
+
+        let fleet = Fleet::read(registry, release);
+        let waiting = match next(release, &fleet, evidence, now) {
             Next::Wait(what) if release.state.is_guarded() => Some(what),
             _ => None,
         };
-        Some(Self {
-            service: rules.service().to_owned(),
+        Self {
+            service: release.service.to_string(),
             plan: release.plan.clone(),
-            earlier: past.into_iter().map(ReleaseDecision::new).collect(),
-            in_rules,
+            earlier,
+            in_rules: release.in_effect,
             waiting,
             old: VersionFigures::new(&fleet.old, evidence.step.old),
             new: VersionFigures::new(&fleet.new, evidence.step.new),
-            notes: if in_rules {
-                notes(registry, service, &release, &fleet)
-            } else {
-                Vec::new()
-            },
-            current: ReleaseDecision::new((release, time)),
-        })
+            notes: notes(registry, release, &fleet),
+            current: ReleaseDecision::new(release, release.decision()),
+        }
     }
-}
-
-/// The states that the versions of the resolver hold, each with its time.
-fn past(registry: &Registry, service: &str) -> Vec<(Release, Option<Text>)> {
-    let subject = Subject::config(EntryKind::ServiceResolver, service);
-    let states = registry
-        .versions(&subject)
-        .into_iter()
-        .filter_map(|version| {
-            let resolver: ServiceResolver =
-                serde_json::from_slice(&version.content.as_ref()?.value).ok()?;
-            Some((
-                Release::read(&resolver.meta)?,
-                VersionShown::of(&subject, &version, false).time,
-            ))
-        });
-    let mut states: Vec<_> = states.collect();
-    states.dedup_by(|later, earlier| later.0 == earlier.0);
-    states
-}
-
-fn notes(registry: &Registry, service: &str, release: &Release, fleet: &Fleet) -> Vec<String> {
-    let mut notes = vec![
-        "Callers by DNS or the health API follow no rules, and reach every version.".to_owned(),
-    ];
-    if let Some(ConfigEntry::Router(router)) = registry
-        .config(EntryKind::ServiceRouter, service)
-        .map(|row| &*row.entry)
-        && router
-            .routes
-            .iter()
-            .flat_map(|route| &route.destination)
-            .any(|to| !to.service_subset.is_empty())
-    {
-        notes.push("Routes that name a subset are not steered by the release.".to_owned());
-    }
-    if release.percent == 0 && fleet.old.usable == 0 {
-        notes.push(
-            "No old instance is usable, and the new ones get no calls; promote or clear the \
-             release."
-                .to_owned(),
-        );
-    }
-    if release.state == ReleaseState::Promoted && fleet.others > 0 {
-        notes.push("Its rules are removed when all other instances are deregistered.".to_owned());
-    }
-    if !release.state.is_guarded() {
-        return notes;
-    }
-    notes.push(
-        "Only calls by the SDK and the sidecar are judged; Envoy and gRPC follow the split, but \
-         report nothing."
-            .to_owned(),
-    );
-    if let Some(primary) = registry.primary() {
-        notes.push(format!(
-            "The split applies in all datacenters, but only calls within {} decide.",
-            primary.datacenter
-        ));
-    }
-    if !release.protocol.is_empty() {
-        notes.push(format!(
-            "The service had no protocol, so the release declares it as {}.",
-            release.protocol
-        ));
-    }
-    if (1..fleet.old.usable).contains(&fleet.new.usable) {
-        notes.push(
-            "There are fewer new instances than old ones, and in the end they get all calls."
-                .to_owned(),
-        );
-    }
-    notes
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{NodeService, NodeShown};
-use crate::check::{AggregatedStatus, Check, CheckOwner, CheckStatus};
+use crate::check::{AggregatedStatus, Check, CheckOwner, CheckStatus, RELEASE_HOLD};
 use crate::duration::GoDuration;
 use crate::index::Index;
 use crate::json::null_as_empty;
@@ -102,6 +102,12 @@ fn duration_text(duration: Option<Duration>) -> Text {
 }
 
 impl HealthCheck {
+    /// Whether it is the check by which a release holds its instance back.
+    #[must_use]
+    pub fn is_hold(&self) -> bool {
+        self.id.as_str().starts_with(RELEASE_HOLD)
+    }
+
     /// Converts a row to its response format.
     #[must_use]
     pub fn of(check: &Check) -> HealthCheck {

@@ -33,6 +33,8 @@ mod port_list;
 pub mod prepared;
 pub mod proxy;
 pub mod query;
+#[cfg(feature = "server")]
+pub mod release;
 pub mod session;
 pub mod sidecar;
 mod synonyms;

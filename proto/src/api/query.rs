@@ -26,6 +26,10 @@ pub fn escape(text: &str) -> impl std::fmt::Display + '_ {
 /// extension of Callboard: a server that does not support it responds without slots.
 pub const SLOTS_PARAM: &str = "slots";
 
+/// The parameter of `GET /v1/config/:kind` that requests the entries as callers follow them, with
+/// the shares of releases. An extension of Callboard: other servers respond with the stored entries.
+pub const RELEASES_PARAM: &str = "with-releases";
+
 /// The value of `near` for the node of the agent that is asked.
 pub const NEAR_AGENT: &str = "_agent";
 /// The value of `near`, for prepared queries, for the node with the caller's address.

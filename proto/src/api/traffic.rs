@@ -51,6 +51,8 @@ pub struct TrafficSummary {
     pub process: String,
     /// The time in which the calls were made, in milliseconds.
     pub period_ms: u32,
+    /// Whether the process divides its calls as the steps of releases say.
+    pub follows_releases: bool,
     /// The called services; at most 128.
     #[serde(deserialize_with = "null_as_empty")]
     pub services: Vec<ServiceCalls>,

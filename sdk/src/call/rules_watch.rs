@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use callboard_proto::api::config::ConfigShown;
+use callboard_proto::api::query::RELEASES_PARAM;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use callboard_proto::{Index, ports, spill};
 use parking_lot::Mutex;
@@ -367,7 +368,7 @@ impl RulesWatch {
         };
         QueryLoop::new(
             &self.registry,
-            format!("/v1/config/{kind}"),
+            format!("/v1/config/{kind}?{RELEASES_PARAM}"),
             BlockingQuery::new(settings),
             read_entries,
         )

@@ -184,6 +184,7 @@ impl Traffic {
         baselines: &mut HashMap<usize, WatchBaseline>,
     ) -> TrafficSummary {
         let mut summary = TrafficSummary::default();
+        summary.follows_releases = true;
         summary.caller = self.caller.get().map_or(UNNAMED, String::as_str).to_owned();
 
         // Only the baselines of current watches are moved back, so those of ended watches are

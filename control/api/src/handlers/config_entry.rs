@@ -8,7 +8,7 @@ use callboard_node::catalog::declared_protocol::implied_defaults;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::config::ConfigShown;
-use callboard_proto::api::query::ReadOptions;
+use callboard_proto::api::query::{RELEASES_PARAM, ReadOptions};
 use callboard_proto::config_entry::{ConfigEntry, EntryError, EntryKind, InvalidEntry, chain};
 use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::ConfigEntries;
@@ -25,6 +25,12 @@ use crate::response::reply::{Failure, Response, encode, json};
 use crate::route;
 use crate::route::schema::*;
 use crate::route::{Bridged, Mark, Right, Route, query};
+
+const WITH_RELEASES: &[Parameter] = &[parameter(
+    RELEASES_PARAM,
+    "List the entries as callers follow them, with the subsets and splits of releases",
+    Value::Flag,
+)];
 
 pub(crate) const ROUTES: &[Route] = &[
     route::put("/v1/config", "Create or update a config entry", |call| {
@@ -47,7 +53,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "List the config entries of a kind, or read one",
         get,
     )
-    .with(&[READ, FILTER])
+    .with(&[READ, FILTER, WITH_RELEASES])
     .returns(one_of::<Vec<ConfigShown>, ConfigShown>()),
     route::delete("/v1/config/{kind}", "Delete a config entry", |call| {
         Box::pin(delete(call))
@@ -205,7 +211,7 @@ fn get(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
         ("", _) => Err(Failure::NotFound(
             "Must provide either a kind or both kind and name".to_owned(),
         )),
-        (kind, "") => all(parse(kind)?, &options),
+        (kind, "") => all(parse(kind)?, &options, call.params.has(RELEASES_PARAM)),
         (kind, name) => Ok(one(parse(kind)?, name)),
     }
 }
@@ -282,14 +288,18 @@ fn show(row: &ConfigRow) -> ConfigShown {
     }
 }
 
-fn all(kind: EntryKind, options: &ReadOptions) -> Result<Query, Failure> {
+fn all(kind: EntryKind, options: &ReadOptions, with_releases: bool) -> Result<Query, Failure> {
     let filter = filter::<Document<ConfigEntries>>(options)?;
     let query = Query::json(vec![Topic::Config(kind)], move |registry, access| {
+        let rows: Vec<ConfigRow> = if with_releases {
+            registry.configs_with_releases(kind)
+        } else {
+            registry.configs(kind).cloned().collect()
+        };
         let may_read = |(resource, name)| access.allows(resource, name, Level::Read);
-        let rows = registry
-            .configs(kind)
-            .filter(|row| reading(kind, row.entry.name()).is_none_or(may_read));
-        rows.map(show)
+        rows.iter()
+            .filter(|row| reading(kind, row.entry.name()).is_none_or(may_read))
+            .map(show)
             .filter(|row| filter.matches(&Document::of(row)))
             .collect::<Vec<_>>()
     });

@@ -14,6 +14,7 @@ use tracing::warn;
 use super::kv::exclusive;
 use crate::api::Api;
 use crate::audit_log::{AuditLine, AuditResult};
+use crate::guard::input::index;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
@@ -43,6 +44,12 @@ const ACTIONS: &[Parameter] = &[
     parameter("abort", "Give all calls to the old instances", Value::Flag),
 ];
 
+const ID: &[Parameter] = &[parameter(
+    "id",
+    "Only the release with this id; a write is refused if a later one has begun",
+    Value::Number,
+)];
+
 pub(crate) const ROUTES: &[Route] = &[
     get(
         "/v1/release/{service}",
@@ -50,6 +57,7 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(read(call)),
     )
     .at_primary()
+    .with(&[ID])
     .returns(schema_of::<Vec<ReleaseReport>>())
     .marked(Mark::Extension)
     .on(Host::Leader),
@@ -60,18 +68,19 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Refused)
     .at_primary()
-    .with(&[ACTIONS])
+    .with(&[ACTIONS, ID])
     .accepts(maybe::<ReleasePlan>())
     .returns(schema_of::<ReleaseReport>())
     .marked(Mark::Extension)
     .on(Host::Leader),
     delete(
         "/v1/release/{service}",
-        "Remove a release from the rules of a service",
+        "End the effect of a release, so that every version gets calls",
         |call| Box::pin(write(call, Method::DELETE)),
     )
     .bridged(Bridged::Refused)
     .at_primary()
+    .with(&[ID])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .on(Host::Leader),
@@ -79,6 +88,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
 async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
+    let id = id(call)?;
     let access = call.access_in(&call.api.cluster.query(Consistency::Leader).await?.registry)?;
     let services = if call.rest.is_empty() {
         call.api.releases.services()
@@ -90,8 +100,11 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
         .iter()
         .filter(|service| access.allows(Resource::Service, service, Level::Read));
     let reports: Vec<_> = readable
-        .filter_map(|service| call.api.releases.report(service))
+        .filter_map(|service| call.api.releases.report(service, id))
         .collect();
+    if let Some(id) = id.filter(|_| reports.is_empty()) {
+        return Err(Failure::NotFound(format!("no release has the id {id}")));
+    }
     Ok(call.filtered(&reports, &access))
 }
 
@@ -103,21 +116,29 @@ async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure>
     } else {
         action(call).await?
     };
+    let id = id(call)?;
     call.refuse_unknown("change the release in another way")?;
-    call.api
+    let id = call
+        .api
         .releases
-        .act(&service, action, call.author()?)
+        .act(&service, id, action)
         .await
         .map_err(|error| match error {
             Error::Invalid(_) => Failure::BadRequest(error.to_string()),
             Error::NotFound(_) => Failure::NotFound(error.to_string()),
             Error::Conflict(text) => Failure::Conflict(text),
+            Error::NeedsUpgrade => Failure::NeedsUpgrade,
             Error::Cluster(error) => error.into(),
         })?;
     Ok(match method {
         Method::DELETE => json(&true, call.pretty()),
-        _ => json(&call.api.releases.report(&service), call.pretty()),
+        _ => json(&call.api.releases.report(&service, id), call.pretty()),
     })
+}
+
+fn id(call: &Call<'_>) -> Result<Option<u64>, Failure> {
+    let given = call.params.get("id").map(|text| index("id", text));
+    Ok(given.transpose()?.map(|id| id.0))
 }
 
 async fn action(call: &mut Call<'_>) -> Result<Action, Failure> {
@@ -156,6 +177,14 @@ pub async fn advance_releases(api: Arc<Api>) {
             Vec::new()
         };
         api.releases.retain(&services);
+        if is_in_charge
+            && let Some(Err(error)) = api
+                .stop
+                .run_until_cancelled(api.releases.forget_unused())
+                .await
+        {
+            warn!(%error, "could not remove the releases of former services; retrying");
+        }
         let failed_before = std::mem::take(&mut failing);
         for service in services {
             match api

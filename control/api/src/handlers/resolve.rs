@@ -126,7 +126,7 @@ async fn gather(
         |entry: &ConfigEntry| access.allows(Resource::Service, entry.name(), Level::Read);
     let entries = RULE_KINDS
         .into_iter()
-        .flat_map(|kind| registry.configs(kind));
+        .flat_map(|kind| registry.configs_with_releases(kind));
     let entries: Vec<ConfigEntry> = entries
         .filter(|row| is_readable(&row.entry))
         .map(|row| (*row.entry).clone())

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use callboard_registry::RELEASE_COMMANDS;
+
 use crate::handle::Cluster;
 
 /// How often the statements of members are looked at while one is missing.
@@ -19,5 +21,12 @@ impl Cluster {
             }
         });
         waited.await.is_ok()
+    }
+
+    /// Whether releases of services may be written. Once one is stored, every server must read
+    /// them anyway, so a server that is down does not block the next.
+    pub async fn reads_releases(&self, patience: Duration) -> bool {
+        let is_in_use = self.registry().releases().next().is_some();
+        is_in_use || self.all_read(RELEASE_COMMANDS, patience).await
     }
 }

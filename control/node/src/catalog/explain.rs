@@ -389,6 +389,9 @@ fn why_not(
     targets: &[&Target],
     settings: &BalancerSettings,
 ) -> String {
+    if let Some(hold) = entry.checks.iter().find(|check| check.is_hold()) {
+        return first_line(&hold.notes).to_owned();
+    }
     if entry.status() == AggregatedStatus::Maintenance {
         let is_maintenance =
             |id: &str| id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);

@@ -83,7 +83,9 @@ pub(super) fn alias_status(
         }
         let of_node = registry.checks_of(node, &InstanceId::none());
         let of_instance = (!instance.is_none()).then(|| registry.checks_of(node, instance));
-        for check in of_instance.into_iter().flatten().chain(of_node) {
+        let checks = of_instance.into_iter().flatten().chain(of_node);
+        // A release holds proxies back by itself, and needs to know whether they could be called.
+        for check in checks.filter(|check| !check.is_hold()) {
             let shown = shown && reader.reads(check);
             match target(check) {
                 Some(next) => targets.push((next, shown)),

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::catalog::CatalogHealth;
 use super::read_result::{REQUESTS, ReadResult, Source};
-use super::{calls, datacenters};
+use super::{calls, datacenters, releases};
 use crate::api_target::Target;
 use crate::datacenter_report::DatacenterReport;
 use crate::scheduled_snapshots::SnapshotReport;
@@ -42,6 +42,8 @@ pub struct Facts {
     pub(super) snapshots: Option<ReadResult<SnapshotReport>>,
     /// What xDS clients have rejected; none if the node does not report it.
     pub(super) rejections: Option<ReadResult<RejectionReport>>,
+    /// The releases of services; none without a leader that runs them.
+    pub(super) releases: Option<ReadResult<Vec<releases::Release>>>,
     /// The roots of the service mesh.
     pub(super) roots: ReadResult<CaRoots>,
     /// The certificates that the contacted node presents, by address. Only a caller over the
@@ -134,6 +136,11 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
     let (node, voters, members, rejections, datacenters) = of_node;
     let (servers, roots, traffic, snapshots) = of_leader;
+    let releases = if has_leader {
+        releases::read(api, datacenters.as_ref()).await?
+    } else {
+        None
+    };
 
     let now = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -153,6 +160,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         roots,
         snapshots,
         rejections,
+        releases,
         certificates: Vec::new(),
     })
 }

@@ -14,7 +14,7 @@ use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server, Service, Voters};
-use super::{calls, datacenters, upkeep};
+use super::{calls, datacenters, releases, upkeep};
 use crate::catalog::explain::first_line;
 
 /// Judges the facts.
@@ -37,6 +37,9 @@ pub fn judge(facts: &Facts) -> Report {
         calls::judge(&mut report, traffic);
     }
     checks(&mut report, facts);
+    if let Some(seen) = &facts.releases {
+        releases::judge(&mut report, seen);
+    }
     report.problems.sort_by_key(|problem| problem.severity);
     report
 }
@@ -399,6 +402,7 @@ mod tests {
             datacenters: None,
             snapshots: None,
             rejections: None,
+            releases: None,
             roots: ReadResult::Failed("off".into()),
             certificates: Vec::new(),
         }

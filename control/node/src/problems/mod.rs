@@ -15,6 +15,7 @@ mod judge;
 mod metrics;
 mod problem;
 mod read_result;
+mod releases;
 mod report;
 mod upkeep;
 

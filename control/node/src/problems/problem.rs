@@ -68,13 +68,15 @@ pub enum Kind {
     Check,
     /// A node or an instance is in maintenance.
     Maintenance,
+    /// A version that a release would hold back gets calls, because no other is usable.
+    UnprovenVersion,
     /// A part of the state cannot be read.
     Unreadable,
 }
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 18] = [
+    pub const ALL: [Kind; 19] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -92,13 +94,16 @@ impl Kind {
         Kind::XdsRejected,
         Kind::Check,
         Kind::Maintenance,
+        Kind::UnprovenVersion,
         Kind::Unreadable,
     ];
 
     pub(super) fn area(self) -> Area {
         match self {
             Kind::Certificate => Area::Tls,
-            Kind::ServiceDown | Kind::Check | Kind::Maintenance => Area::Services,
+            Kind::ServiceDown | Kind::Check | Kind::Maintenance | Kind::UnprovenVersion => {
+                Area::Services
+            }
             Kind::Calls | Kind::XdsRejected => Area::Calls,
             _ => Area::Cluster,
         }

@@ -78,6 +78,9 @@ impl Difference {
                     && token.sources == Sources::default();
                 (!is_initial).then(|| format!("token {}", token.accessor))
             }
+            (_, GlobalRow::Release(release)) => release
+                .in_effect
+                .then(|| format!("the release of {}", release.service)),
             (GlobalKey::Config(kind, name), _) => Some(format!("{kind} {name}")),
             _ => Some("the roots of the mesh".to_owned()),
         };

@@ -55,6 +55,13 @@ pub(super) struct FactsAnswer {
     pub(super) restored: Text,
 }
 
+/// Decodes a request: an [`Ask`], a [`FactsAsk`] if there is one, and whether all servers of the
+/// secondary read releases. Earlier servers send only the first part or the first two.
+pub(super) fn decode_ask(bytes: &[u8]) -> postcard::Result<(Ask, Option<FactsAsk>, bool)> {
+    // Zeros stand for the missing parts, and are ignored after a whole request.
+    postcard::from_bytes(&[bytes, &[0, 0]].concat())
+}
+
 /// Decodes a message, and the part that release 0.3.1 does not send.
 pub(super) fn decode<T: DeserializeOwned, U: DeserializeOwned>(
     bytes: &[u8],

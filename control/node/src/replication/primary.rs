@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use super::difference::Difference;
 use super::facts::describe;
 use super::handle::{Replication, new_federation};
-use super::message::{Answer, Ask, FactsAnswer, FactsAsk, PATH, Purpose, WAIT, decode};
+use super::message::{Answer, Ask, FactsAnswer, FactsAsk, PATH, Purpose, WAIT, decode_ask};
 use crate::connect;
 
 /// The largest request, in bytes.
@@ -38,8 +38,10 @@ impl LinkHandler for Replication {
                 .collect()
                 .await
                 .ok();
-            let answer = match body.and_then(|body| decode(&body.to_bytes()).ok()) {
-                Some((ask, facts)) => self.answer(&datacenter, ask, facts).await,
+            let answer = match body.and_then(|body| decode_ask(&body.to_bytes()).ok()) {
+                Some((ask, facts, reads_releases)) => {
+                    self.answer(&datacenter, ask, facts, reads_releases).await
+                }
                 None => Err("the request cannot be read".to_owned()),
             };
             let answer: (Answer, _) = match answer {
@@ -59,6 +61,7 @@ impl Replication {
         secondary: &str,
         ask: Ask,
         mut facts: Option<FactsAsk>,
+        reads_releases: bool,
     ) -> Result<(PrimaryRow, Difference, Option<FactsAnswer>), String> {
         let topics = EntryKind::ALL
             .into_iter()
@@ -115,7 +118,12 @@ impl Replication {
             }
             let registry = self.cluster.registry();
             row.replicated = registry.global_index();
-            let difference = Difference::new(registry.global_rows(), &ask.hashes);
+            let rows = if reads_releases {
+                registry.global_rows()
+            } else {
+                registry.global_rows_without_releases()
+            };
+            let difference = Difference::new(rows, &ask.hashes);
             let asked = facts.as_ref().filter(|_| registry.federation().is_on());
             let facts = asked.map(|asked| FactsAnswer::new(registry.federation(), &asked.hashes));
             drop(registry);

@@ -228,8 +228,9 @@ impl Replication {
         facts: FactsAsk,
     ) -> Result<(Answer, Option<FactsAnswer>), Box<dyn std::error::Error + Send + Sync>> {
         let facts = self.has_facts().await.then_some(facts);
-        let request =
-            Request::post(PATH).body(whole_body(postcard::to_allocvec(&(ask, facts))?))?;
+        let reads_releases = self.cluster.reads_releases(Duration::ZERO).await;
+        let body = postcard::to_allocvec(&(ask, facts, reads_releases))?;
+        let request = Request::post(PATH).body(whole_body(body))?;
         let response = self.links.fetch(&self.links.primary(), request).await?;
         if !response.status().is_success() {
             return Err(String::from_utf8_lossy(response.body()).into());

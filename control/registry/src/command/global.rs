@@ -1,12 +1,13 @@
 //! The entries that the primary datacenter replicates, and the write that brings them to another.
 
-use callboard_proto::Index;
 use callboard_proto::acl::rows::{PolicyRow, RoleRow, TokenRow};
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
+use callboard_proto::{Index, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use super::connect::{CaRoot, CaSettings, Hidden};
+use super::service_release::Release;
 
 /// Which datacenter is the primary. A datacenter has no such row until it shares its global entries
 /// with another.
@@ -46,6 +47,8 @@ pub enum GlobalKey {
     Config(EntryKind, Text),
     /// The CA of the mesh.
     Authority,
+    /// The last release of a service, by its folded name.
+    Release(ServiceName),
 }
 
 /// A global entry, with indexes of zero: each datacenter has its own.
@@ -62,6 +65,8 @@ pub enum GlobalRow {
     Config(Text),
     /// The trust domain, the roots and the settings of the CA.
     Authority(Text, Vec<CaRoot>, CaSettings),
+    /// The last release of a service.
+    Release(Box<Release>),
 }
 
 /// Sets the primary, and changes global entries to be as it has them. Applies wholly or not at all.
@@ -75,6 +80,14 @@ pub struct Replicate {
     pub removed: Vec<GlobalKey>,
     /// Added or replaced.
     pub changed: Vec<GlobalRow>,
+}
+
+impl Replicate {
+    pub(super) fn has_release(&self) -> bool {
+        let is_key = |key: &GlobalKey| matches!(key, GlobalKey::Release(_));
+        let is_row = |row: &GlobalRow| matches!(row, GlobalRow::Release(_));
+        self.removed.iter().any(is_key) || self.changed.iter().any(is_row)
+    }
 }
 
 /// What a [`Fact`] states.

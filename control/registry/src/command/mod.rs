@@ -18,6 +18,7 @@ mod query;
 mod registration;
 mod release;
 mod restore;
+mod service_release;
 mod txn;
 pub(crate) mod value_bytes;
 mod write;
@@ -35,10 +36,11 @@ pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, REPLICATION_COMMANDS,
+    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, RELEASE_COMMANDS, REPLICATION_COMMANDS,
     RISING_INDEX_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
 };
 pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};
+pub use service_release::{Decision, Figures, Release, ReleaseCommand, Tally};
 pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 pub use write::Command;

@@ -19,8 +19,10 @@ pub const ADDRESS_COMMANDS: u32 = 3;
 pub const REPLICATION_COMMANDS: u32 = 4;
 /// The number of [`RestoreCommand::FinishAbove`] and [`Command::Federate`].
 pub const RISING_INDEX_COMMANDS: u32 = 5;
+/// The number of [`Command::Release`], and of a [`Command::Replicate`] with a release.
+pub const RELEASE_COMMANDS: u32 = 6;
 /// The number of the newest commands that this release reads.
-pub const NEWEST_COMMANDS: u32 = RISING_INDEX_COMMANDS;
+pub const NEWEST_COMMANDS: u32 = RELEASE_COMMANDS;
 /// The releases that added the commands, in the order of their numbers. Each number needs a name of
 /// its own: a member skips an entry that it cannot read if it knows the name. A new name is the
 /// version of the workspace, raised in the same change. Stored logs fix the first four names,
@@ -31,6 +33,7 @@ const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [
     b"\x050.3.1",
     b"\x090.3.1+wan",
     b"\x050.6.0",
+    b"\x0e0.6.0+releases",
 ];
 
 /// The first bytes of an entry: its format, after the mark and the release's name if not every
@@ -61,6 +64,8 @@ fn number(command: &Command) -> Option<u32> {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
+        Command::Release(_) => Some(RELEASE_COMMANDS),
+        Command::Replicate(write) if write.has_release() => Some(RELEASE_COMMANDS),
         Command::Replicate(_) => Some(REPLICATION_COMMANDS),
         Command::Federate(_)
         | Command::Restore(

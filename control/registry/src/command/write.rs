@@ -19,6 +19,7 @@ use super::note::{Author, Note};
 use super::query::QueryCommand;
 use super::registration::{Missing, Prune, Registration};
 use super::restore::RestoreCommand;
+use super::service_release::ReleaseCommand;
 use super::txn::{RowVerb, TxnOp};
 
 /// A command.
@@ -133,6 +134,8 @@ pub enum Command {
     Replicate(Box<super::global::Replicate>),
     /// Changes the facts that linked datacenters share.
     Federate(super::global::Federate),
+    /// Changes the release of a service.
+    Release(ReleaseCommand),
     /// A command with a note, which a log entry stores apart. This variant is never encoded, so it
     /// must stay the last.
     #[serde(skip)]
@@ -218,6 +221,7 @@ impl Command {
             | Command::KeepAddresses(_)
             | Command::Replicate(_)
             | Command::Federate(_)
+            | Command::Release(_)
             | Command::Noted(..) => false,
         }
     }

@@ -112,6 +112,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
         .filter(|check| {
             check.id.as_str() != SERF_HEALTH && !check.id.as_str().starts_with(CALLERS_VERDICT)
         })
+        .filter(|check| !check.is_hold())
         .map(|check| (&check.id, shown(call.api, check)))
         .filter(|(_, check)| filter.matches(check))
         .collect();

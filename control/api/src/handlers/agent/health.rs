@@ -55,8 +55,10 @@ fn health(
     let of_node = registry
         .checks_of(node, &InstanceId::none())
         .filter(|check| check.id.as_str() != callboard_proto::check::SERF_HEALTH);
+    // A script waits here until a new instance is ready, before it starts the release.
     let checks: Vec<HealthCheck> = registry
         .checks_of(node, &instance.id)
+        .filter(|check| !check.is_hold())
         .chain(of_node)
         .map(|check| shown(call.api, check))
         .collect();
