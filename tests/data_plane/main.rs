@@ -35,6 +35,8 @@ mod one_command;
 mod presence;
 mod rate_limits;
 mod release;
+mod release_nomad;
+mod release_steering;
 mod replacement;
 mod shards;
 mod sidecar;

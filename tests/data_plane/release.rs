@@ -15,16 +15,16 @@ use callboard_tests::process::{Process, succeed};
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 
-const LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 /// A busy machine makes latencies random.
 const START: &str = "start web -version 2 -steps 20,50 -step-calls 100 -max-slowdown 1000";
 
-struct Site {
+pub(crate) struct Site {
     servers: Vec<Member>,
-    agent: Member,
+    pub(crate) agent: Member,
     /// May write `web`, and nothing else.
     deployer: String,
-    upstream: Http,
+    pub(crate) upstream: Http,
     _sidecar: Process,
     folder: tempfile::TempDir,
 }
@@ -38,7 +38,7 @@ fn release(at: Http, token: &str, line: &str) -> Command {
     command
 }
 
-fn deploy(at: Http, id: &str, version: &str) -> Backend {
+pub(crate) fn deploy(at: Http, id: &str, version: &str) -> Backend {
     let backend = Backend::start(version);
     let service = json!({
         "Service": "web",
@@ -54,7 +54,7 @@ fn deploy(at: Http, id: &str, version: &str) -> Backend {
 }
 
 /// Starts a sidecar, and returns its port for `web`.
-fn sidecar(at: Http, token: &str) -> (Process, Http) {
+pub(crate) fn sidecar(at: Http, token: &str) -> (Process, Http) {
     let mut command = Command::new(binaries::sidecar());
     command.args([
         "--control",
@@ -76,14 +76,14 @@ fn sidecar(at: Http, token: &str) -> (Process, Http) {
     )
 }
 
-fn until_all_reach(upstream: Http, version: &str) {
+pub(crate) fn until_all_reach(upstream: Http, version: &str) {
     wait::until_true(&format!("only calls to version {version}"), LIMIT, || {
         (0..40).all(|_| upstream.get("/").text() == version)
     });
 }
 
 /// Makes calls meanwhile, and returns how many of them failed.
-fn under_calls(upstream: Http, work: impl FnOnce()) -> usize {
+pub(crate) fn under_calls(upstream: Http, work: impl FnOnce()) -> usize {
     until_all_reach(upstream, "1");
     let (running, ended) = mpsc::channel::<()>();
     let turns = std::iter::from_fn(move || {
@@ -101,7 +101,7 @@ fn under_calls(upstream: Http, work: impl FnOnce()) -> usize {
 }
 
 impl Site {
-    fn start(size: usize) -> Self {
+    pub(crate) fn start(size: usize) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let start = |name: &str, flags: &[&str]| {
             let tokens = json!({
@@ -155,7 +155,7 @@ impl Site {
         }
     }
 
-    fn release(&self, line: &str) -> Command {
+    pub(crate) fn release(&self, line: &str) -> Command {
         release(self.agent.http, &self.deployer, line)
     }
 
@@ -199,8 +199,11 @@ fn a_good_release_is_promoted_without_a_failed_call_and_leaves_no_rule() {
         succeed(&mut site.release("promote web"));
         until_all_reach(site.upstream, "2");
         http.put_json("/v1/catalog/deregister", &json!({"Node": "old"}));
-        let is_empty =
-            |kind: &&str| http.get(&format!("/v1/config/service-{kind}")).json() == json!([]);
+        let is_empty = |kind: &&str| {
+            http.get(&format!("/v1/config/service-{kind}?with-releases"))
+                .json()
+                == json!([])
+        };
         wait::until_true("the rules to go", LIMIT, || {
             ["resolver", "splitter", "defaults"].iter().all(is_empty)
         });
@@ -256,25 +259,6 @@ fn a_bad_release_is_aborted_although_the_leader_is_killed() {
 }
 
 #[test]
-fn a_rule_that_is_edited_meanwhile_is_not_overwritten() {
-    let site = Site::start(1);
-    let http = site.agent.http;
-    let _instances = [deploy(http, "old", "1"), deploy(http, "new", "2")];
-    let mut command = site.begin();
-    let read = || http.get("/v1/config/service-splitter/web").json();
-    let mut splitter = read();
-    splitter["Splits"][0]["Weight"] = 67.into();
-    splitter["Splits"][1]["Weight"] = 33.into();
-    http.put_json("/v1/config", &splitter);
-    assert_ends(
-        &mut command,
-        8,
-        "another writer changed the service-splitter",
-    );
-    assert_eq!(read()["Splits"][1]["Weight"].as_f64(), Some(33.0));
-}
-
-#[test]
 fn the_primary_decides_and_a_datacenter_without_the_new_version_keeps_its_calls() {
     let folder = tempfile::tempdir().unwrap();
     let servers = ["dc1", "dc2"]
@@ -307,9 +291,9 @@ fn the_primary_decides_and_a_datacenter_without_the_new_version_keeps_its_calls(
         succeed(&mut release(secondary, "", "promote web"));
         let is_promoted = || {
             secondary
-                .get("/v1/config/service-resolver/web")
-                .text()
-                .contains("promoted")
+                .get("/v1/config/service-resolver?with-releases")
+                .json()[0]["DefaultSubset"]
+                == "release-new"
         };
         wait::until_true("the promotion to arrive", LIMIT, is_promoted);
         until_all_reach(upstream, "1");

@@ -296,6 +296,28 @@ def ejection():
     until_count("both failing instances are ejected", Caller("greeter"), lambda it: set(it) == set("cde"))
 
 
+def release():
+    old = Instance("greeter", "a", Meta={"version": "1"})
+    caller = Caller("greeter")
+    plan = {"Version": "2", "Steps": [20], "StepTime": "1h"}
+    put("/v1/release/greeter?prepare", plan)
+    Instance("greeter", "b", Meta={"version": "2"})
+    assert caller.count()["a"] == 100, "a prepared version is not called"
+
+    def steps():
+        put("/v1/release/greeter", plan)
+        until_count("calls are split", caller, lambda it: near(it["b"], 100, 0.2))
+        put("/v1/release/greeter?promote")
+        until_count("a promoted version has all calls", caller, lambda it: it["b"] == 100)
+        put("/v1/release/greeter?abort")
+        until_count("an aborted version has none", caller, lambda it: it["a"] == 100)
+
+    failed = under_load(caller, steps)
+    assert not failed, failed
+    old.turn("fail")
+    until_count("unless it is the only one", caller, lambda it: it["b"] == 100)
+
+
 def calls():
     # The answer is a google.protobuf.StringValue: a tag, the length, and the text.
     caller = Caller("greeter", read=lambda message: message[2:])
@@ -303,6 +325,6 @@ def calls():
         print(caller.once(x_user=line.strip()), flush=True)
 
 
-PARTS = (calls, rules, zones, restart, hashing, names, ports, unlimited, ejection)
+PARTS = (calls, rules, zones, restart, hashing, names, ports, unlimited, ejection, release)
 {part.__name__: part for part in PARTS}[sys.argv[1]]()
 print("done", flush=True)

@@ -132,6 +132,48 @@ fn follows_the_catalog(watch: bool) {
 
 #[test]
 #[ignore = "needs Traefik: cargo verify"]
+fn traefik_calls_no_version_that_a_release_holds_back() {
+    let mut stage = Stage::start(true);
+    let http = stage.node.http;
+    let deploy = |version: &str| {
+        let backend = Backend::start(version);
+        let body = json!({
+            "ID": format!("app-{version}"),
+            "Name": "app",
+            "Address": "127.0.0.1",
+            "Port": backend.address.port(),
+            "Meta": {"version": version},
+            "Tags": ["traefik.enable=true", "traefik.http.routers.app.rule=PathPrefix(`/app`)"],
+        });
+        http.put_json("/v1/agent/service/register", &body);
+        backend
+    };
+    let until_called = |versions: &[&str]| {
+        wait::until_true(&format!("calls to {versions:?}"), STATE_MAX, || {
+            stage.answers("/app", 8) == versions
+        });
+    };
+
+    let plan = json!({"Version": "2", "Steps": [50], "StepTime": "1h"});
+    let _old = deploy("1");
+    http.put_json("/v1/release/app?prepare", &plan);
+    let new = deploy("2");
+    // Traefik has seen version 2 when it calls an instance that came later.
+    let _later = deploy("1.1");
+    until_called(&["1", "1.1"]);
+    assert_eq!(new.requests(), 0);
+
+    http.put_json("/v1/release/app", &plan);
+    until_called(&["1", "1.1", "2"]);
+    let _ = http.put("/v1/release/app?abort", "").ok();
+    until_called(&["1", "1.1"]);
+    let _ = http.put("/v1/release/app?promote", "").ok();
+    until_called(&["2"]);
+    stage.end();
+}
+
+#[test]
+#[ignore = "needs Traefik: cargo verify"]
 fn traefik_follows_its_keys() {
     let mut stage = Stage::start(true);
     let first = Backend::start("first");

@@ -167,6 +167,14 @@ fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
 
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
+fn grpc_follows_each_step_of_a_release() {
+    let python = tools::PYTHON_CLIENTS.python();
+    let node = node();
+    drop(finish(start(&python, "release", &node, &[])));
+}
+
+#[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn grpc_calls_a_named_port() {
     finish(start(
         &tools::PYTHON_CLIENTS.python(),

@@ -362,6 +362,34 @@ fn envoy_follows_subsets_redirects_and_failover() {
 
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
+fn envoy_follows_each_step_of_a_release() {
+    let stage = Stage::start();
+    let http = stage.node.http;
+    let plan = json!({"Filter": "Service.ID == b", "Steps": [10], "StepTime": "1h"});
+    http.put_json("/v1/release/greeter?prepare", &plan);
+    stage.until_called("a");
+
+    http.put_json("/v1/release/greeter", &plan);
+    wait::until_true("a tenth of the calls", LIMIT, || {
+        let [old, new] = [0, 1].map(|at| stage.instances[at].calls());
+        for _ in 0..5 {
+            stage.called("/#", &[]);
+        }
+        let old = stage.instances[0].calls() - old;
+        let new = stage.instances[1].calls() - new;
+        old + new == 150 && (5..=30).contains(&new)
+    });
+    for (request, called) in [("abort", "a"), ("promote", "b"), ("abort", "a")] {
+        let _ = http.put(&format!("/v1/release/greeter?{request}"), "").ok();
+        stage.until_called(called);
+    }
+
+    stage.instances[0].turn(&http, "fail");
+    stage.until_called("b");
+}
+
+#[test]
+#[ignore = "needs Envoy: cargo verify"]
 fn envoy_hashes_by_each_source() {
     let stage = Stage::start();
     let write = |sources: Value, ring: Value| {

@@ -21,6 +21,8 @@ pub const HELM: Tool = Tool::new("kubernetes-helm", Source::Conda("4.2.0"));
 pub const ETCD: Tool = Tool::new("etcd", Source::Conda("3.4.16"));
 /// The DNS server of a Kubernetes cluster.
 pub const COREDNS: Tool = Tool::new("coredns", Source::Conda("1.8.4"));
+/// Nomad, in the last version of conda-forge whose licence is the MPL 2.0.
+pub const NOMAD: Tool = Tool::new("nomad", Source::Conda("1.6.3"));
 /// Traefik.
 pub const TRAEFIK: Tool = Tool::new("traefik", Source::Conda("3.7.1"));
 /// Envoy, whose binary is in a Python package.

@@ -158,30 +158,6 @@ pub(super) fn decisions_and_history_survive_in_the_data_directory_and_in_a_snaps
     survives(release, write, &reads);
 }
 
-pub(super) fn a_release_survives_in_the_data_directory_and_in_a_snapshot(release: &str) {
-    let write = |http: Http| {
-        fill(http);
-        for version in ["1", "2"] {
-            let service = json!({"ID": version, "Service": "db", "Meta": {"version": version}});
-            http.put_json(
-                "/v1/catalog/register",
-                &json!({"Node": "external", "Address": "192.0.2.1", "Service": service}),
-            );
-        }
-        http.put_json("/v1/release/db", &json!({"Version": "2", "Steps": [25]}));
-        wait::until_true("the first step", LONG, || {
-            http.get("/v1/config/service-splitter/db").status == 200
-        });
-        let _ = http.put("/v1/release/db?pause", "").ok();
-    };
-    let reads = [
-        "/v1/release/db",
-        "/v1/config/service-resolver/db",
-        "/v1/config/service-splitter/db",
-    ];
-    survives(release, write, &reads);
-}
-
 /// Writes at a released server, and compares its responses with those after an upgrade, a restart
 /// and a restore.
 fn survives(release: &str, write: fn(Http), reads: &[&str]) {

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::decisions::{run, wait_for};
 use crate::readable_secrets::{ask, cluster, new_token};
 
-fn start_released(program: &Path, name: &str, dir: &Path, flags: &[&str]) -> Member {
+pub(super) fn start_released(program: &Path, name: &str, dir: &Path, flags: &[&str]) -> Member {
     Member::at(
         "127.0.0.1",
         Command::new(program),

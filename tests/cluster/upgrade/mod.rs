@@ -9,6 +9,7 @@ mod datacenters;
 mod logins;
 mod mixed;
 mod problems;
+mod releases;
 mod rolling;
 mod services;
 
@@ -68,7 +69,10 @@ release!(
     from_a75944dd,
     super::RELEASES[3],
     cache::cached_rules_are_followed,
-    data::a_release_survives_in_the_data_directory_and_in_a_snapshot,
+    releases::releases_survive_in_the_data_directory_and_in_a_snapshot,
+    releases::a_release_moves_when_the_last_server_is_upgraded,
+    releases::released_agents_and_callers_respect_an_abort,
+    releases::a_released_datacenter_gets_the_rules_of_a_release,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::facts_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::two_datacenters_replicate_while_either_is_upgraded_first,

@@ -78,6 +78,7 @@ const PACKAGES: &[Package] = &[
 
 const TOOLS: &[Tool] = &[
     tools::CONSUL,
+    tools::NOMAD,
     tools::TRAEFIK,
     tools::ENVOY,
     tools::PYTHON_CLIENTS,
