@@ -82,7 +82,7 @@ pub(super) struct MeasuredRequest {
 impl MeasuredRequest {
     pub(super) fn answered(&mut self, response: &Response) {
         let headers = response.headers();
-        let status = counted_status(response.status(), headers);
+        let status = counted_status(response.status(), headers).unwrap_or(StatusCode::OK);
         self.response = Some((status, self.begun.elapsed()));
 
         let lacks_method = headers

@@ -183,15 +183,15 @@ pub(crate) fn grpc_end(trailers: Option<&HeaderMap>) -> Result<(), Failure> {
 }
 
 /// Returns the status by whose class metrics count a response. For gRPC, whose HTTP status is
-/// always 200, it stands for the status in the headers.
+/// always 200, it stands for the status in the headers; none if that comes in the trailers.
 #[doc(hidden)]
 #[inline]
 #[must_use]
-pub fn counted_status(status: StatusCode, headers: &HeaderMap) -> StatusCode {
+pub fn counted_status(status: StatusCode, headers: &HeaderMap) -> Option<StatusCode> {
     if !status.is_success() || !is_grpc(headers) {
-        return status;
+        return Some(status);
     }
-    grpc_status(headers).map_or(status, counted_grpc_status)
+    grpc_status(headers).map(counted_grpc_status)
 }
 
 /// Returns the HTTP status that stands for the outcome of a gRPC call in metrics.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
 
-use super::classify::{awaits_grpc_status, counted_grpc_status, counted_status};
+use super::classify::{counted_grpc_status, counted_status};
 use super::span::CallSpan;
 use super::stats::CallStats;
 use crate::balance::{EndListener, PickGuard};
@@ -24,14 +24,14 @@ pub(crate) fn record_response(
     }
 
     span.answered(status, headers);
-    if awaits_grpc_status(status, headers) {
-        picked.listen(Box::new(GrpcEnd {
+    match (counted_status(status, headers), stats) {
+        (Some(counted), Some(stats)) => stats.responded(counted),
+        (Some(_), None) => {}
+        (None, _) => picked.listen(Box::new(GrpcEnd {
             span: span.clone(),
             stats: stats.cloned(),
             outcome: None,
-        }));
-    } else if let Some(stats) = stats {
-        stats.responded(counted_status(status, headers));
+        })),
     }
 }
 

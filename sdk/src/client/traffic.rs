@@ -96,7 +96,11 @@ impl Traffic {
 
     /// Lets requests be marked before the first summary, unless the registry is Consul.
     pub(super) async fn begin_marks(self: Arc<Self>, api: Arc<Api>) {
-        if api.transport.is_callboard(api.request_timeout).await {
+        if api
+            .transport
+            .is_callboard_at_start(api.request_timeout)
+            .await
+        {
             self.marks_requests.store(true, Relaxed);
         }
     }

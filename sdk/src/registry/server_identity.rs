@@ -22,9 +22,10 @@ impl Transport {
             return false;
         };
 
-        // The lock is held during the request, so that concurrent callers share its result.
-        let mut detected = server.is_callboard.lock().await;
-        if let Some(is_callboard) = *detected {
+        // The result's own lock must be free during the request, whose failure resets the result.
+        let _asking = server.asking.lock().await;
+        let detected = *server.is_callboard.lock().await;
+        if let Some(is_callboard) = detected {
             return is_callboard;
         }
 
@@ -37,11 +38,23 @@ impl Transport {
         };
         match self.send_to(&server, request).await {
             Ok(response) if !response.status.is_server_error() => {
-                *detected.insert(response.status.is_success())
+                let is_callboard = response.status.is_success();
+                *server.is_callboard.lock().await = Some(is_callboard);
+                is_callboard
             }
             // A failure does not show what the server is, so the next call asks again.
             Ok(_) | Err(_) => false,
         }
+    }
+
+    /// As [`Self::is_callboard`], for a transport whose first watch is only starting. The request
+    /// uses the connection of that watch.
+    pub(crate) async fn is_callboard_at_start(&self, timeout: Duration) -> bool {
+        self.resolve(Refresh::IfNeeded).await;
+        if let Some(server) = self.preferred() {
+            self.protocol(&server).await;
+        }
+        self.is_callboard(timeout).await
     }
 
     /// Returns the local address from which the preferred server is reached; none for a Unix socket

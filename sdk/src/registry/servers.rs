@@ -43,6 +43,8 @@ pub(super) struct Server {
     pub(super) protocol: tokio::sync::Mutex<Option<ServerProtocol>>,
     /// Whether it is one of Callboard's control nodes, once it is known.
     pub(super) is_callboard: tokio::sync::Mutex<Option<bool>>,
+    /// Held while that is asked, so that concurrent callers share the response.
+    pub(super) asking: tokio::sync::Mutex<()>,
     pub(super) stream_slots: Arc<Mutex<StreamSlots>>,
 }
 
@@ -54,6 +56,7 @@ impl Server {
             socket,
             protocol: tokio::sync::Mutex::default(),
             is_callboard: tokio::sync::Mutex::default(),
+            asking: tokio::sync::Mutex::default(),
             stream_slots: Arc::default(),
         }
     }

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::call::{
-    CallError, DefaultResponseTimeout, Reason, Undelivered, awaits_grpc_status, counted_status,
-    is_grpc,
+    CallError, DefaultResponseTimeout, Reason, Undelivered, counted_status, is_grpc,
 };
 use callboard::catalog::Member;
 use callboard::http::{UploadStalled, has_header};
@@ -149,8 +148,8 @@ pub(crate) async fn forward(
             let counters = upstream.counters();
             counters.timed(started.elapsed());
             // `report` counts a gRPC call whose status is still to come.
-            if !awaits_grpc_status(response.status(), response.headers()) {
-                counters.responded(counted_status(response.status(), response.headers()));
+            if let Some(status) = counted_status(response.status(), response.headers()) {
+                counters.responded(status);
             }
             exchange.respond(response)
         }

@@ -294,3 +294,18 @@ async fn a_token_without_the_right_to_report_is_named_once_and_tried_again_soon(
         log.text()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_question_about_the_registry_stops_no_watch() {
+    let registry = Registry::start();
+    registry.fault("", "", Fault::Close);
+    let builder = registry.builder().report_traffic(true);
+    let shop = builder.multiplex_waits(true).build().unwrap();
+    let web = shop.http::<String>("web", Policy::default()).unwrap();
+    sleep(Duration::from_secs(30)).await;
+
+    registry.heal();
+    registry.add("web", "web-1", 80);
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!(web.balancer().snapshot().members().len(), 1);
+}
