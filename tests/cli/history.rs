@@ -32,7 +32,7 @@ fn an_operator_at_a_client_agent_undoes_mistakes() {
         panic!("{listed}")
     };
     for (line, code, part) in [
-        ("kv history /app/limit", 0, "set, 1 B (current)"),
+        ("kv history /app/limit", 0, "100 → 1 (current)"),
         ("kv diff app/limit", 8, "-100 +1"),
         (
             &format!("kv diff -from {bad} -to {good} app/limit"),

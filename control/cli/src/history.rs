@@ -303,9 +303,10 @@ fn line(row: &VersionShown, shows_key: bool) -> Vec<String> {
     let change = match row.action {
         _ if shows_key => row.key.to_string(),
         VersionAction::Delete => "deleted".to_owned(),
+        // A server of an earlier release does not say what has changed.
         VersionAction::Set => format!(
-            "set, {} B{}",
-            row.size,
+            "{}{}",
+            row.change.as_deref().unwrap_or("set"),
             if row.current { " (current)" } else { "" }
         ),
     };

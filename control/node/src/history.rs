@@ -7,6 +7,7 @@ use callboard_registry::{Subject, Version};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::text::difference::{Owner, describe};
 use crate::text::timestamp::rfc3339;
 
 /// What a write did.
@@ -40,6 +41,10 @@ pub struct VersionShown {
     pub flags: u64,
     /// The length of the value, in bytes.
     pub size: usize,
+    /// What the write changed since the version before it, in one line. Missing for a deletion, and
+    /// outside a list of versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<String>,
     /// Whether this is the live value.
     pub current: bool,
     /// Whether this only version created the key or entry, so that a rollback deletes it.
@@ -72,9 +77,38 @@ impl VersionShown {
                 .unwrap_or_default(),
             flags: content.map_or(0, |content| content.flags),
             size: content.map_or(0, |content| content.value.len()),
+            change: None,
             current: is_newest && content.is_some(),
             creation: false,
             value: None,
+        }
+    }
+
+    /// Adds what the version has changed since the one `before` it.
+    #[must_use]
+    pub fn with_change(
+        self,
+        subject: &Subject,
+        version: &Version,
+        before: Option<&Version>,
+    ) -> VersionShown {
+        let Some(new) = &version.content else {
+            return self;
+        };
+        let old = before.and_then(|before| before.content.as_ref());
+        let owner = if subject.entry().is_some() {
+            Owner::Entry
+        } else {
+            Owner::Key
+        };
+
+        let mut change = describe(old.map(|old| &*old.value), &new.value, owner);
+        if let Some(old) = old.filter(|old| old.flags != new.flags) {
+            change += &format!(", flags {} → {}", old.flags, new.flags);
+        }
+        VersionShown {
+            change: Some(change),
+            ..self
         }
     }
 

@@ -6,7 +6,7 @@ import { url } from "./api.js";
 /**
  * @typedef {{
  *   Key: string, Version: number, Action: "set" | "delete", Time: string | null, AccessorID: string, Description: string,
- *   Flags: number, Size: number, Current: boolean, Creation?: boolean, Value?: string | null
+ *   Flags: number, Size: number, Change?: string, Current: boolean, Creation?: boolean, Value?: string | null
  * }} Version
  */
 

@@ -2,7 +2,7 @@
 // The versions of a key or a config entry: who changed what and when, with rollback and purge.
 
 import { write } from "../lib/api.js";
-import { count, time } from "../lib/format.js";
+import { time } from "../lib/format.js";
 import { authorOf } from "../lib/history.js";
 import { bytes, hex, text } from "../lib/kv.js";
 import { useData } from "../lib/live.js";
@@ -45,7 +45,7 @@ export function Versions({ title, subject }) {
         (version, at) => html`<li key=${version.Version}>
           <span>
             <strong>${version.Action === "delete" ? "Deleted" : `Version ${version.Version}`}</strong>
-            ${version.Action === "set" && html` <span class="soft">· ${count(version.Size, "byte")}</span>`} ${version.Current && html`<span class="tag">Current</span>`}
+            ${version.Change && html` <span class="soft">· ${version.Change}</span>`} ${version.Current && html`<span class="tag">Current</span>`}
           </span>
           <${Origin} version=${version} />
           <div class="actions">

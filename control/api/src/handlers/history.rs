@@ -140,10 +140,16 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
             ..VersionShown::of(&subject, version, Some(version.index) == newest)
         };
         match number(call, "version")? {
-            None => json(
-                &versions.iter().rev().map(show).collect::<Vec<_>>(),
-                call.pretty(),
-            ),
+            None => {
+                let mut listed = Vec::new();
+                let mut before = None;
+                for version in &versions {
+                    listed.push(show(version).with_change(&subject, version, before));
+                    before = Some(&**version);
+                }
+                listed.reverse();
+                json(&listed, call.pretty())
+            }
             wanted => {
                 let version = find(&subject, &versions, wanted)?;
                 json(&show(version).with_value(version), call.pretty())

@@ -1,6 +1,7 @@
-//! Text from users, decoded from files and made safe for logs and terminals; times and rates as
-//! text.
+//! Text from users, decoded from files and made safe for logs and terminals; times, rates and
+//! changes as text.
 
+pub mod difference;
 pub mod encoding;
 pub mod mask;
 pub mod printable;
