@@ -22,6 +22,12 @@ fn pages_lead_with_the_success_rate_and_name_failing_instances() {
 
 #[test]
 #[ignore = "needs Chromium: cargo verify"]
+fn routes_single_calls_and_the_story_of_instances_are_shown() {
+    run("calls.mjs", Node::dev(), &[]);
+}
+
+#[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn operators_change_instances_and_rules() {
     run("actions.mjs", Node::dev(), &[]);
 }

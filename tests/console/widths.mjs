@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { accessible, api, drive, node, shots, until } from "./browser.mjs";
 
 const PAGES = [
-  "overview", "services", "services/billing-0", "services/billing-0/checks", "services/stock", "services/stock/history", "services/stock/routing", "services/stock/callers",
+  "overview", "services", "services/billing-0", "services/billing-0/checks", "services/stock", "services/stock/history", "services/stock/routing", "services/stock/callers", "services/stock/calls",
   "services/checkout/instances/shop/checkout-1", "nodes", "nodes/host-1", "kv/shop/", "kv/shop/limits.json/edit", "sessions", "topology",
   "balance/stock", "events", "cluster", "cluster?tab=members", "cluster?tab=settings", "intentions", "certificates",
 ];

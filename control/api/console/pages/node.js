@@ -15,7 +15,7 @@ import { endMaintenance, startMaintenance } from "./instance/decisions.js";
 import { nodeStatus } from "./nodes.js";
 
 /** @typedef {import("../parts/status.js").Check} Check */
-/** @typedef {{ ID: string, Service: string, Address: string, Port: number, SocketPath?: string, Tags: string[] | null }} Instance */
+/** @typedef {{ ID: string, Service: string, Address: string, Port: number, SocketPath?: string, Tags: string[] | null, Meta?: Record<string, string> | null }} Instance */
 /** @typedef {import("./nodes.js").NodeRow & { ID: string, TaggedAddresses: Record<string, string> | null, Services: Instance[] }} Node */
 /** @typedef {Instance & { status: string, at: string, node: string }} Row */
 
@@ -36,6 +36,7 @@ const COLUMNS = [
     cell: ({ Service }) => html`<a href=${link`services/${Service}`}>${Service}</a>`,
     order: (a, b) => byName(a.Service, b.Service),
   },
+  { key: "version", label: "Version", kind: "wide", width: "6.5rem", cell: ({ Meta }) => Meta?.version },
   { key: "address", label: "Address", cell: ({ at }) => html`<span class="mono">${at}</span>`, order: (a, b) => byName(a.at, b.at) },
   {
     key: "tags",

@@ -1,16 +1,16 @@
 // @ts-check
 // The first page: the success rate, what needs attention, how much there is, and what changed last.
 
-import { count, time } from "../lib/format.js";
+import { count } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
 import { html } from "../lib/ui.js";
-import { Icon } from "../parts/icon.js";
 import { Heading, Show } from "../parts/page.js";
-import { isMaintenance, StatusBadge, StatusCounts } from "../parts/status.js";
+import { StatusBadge, StatusCounts } from "../parts/status.js";
 import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
+import { LastChanges } from "./last-changes.js";
 
 /** @typedef {import("../parts/traffic.js").Problem} Problem */
 /** @typedef {import("../parts/traffic.js").Traffic} Traffic */
@@ -31,7 +31,7 @@ export default function Overview() {
         isNew
           ? html`<${FirstService} />`
           : (totals.value || judged.value?.Problems.length > 0) &&
-            html`<div class="overview-columns"><${Attention} judged=${judged} calls=${traffic?.Problems} /><${Recent} /></div>`
+            html`<div class="overview-columns"><${Attention} judged=${judged} calls=${traffic?.Problems} /><${LastChanges} /></div>`
       }
       <${Unmeasured} error=${error} />
     </div>`;
@@ -50,7 +50,9 @@ function SuccessFigure({ traffic }) {
   const below = problems.length
     ? html`<${StatusBadge} status=${statusOf(problems[0])}>${count(problems.length, "service")} affected<//>`
     : html`<span class="soft">${!traffic ? "Unknown" : all.Rate ? `of ${figure(all.Rate)} calls/s` : "No calls reported"}</span>`;
-  return html`<li class="lead"><a class="card" href=${link`topology`}><span class="soft">Success rate</span><strong>${successRate(all) || "–"}</strong>${below}</a></li>`;
+  const unreported =
+    all.Rate > 0 && traffic?.Unreported && html`<span class="soft">None reported for ${count(traffic.Unreported.length, "service")}</span>`;
+  return html`<li class="lead"><a class="card" href=${link`topology`}><span class="soft">Success rate</span><strong>${successRate(all) || "–"}</strong>${below}${unreported}</a></li>`;
 }
 
 /** @param {{ all: Totals, traffic?: Traffic }} props */
@@ -114,38 +116,4 @@ function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Remedy, Service, N
       <p class="soft">Next step: ${Remedy}</p>
     </div>
   </li>`;
-}
-
-/** @typedef {{ ID: number, Time: string, Kind: string, Action: string, Node?: string, Service?: string, ServiceID?: string, CheckID?: string, Name?: string, Output?: string }} Change */
-
-/** The last entries of the change log. */
-function Recent() {
-  const data = useData("/v1/changes?limit=15", [["changes"]]);
-  if (data.error) return null;
-  /** @type {Change[]} */
-  const changes = [...(data.value ?? [])].reverse();
-  return html`<section class="card">
-    <h2>Last changes</h2>
-    ${
-      changes.length
-        ? html`<ul class="changes">${changes.map((change) => html`<li key=${change.ID}><time class="soft" datetime=${change.Time}>${time(change.Time)}</time><${Line} change=${change} /></li>`)}</ul>`
-        : html`<p class="soft">None since this server started.</p>`
-    }
-  </section>`;
-}
-
-/** @param {{ change: Change }} props */
-function Line({ change: { Kind, Action, Node, Service, ServiceID, Name, CheckID = "" } }) {
-  const instance =
-    Service && ServiceID && Node ? html`<a href=${link`services/${Service}/instances/${Node}/${ServiceID}`}>${ServiceID}</a>` : null;
-  const node = Node ? html`<a href=${link`nodes/${Node}`}>${Node}</a>` : "a node";
-  if (Kind === "check" && isMaintenance({ CheckID })) {
-    return html`<span><${StatusBadge} status="maintenance">Maintenance<//> of ${instance ?? node} ${Action === "removed" ? "ended" : "started"}</span>`;
-  }
-  if (Kind === "check") return html`<span><${StatusBadge} status=${Action} /> ${Name} of ${instance ?? node}</span>`;
-  if (Kind === "instance") return html`<span><${Icon} name="services" /> ${instance} ${Action}</span>`;
-  if (Kind === "service")
-    return html`<span><${Icon} name="services" /> <a href=${link`services/${Service ?? ""}`}>${Service}</a> ${Action}</span>`;
-  if (Kind === "node") return html`<span><${Icon} name="nodes" /> ${node} ${Action}</span>`;
-  return html`<span><${Icon} name="events" /> ${Kind} ${Action}${Node && html` ${node}`}</span>`;
 }

@@ -10,11 +10,15 @@ import { Icon } from "./icon.js";
 import { StatusBadge } from "./status.js";
 import { Table } from "./table.js";
 
-/** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, P50Ms: number | null, P99Ms: number | null, Ejected: number }} Edge */
-/** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
+/** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, P50Ms: number | null, P99Ms: number | null, Ejected: number, Connections?: { Open: number, SentRate: number, ReceivedRate: number } }} Edge */
+/** @typedef {{ Route: string, Rate: number, ErrorShare: number, P50Ms: number | null, P99Ms: number | null }} Route */
+/** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, LatencyMs?: number | null, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
 /** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number, Causes?: { Cause: string, Route: string, Calls: number }[] }} Problem */
-/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Problems?: Problem[], Incomplete: boolean }} Traffic */
+/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Routes?: Route[], Refused?: { Reporter: string }[], Unreported?: string[], Problems?: Problem[], Incomplete: boolean }} Traffic */
 /** @typedef {{ Rate: number, ErrorShare: number }} Rates */
+
+/** The name of the callers that have no identity in the mesh and do not report. */
+export const OUTSIDE = "(outside)";
 
 /**
  * The traffic, for a page that also works without it. While it cannot be read there is none: old figures would look current.
@@ -31,12 +35,29 @@ export function Unmeasured({ error }) {
   return error && html`<p class="note"><${Icon} name="warning" /> The success rates cannot be read: ${error.message}</p>`;
 }
 
+/** How calls come to be reported. */
+export function HowToReport() {
+  return html`SDKs and sidecars report the calls that they make and serve, a sidecar the served ones only with an inbound port. With access control, their token needs <code>service:write</code> on their own service.`;
+}
+
+/** Names the services whose calls are missing for lack of a permission. @param {{ traffic?: Traffic }} props */
+export function RefusedReporters({ traffic }) {
+  return traffic?.Refused?.map(
+    ({ Reporter }) =>
+      html`<p key=${Reporter} class="note"><${Icon} name="warning" /> Calls of ${Reporter} are not reported: its token lacks 'service:write' on "${Reporter}".</p>`,
+  );
+}
+
 /** A figure with about three digits. @param {number} value */
 export const figure = (value) =>
   !value ? "0" : value < 0.1 ? "<0.1" : value < 100 ? value.toFixed(1) : Math.round(value).toLocaleString("en");
 
 /** @param {number | null} ms */
 export const latency = (ms) => (ms === null ? "–" : ms < 1000 ? `${figure(ms)} ms` : `${figure(ms / 1000)} s`);
+
+/** @param {number} rate in bytes a second */
+const throughput = (rate) =>
+  rate < 1e3 ? `${Math.round(rate)} B/s` : rate < 1e6 ? `${figure(rate / 1e3)} kB/s` : `${figure(rate / 1e6)} MB/s`;
 
 /** The status of a share of errors. @param {number} share */
 export const toneOf = (share) => (share >= 0.05 ? "critical" : share > 0 ? "warning" : "");
@@ -85,6 +106,39 @@ export function successColumn(calls) {
   };
 }
 
+/**
+ * @template {Rates} Row
+ * @returns {import("./table.js").Column<Row>}
+ */
+export function rateColumn() {
+  return {
+    key: "rate",
+    label: "Calls/s",
+    kind: "number medium",
+    width: "6rem",
+    cell: ({ Rate }) => figure(Rate),
+    order: (a, b) => a.Rate - b.Rate,
+  };
+}
+
+/**
+ * @template Row
+ * @param {string} key
+ * @param {string} label
+ * @param {(row: Row) => number | null} ms
+ * @returns {import("./table.js").Column<Row>}
+ */
+export function latencyColumn(key, label, ms) {
+  return {
+    key,
+    label,
+    kind: "number medium",
+    width: "6.5rem",
+    cell: (row) => latency(ms(row)),
+    order: (a, b) => (ms(a) ?? 0) - (ms(b) ?? 0),
+  };
+}
+
 /** @param {Problem} problem */
 export const statusOf = ({ Critical }) => (Critical ? "critical" : "warning");
 
@@ -117,14 +171,7 @@ const COLUMNS = [
     order: (a, b) => byName(a.Service, b.Service),
   },
   successColumn((/** @type {Edge} */ edge) => edge),
-  {
-    key: "rate",
-    label: "Calls/s",
-    kind: "number medium",
-    width: "6rem",
-    cell: ({ Rate }) => figure(Rate),
-    order: (a, b) => a.Rate - b.Rate,
-  },
+  rateColumn(),
   {
     key: "unanswered",
     label: "Unanswered",
@@ -133,22 +180,8 @@ const COLUMNS = [
     cell: ({ UnansweredShare = 0 }) => html`<${Errors} share=${UnansweredShare} />`,
     order: (a, b) => (a.UnansweredShare ?? 0) - (b.UnansweredShare ?? 0),
   },
-  {
-    key: "p50",
-    label: "Median",
-    kind: "number medium",
-    width: "6.5rem",
-    cell: ({ P50Ms }) => latency(P50Ms),
-    order: (a, b) => (a.P50Ms ?? 0) - (b.P50Ms ?? 0),
-  },
-  {
-    key: "p99",
-    label: "p99",
-    kind: "number medium",
-    width: "6.5rem",
-    cell: ({ P99Ms }) => latency(P99Ms),
-    order: (a, b) => (a.P99Ms ?? 0) - (b.P99Ms ?? 0),
-  },
+  latencyColumn("p50", "Median", (/** @type {Edge} */ { P50Ms }) => P50Ms),
+  latencyColumn("p99", "p99", (/** @type {Edge} */ { P99Ms }) => P99Ms),
   {
     key: "ejected",
     label: "Ejected",
@@ -162,16 +195,34 @@ const COLUMNS = [
     label: "Processes",
     kind: "number wide",
     width: "7rem",
-    cell: ({ Processes }) => Processes,
+    cell: ({ Processes }) => Processes || html`<span class="soft" title="Reported by the service">–</span>`,
     order: (a, b) => a.Processes - b.Processes,
   },
 ];
+
+/** The columns of raw connections. @type {import("./table.js").Column<Edge>[]} */
+const CONNECTION_COLUMNS = /** @type {const} */ ([
+  ["Open", "Open", String],
+  ["SentRate", "Sent", throughput],
+  ["ReceivedRate", "Received", throughput],
+]).map(([field, label, format]) => ({
+  key: label.toLowerCase(),
+  label,
+  kind: field === "Open" ? "number medium" : "number wide",
+  width: field === "Open" ? "5rem" : "6.5rem",
+  cell: ({ Connections }) => (Connections ? format(Connections[field]) : html`<span class="soft">–</span>`),
+  order: (a, b) => (a.Connections?.[field] ?? 0) - (b.Connections?.[field] ?? 0),
+}));
 
 /**
  * A row opens its calls in the balancer laboratory.
  * @param {{ label: string, edges: Edge[], incomplete: boolean, without?: string }} props `without` is the key of a column
  */
 export function Calls({ label, edges, incomplete, without }) {
-  return html`<${Table} label=${label} rows=${edges} columns=${COLUMNS.filter(({ key }) => key !== without)} rowKey=${edgeKey} href=${laboratory} sort="success" />
+  // There is no room for all columns, so the least important ones give way to those of connections.
+  const columns = edges.some(({ Connections }) => Connections)
+    ? [...COLUMNS.filter(({ kind }) => kind !== "number wide"), ...CONNECTION_COLUMNS]
+    : COLUMNS;
+  return html`<${Table} label=${label} rows=${edges} columns=${columns.filter(({ key }) => key !== without)} rowKey=${edgeKey} href=${laboratory} sort="success" />
     ${incomplete && html`<p class="note"><${Icon} name="warning" /> Some calls are missing, because a summary or the leader's table is full.</p>`}`;
 }

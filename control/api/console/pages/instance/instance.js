@@ -8,7 +8,7 @@ import { html } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, IfReadable, Properties, Show } from "../../parts/page.js";
 import { isMaintenance, StatusBadge, worst } from "../../parts/status.js";
-import { addressOf } from "../service/instances.js";
+import { addressOf, versionOf } from "../service/instances.js";
 import { Timeline } from "../service/timeline.js";
 import { Actions } from "./actions.js";
 import { isDrained } from "./decisions.js";
@@ -27,7 +27,7 @@ export default function Instance({ params: { name, node, id } }) {
   return html`<${Heading}
       title=${id}
       up=${{ label: name, href: link`services/${name}` }}
-      facts=${entry && html`<${StatusBadge} status=${worst(entry.Checks)} children=${isDrained(entry.Checks) ? "Drained" : undefined} /><span class="mono">${addressOf(entry)}</span><span>on <a href=${link`nodes/${node}`}>${node}</a></span>`}
+      facts=${entry && html`<${StatusBadge} status=${worst(entry.Checks)} children=${isDrained(entry.Checks) ? "Drained" : undefined} />${versionOf(entry) && html`<span class="text">version ${versionOf(entry)}</span>`}<span class="mono">${addressOf(entry)}</span><span>on <a href=${link`nodes/${node}`}>${node}</a></span>`}
     >
       ${entry && keeper && keeper.kind !== "cluster" && html`<${Actions} entry=${entry} keeper=${keeper} />`}
     <//>

@@ -8,7 +8,7 @@ import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Show } from "../../parts/page.js";
 import { StatusBadge } from "../../parts/status.js";
-import { Calls } from "../../parts/traffic.js";
+import { Calls, HowToReport } from "../../parts/traffic.js";
 
 /** @typedef {{ SourceName: string, DestinationName: string, Action?: string, Description?: string, Permissions?: object[] }} Intention */
 
@@ -23,7 +23,7 @@ export function Callers({ name }) {
         ${(/** @type {import("../../parts/traffic.js").Traffic} */ { Edges, Incomplete }) =>
           Edges.length
             ? html`<${Calls} label="Callers of ${name}" edges=${Edges} incomplete=${Incomplete} without="service" />`
-            : html`<p class="card soft">No SDK or sidecar has reported a call in the last five minutes.</p>`}
+            : html`<p class="card soft">No calls were reported in the last five minutes. <${HowToReport} /></p>`}
       <//>
     </section>
     <section class="card">

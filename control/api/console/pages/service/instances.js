@@ -18,6 +18,9 @@ import { isDrained } from "../instance/decisions.js";
 /** @param {Entry} entry */
 export const addressOf = ({ Node, Service }) => Service.SocketPath || address(Service.Address || Node.Address, Service.Port);
 
+/** The metadata by which a release finds its instances. @param {Entry} entry */
+export const versionOf = ({ Service }) => Service.Meta?.version ?? "";
+
 /** What a reader should know first: the reason for maintenance, or the output of the worst check. @param {Entry} entry */
 function message({ Checks }) {
   const maintenance = Checks.find(isMaintenance);
@@ -43,6 +46,14 @@ const COLUMNS = [
         : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : undefined} />`,
     order: (a, b) =>
       rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
+  },
+  {
+    key: "version",
+    label: "Version",
+    kind: "medium",
+    width: "6.5rem",
+    cell: (row) => html`<span title=${versionOf(row)}>${versionOf(row)}</span>`,
+    order: (a, b) => byName(versionOf(a), versionOf(b)),
   },
   {
     key: "address",
@@ -102,6 +113,8 @@ export function Instances({ entries, name, endpoints }) {
         });
       });
   }, [entries, text, endpoints]);
+  // Columns that would be empty leave their room to the others.
+  const unused = [!entries.some(versionOf) && "version", !entries.some(({ Service }) => Service.Tags?.length) && "tags"];
   if (!entries.length)
     return html`<${IfReadable} what="instances" needs=${["service", "node"]}><${Empty} icon="services" title="No instances">None is registered under this name.<//><//>`;
   return html`<div class="tools">
@@ -111,7 +124,7 @@ export function Instances({ entries, name, endpoints }) {
     <${Table}
       label="Instances of ${name}"
       rows=${rows}
-      columns=${COLUMNS}
+      columns=${COLUMNS.filter(({ key }) => !unused.includes(key))}
       rowKey=${(/** @type {Entry} */ { Node, Service }) => `${Node.Node} ${Service.ID}`}
       href=${(/** @type {Entry} */ { Node, Service }) => link`services/${Service.Service}/instances/${Node.Node}/${Service.ID}`}
       sort="status"

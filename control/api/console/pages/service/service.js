@@ -1,5 +1,5 @@
 // @ts-check
-// A service: its success rate, its instances, their checks, its routing rules with their history, and its callers.
+// A service: its success rate, its instances, its calls, its checks, its routing rules with their history, and its callers.
 
 import { token, url } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
@@ -10,8 +10,9 @@ import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, IfReadable, Show, Tabs } from "../../parts/page.js";
 import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
-import { Failures, figure, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
+import { Failures, figure, RefusedReporters, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
+import { ServiceCalls } from "./calls.js";
 import { History } from "./history.js";
 import { Instances } from "./instances.js";
 import { OPEN, Release, useRelease } from "./release.js";
@@ -37,6 +38,7 @@ export default function Service({ params: { name, tab } }) {
   const { release, error: releaseError } = useRelease(entries?.length ? name : null);
   const mayRelease = Boolean(entries?.length) && !(release?.InRules && OPEN.includes(release.Current.State));
   const [calls, problem] = [total(traffic?.Services ?? []), traffic?.Problems?.[0]];
+  const open = traffic?.Services[0]?.Connections?.Open ?? 0;
   const counts = useMemo(() => {
     /** @type {Record<string, number>} */
     const counts = {};
@@ -51,6 +53,7 @@ export default function Service({ params: { name, tab } }) {
       label: html`Instances <span class="soft">${entries?.length}</span>`,
       show: () => html`<${Timeline} name=${name} /><${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />`,
     },
+    { key: "calls", label: "Calls", show: () => html`<${ServiceCalls} name=${name} traffic=${traffic} />` },
     { key: "checks", label: failing ? `Checks, ${failing} failing` : "Checks", show: () => html`<${AllChecks} checks=${checks} />` },
     { key: "routing", label: "Routing", show: () => html`<${Routing} name=${name} instances=${entries} />` },
     { key: "callers", label: "Callers", show: () => html`<${Callers} name=${name} />` },
@@ -60,7 +63,7 @@ export default function Service({ params: { name, tab } }) {
   return html`<${Heading}
       title=${name}
       up=${{ label: "Services", href: link`services` }}
-      facts=${entries && !needsSignIn && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
+      facts=${entries && !needsSignIn && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}${open > 0 && html`<span>${count(open, "open connection")}</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
     >
       ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} release=${release} />`}
     <//>
@@ -70,6 +73,7 @@ export default function Service({ params: { name, tab } }) {
       ${() => (needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`)}
     <//>
     ${releaseError && html`<p class="note">The release cannot be read: ${releaseError.message}</p>`}
+    <${RefusedReporters} traffic=${traffic} />
     <${Unmeasured} error=${error} />`;
 }
 

@@ -26,7 +26,7 @@ export function Timeline({ name, instance }) {
   const hasCalls = all?.ErrorShare.some((share) => share !== null);
   const notes = [
     error ? `The last hour cannot be read: ${error.message}` : !report && "Reading the last hour …",
-    report && !hasCalls && "No calls to chart. The calls of SDKs and sidecars appear here within half a minute.",
+    report && !hasCalls && "No calls to chart. Those that SDKs and sidecars make and serve appear here within half a minute.",
     report?.ShortenedBy === "leader" &&
       report.Total.Rate.length &&
       `Data since ${time(report.StartMs)}, when this leader got its first report.`,

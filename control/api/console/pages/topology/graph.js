@@ -2,7 +2,7 @@
 // The picture of the calls: a button for each service, over lines that the table has in words.
 
 import { html } from "../../lib/ui.js";
-import { edgeKey, figure, latency, Success, toneOf } from "../../parts/traffic.js";
+import { edgeKey, figure, latency, OUTSIDE, Success, toneOf } from "../../parts/traffic.js";
 import { BOX, layout } from "./layout.js";
 
 /** @typedef {import("../../parts/traffic.js").Edge} Edge */
@@ -11,8 +11,8 @@ import { BOX, layout } from "./layout.js";
 const LINES_MAX = 40;
 
 /** The volume, and the ejections or else the latency. @param {Edge} calls */
-const details = ({ Rate, Ejected, P99Ms }) =>
-  `${figure(Rate)}/s${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
+const details = ({ Rate, Ejected, P99Ms, Connections }) =>
+  `${figure(Rate)}/s${Connections ? ` · ${Connections.Open} open` : ""}${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
 
 /** @param {{ edges: Edge[], services: Edge[], focus: string, choose: (name: string) => void }} props */
 export function Graph({ edges, services, focus, choose }) {
@@ -29,7 +29,7 @@ export function Graph({ edges, services, focus, choose }) {
           <marker id="arrow" markerUnits="userSpaceOnUse" markerWidth="9" markerHeight="12" refX="1" refY="6" orient="auto-start-reverse"><path d="M0 0l9 6-9 6z" /></marker>
           ${drawn.map((edge, at) => {
             const { path, back } = lines[at];
-            return html`<path key=${edgeKey(edge)} class="${toneOf(edge.ErrorShare)} ${edge.Rate ? "" : "idle"}" d=${path} stroke-width=${1 + 3 * Math.sqrt(edge.Rate / most)} ...${{ [back ? "marker-start" : "marker-end"]: "url(#arrow)" }} />`;
+            return html`<path key=${edgeKey(edge)} class="${toneOf(edge.ErrorShare)} ${edge.Rate || edge.Connections?.Open ? "" : "idle"}" d=${path} stroke-width=${1 + 3 * Math.sqrt(edge.Rate / most)} ...${{ [back ? "marker-start" : "marker-end"]: "url(#arrow)" }} />`;
           })}
         </svg>
         ${[...places]
@@ -39,7 +39,7 @@ export function Graph({ edges, services, focus, choose }) {
             const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
             return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0) || (calls?.Ejected ? "warning" : "")} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
             <strong>${name}</strong>${calls && html`<span class="rate"><${Success} of=${calls} /><span class="hidden"> success</span></span>`}
-            <small>${calls ? details(calls) : "No callers"}</small>
+            <small>${calls ? details(calls) : name === OUTSIDE ? "Callers that do not report" : "No calls reported"}</small>
           </button>`;
           })}
       </div>

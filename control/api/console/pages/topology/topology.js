@@ -7,7 +7,7 @@ import { usePolled } from "../../lib/poll.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Empty, Filter, Heading, IfReadable, Show } from "../../parts/page.js";
-import { Calls, figure, successRate, toneOf, total } from "../../parts/traffic.js";
+import { Calls, figure, HowToReport, OUTSIDE, RefusedReporters, successRate, toneOf, total } from "../../parts/traffic.js";
 import { Graph } from "./graph.js";
 
 /** @typedef {import("../../parts/traffic.js").Traffic} Traffic */
@@ -15,7 +15,7 @@ import { Graph } from "./graph.js";
 export default function Topology() {
   const data = usePolled("/v1/traffic");
   return html`<${Heading} title="Topology" />
-    <${Show} data=${data} what="the traffic">${(/** @type {Traffic} */ traffic) => html`<${Reported} traffic=${traffic} />`}<//>`;
+    <${Show} data=${data} what="the traffic">${(/** @type {Traffic} */ traffic) => html`<${Reported} traffic=${traffic} /><${RefusedReporters} traffic=${traffic} />`}<//>`;
 }
 
 /** @param {{ traffic: Traffic }} props */
@@ -24,7 +24,7 @@ function Reported({ traffic: { Edges, Services, Incomplete } }) {
   const [focus, setFocus] = useQuery("service");
   if (!Edges.length) {
     return html`<${IfReadable} what="calls" needs=${["service"]}><${Empty} icon="topology" title="No calls reported">
-      <p>SDKs and sidecars report their calls to the leader every five seconds. With access control, their token needs <code>service:write</code> on their own service.</p>
+      <p><${HowToReport} /></p>
     <//><//>`;
   }
   const terms = parseFilter(text);
@@ -34,7 +34,7 @@ function Reported({ traffic: { Edges, Services, Incomplete } }) {
   const all = total(edges);
   return html`<div class="tools">
       <${Filter} label="Filter calls" hint="Name, -name, status:critical" value=${text} change=${setText} />
-      ${focus && html`<span class="text">Calls to and from <a href=${link`services/${focus}`}>${focus}</a></span><button type="button" class="button" onClick=${() => setFocus("")}>Show all</button>`}
+      ${focus && html`<span class="text">Calls to and from ${focus === OUTSIDE ? focus : html`<a href=${link`services/${focus}`}>${focus}</a>`}</span><button type="button" class="button" onClick=${() => setFocus("")}>Show all</button>`}
       <span class="soft">${text || focus ? `${edges.length} of ` : ""}${count(Edges.length, "pair")}, ${all.Rate > 0 && `${successRate(all)} success, `}${figure(all.Rate)} calls/s</span>
     </div>
     <${Graph} edges=${edges} services=${Services} focus=${focus} choose=${setFocus} />
