@@ -7,8 +7,8 @@
 //! processes affect both alike. Missing programs (`etcd`, `wrk`, `dnsperf`) are installed as Debian
 //! packages, and Consul by `cargo verify install`; all traffic is on loopback.
 //!
-//! With `CALLBOARD_RELEASED=PATH`, the parts `kv`, `kv3`, `health`, `get`, `register` and `outage`
-//! also measure the program at that path.
+//! With `CALLBOARD_RELEASED=PATH`, the parts `kv`, `kv3`, `health`, `get`, `register`, `outage` and
+//! `traffic` also measure the program at that path.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod agents;
@@ -32,6 +32,7 @@ mod scale_watchers;
 mod sidecar;
 mod streams;
 mod table;
+mod traffic;
 mod watchers;
 mod xds;
 
@@ -48,9 +49,10 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 20] = [
+const PARTS: [&str; 21] = [
     "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
     "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul", "outage",
+    "traffic",
 ];
 
 fn main() -> Result<()> {
@@ -145,6 +147,9 @@ fn main() -> Result<()> {
     }
     if wants("outage") {
         runtime.block_on(outage::measure(&mut table, effort))?;
+    }
+    if wants("traffic") {
+        runtime.block_on(traffic::measure(&mut table, effort))?;
     }
     println!("{table}");
     Ok(())
