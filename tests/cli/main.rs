@@ -7,6 +7,7 @@ mod acl;
 mod agent_watches;
 mod basics;
 mod bridge;
+mod calls;
 mod completion;
 mod datacenters;
 mod doctor;

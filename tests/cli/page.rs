@@ -73,6 +73,7 @@ const LINES: &[(&str, &str)] = &[
     ("", "catalog services -tags"),
     ("", "resolve web"),
     ("", "top"),
+    ("", "calls web"),
     ("", "services list"),
     ("", "services get web"),
     ("", "services weight web 5"),

@@ -78,7 +78,7 @@ fn services_callers_and_ejections_are_listed() {
         [&of_db[4], &of_db[7]],
         [
             &format!("web {db}"),
-            "db-1 a 0% 1.0 40.0% web (no connection)"
+            "db-1 a 0% 1.0 40.0% - web (no connection)"
         ]
     );
     assert_eq!(rows("top -caller other").len(), 1);

@@ -26,7 +26,7 @@ use callboard_node::replication::Replication;
 use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::Sessions;
 use callboard_node::telemetry::Telemetry;
-use callboard_node::traffic::{Timelines, TrafficTable};
+use callboard_node::traffic::Traffic;
 use callboard_proto::bridge::BRIDGE;
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
@@ -78,7 +78,7 @@ pub struct Parts {
     /// The log of recent changes.
     pub changes: ChangeLog,
     /// The traffic summaries, while this node leads.
-    pub traffic: Arc<parking_lot::Mutex<TrafficTable>>,
+    pub traffic: Arc<parking_lot::Mutex<Traffic>>,
     /// The scheduled snapshots.
     pub snapshots: ScheduledSnapshots,
     /// The interfaces with TLS.
@@ -127,7 +127,6 @@ pub struct Api {
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
     pub(crate) releases: Releases,
-    pub(crate) timelines: parking_lot::Mutex<Timelines>,
     pub(crate) zipped: GzipCache,
 }
 
@@ -156,7 +155,6 @@ impl Api {
             answers: ResponseCache::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
-            timelines: parking_lot::Mutex::default(),
             zipped: GzipCache::default(),
         })
     }

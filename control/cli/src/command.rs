@@ -6,9 +6,9 @@ use crate::error::{CommandResult, ExitCodes, Failure, Kind};
 use crate::help::{man, with_examples, with_groups};
 use crate::inventory::{checks, events, nodes};
 use crate::{
-    acl, bridge, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug,
-    doctor, event, exec, grpc, info, init, intention, keygen, keyring, kv, lock, login, maint,
-    members, migrate, monitor, operator, release, resolve, rtt, services, session, snapshot,
+    acl, bridge, calls, catalog, cluster, completion, config_entry, confirm, connect, data_dir,
+    debug, doctor, event, exec, grpc, info, init, intention, keygen, keyring, kv, lock, login,
+    maint, members, migrate, monitor, operator, release, resolve, rtt, services, session, snapshot,
     status, tls, top, version, watch,
 };
 
@@ -38,6 +38,7 @@ enum Command {
     /// Keep Consul and Callboard in step while hosts move
     #[command(subcommand)]
     Bridge(bridge::Bridge),
+    Calls(calls::Calls),
     /// List datacenters, nodes and services
     Catalog(catalog::Catalog),
     /// List and follow health checks, and show their history
@@ -166,6 +167,7 @@ pub(crate) fn run(
         match command {
             Command::Acl(acl) => acl::run(acl).await,
             Command::Bridge(bridge) => bridge::run(bridge).await,
+            Command::Calls(calls) => calls::run(calls).await,
             Command::Catalog(catalog) => catalog::run(catalog).await,
             Command::Checks(checks) => checks::run(checks).await,
             Command::Completion(completion) => {

@@ -5,6 +5,7 @@
 mod absent;
 mod acl;
 mod bridge;
+mod calls;
 mod catalog;
 mod certificate;
 mod check_output;
@@ -61,6 +62,7 @@ mod status;
 mod terminal;
 mod tls;
 mod top;
+mod traffic_text;
 mod unified_diff;
 mod version;
 mod watch;

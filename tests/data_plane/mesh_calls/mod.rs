@@ -10,3 +10,4 @@ mod tls;
 mod token_files;
 mod traefik;
 mod verdicts;
+mod visibility;

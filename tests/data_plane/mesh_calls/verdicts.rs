@@ -18,7 +18,7 @@ use super::stage::Stage;
 /// Longer than a verdict and an ejection last together.
 const LIMIT: Duration = Duration::from_secs(120);
 
-fn output(stage: &Stage, line: &str) -> String {
+pub(super) fn output(stage: &Stage, line: &str) -> String {
     let mut command = Command::new(binaries::control());
     command.args(line.split(' ')).args([
         "-http-addr",

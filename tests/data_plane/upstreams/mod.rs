@@ -3,7 +3,7 @@
 
 mod connections;
 mod named_ports;
-mod redis;
+pub(crate) mod redis;
 mod reload;
 mod rules;
 mod selection;

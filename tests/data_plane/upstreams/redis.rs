@@ -14,14 +14,14 @@ use tempfile::TempDir;
 
 use super::stage::{LIMIT, Lines, Sidecar, register, resolver};
 
-struct Redis {
-    address: SocketAddr,
+pub(crate) struct Redis {
+    pub(crate) address: SocketAddr,
     _process: Process,
     _data: TempDir,
 }
 
 impl Redis {
-    fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let data = tempfile::tempdir()?;
         let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let mut command = Command::new(needs::program("redis-server"));

@@ -248,6 +248,12 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
         "",
         Read(r#"'service:read' on "web""#),
     ),
+    (
+        "GET",
+        "/v1/traffic/calls?service=web",
+        "",
+        Read(r#"'service:read' on "web""#),
+    ),
     // Recent changes.
     ("GET", "/v1/changes", "", Rows(r#""a/1""#, r#""b/1""#)),
     ("GET", "/v1/changes/topics", "", KnownToken),

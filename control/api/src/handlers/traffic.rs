@@ -1,14 +1,17 @@
 //! `/v1/traffic`: summaries of calls. The leader holds them, and other nodes pass requests on to
 //! it.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
+use callboard_cluster::acl::Access;
+use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_node::traffic::{
-    Selection, TimelineReport, TrafficReport, is_critical, report, validate,
+    CallSelection, SampledCalls, Selection, TimelineReport, TrafficReport, is_critical, report,
+    validate,
 };
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
-use callboard_proto::{InstanceId, NodeName};
+use callboard_proto::{InstanceId, NodeName, ServiceName};
 use callboard_registry::Registry;
 
 use crate::request::call::{BODY_MAX, Call};
@@ -19,7 +22,7 @@ use crate::route::{Host, Mark, Right, Route, get, put, ready};
 const SELECTION: &[Parameter] = &[
     parameter(
         "service",
-        "Only the calls to this service, with its endpoints",
+        "Only the calls to this service, with its endpoints and routes",
         Value::Text,
     ),
     parameter("caller", "Only the calls of this service", Value::Text),
@@ -33,6 +36,21 @@ const TIMELINE: &[Parameter] = &[
         Value::Text,
     ),
     parameter("node", "List only the instances on this node", Value::Text),
+];
+
+const CALLS: &[Parameter] = &[
+    parameter("service", "The called service; required", Value::Text),
+    parameter("caller", "Only the calls of this service", Value::Text),
+    parameter(
+        "instance",
+        "Only the calls to the instances with this ID",
+        Value::Text,
+    ),
+    parameter(
+        "route",
+        "Only the calls whose route contains this text",
+        Value::Text,
+    ),
 ];
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -64,6 +82,15 @@ pub(crate) const ROUTES: &[Route] = &[
     .returns(schema_of::<TimelineReport>())
     .marked(Mark::Extension)
     .on(Host::Leader),
+    get(
+        "/v1/traffic/calls",
+        "List recent failed calls to a service, and the slowest ones",
+        |call| ready(sampled_calls(call)),
+    )
+    .with(&[CALLS])
+    .returns(schema_of::<SampledCalls>())
+    .marked(Mark::Extension)
+    .on(Host::Leader),
 ];
 
 fn read(call: &Call<'_>) -> Result<Response, Failure> {
@@ -77,25 +104,64 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
         service: call.params.filled("service"),
     };
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
-    let report = report(&table, selection, now, may_read, |node, id| {
+    let mut report = report(&table, selection, now, may_read, |node, id| {
         is_out_of_use(&registry, node, id)
     });
+
+    let refused = call.api.traffic.lock().refused_reporters(now);
+    report.add_refused(refused, selection, may_read);
+    report.add_unreported(&table, selection, applications(&registry, &access));
     Ok(call.filtered(&report, &access))
 }
 
-fn timeline(call: &Call<'_>) -> Result<Response, Failure> {
-    call.read_options()?;
+/// The readable services, without the servers' own, proxies and gateways.
+fn applications<'a>(registry: &'a Registry, access: &'a Access) -> impl Iterator<Item = &'a str> {
+    registry
+        .services()
+        .filter(|row| row.name.as_str() != CONSUL_SERVICE)
+        .filter(|row| {
+            let first = registry.service(&row.name).next();
+            first.is_some_and(|(_, instance)| instance.kind.is_empty())
+        })
+        .map(|row| row.name.as_str())
+        .filter(|name| access.may(Resource::Service, name, Level::Read))
+}
+
+/// The service that the request must name, if it is readable.
+fn named_service<'a>(call: &'a Call<'_>) -> Result<&'a str, Failure> {
     let Some(service) = call.params.filled("service") else {
         return Err(Failure::BadRequest(
             "Missing service name: add ?service=NAME".to_owned(),
         ));
     };
     call.permit(Resource::Service, service, Level::Read)?;
+    Ok(service)
+}
+
+fn sampled_calls(call: &Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    let service = named_service(call)?;
+    let access = call.access()?;
+    let selection = CallSelection {
+        caller: call.params.filled("caller"),
+        instance: call.params.filled("instance"),
+        route: call.params.filled("route"),
+    };
+
+    let kept = call.api.traffic.lock().samples(service, Instant::now());
+    let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
+    let report = kept.report(selection, SystemTime::now(), may_read);
+    Ok(call.filtered(&report, &access))
+}
+
+fn timeline(call: &Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    let service = named_service(call)?;
     let access = call.access()?;
     let term = call.api.cluster.leadership().borrow().term;
     let window = call
         .api
-        .timelines
+        .traffic
         .lock()
         .in_term(term)
         .window(service, Instant::now());
@@ -131,16 +197,11 @@ fn empty_receipt(call: &Call<'_>) -> Response {
 
 async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let summary: TrafficSummary = call.decode(&body)?;
+    let mut summary: TrafficSummary = call.decode(&body)?;
     validate(&summary).map_err(Failure::BadRequest)?;
-    call.permit(Resource::Service, &summary.caller, Level::Write)?;
+    keep_permitted(call, &mut summary)?;
+    name_nodes(call, &mut summary);
     let term = call.api.cluster.leadership().borrow().term;
-    let interval = Duration::from_millis(call.api.traffic.lock().interval_ms().into());
-    call.api
-        .timelines
-        .lock()
-        .in_term(term)
-        .add(&summary, interval, Instant::now());
     let access = call.access()?;
     let may_read = |service: &str| access.allows(Resource::Service, service, Level::Read);
     summary
@@ -152,6 +213,70 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
         .api
         .traffic
         .lock()
+        .in_term(term)
         .put(summary, may_read, Instant::now());
     Ok(json(&receipt, call.pretty()))
+}
+
+/// Refuses a summary whose token may not write its caller, and removes the served rows of services
+/// that it may not write. Both are noted, so that the tools can say why calls are missing.
+fn keep_permitted(call: &Call<'_>, summary: &mut TrafficSummary) -> Result<(), Failure> {
+    let access = call.access()?;
+    let (permitted, refused): (Vec<_>, Vec<_>) = std::mem::take(&mut summary.served)
+        .into_iter()
+        .partition(|row| access.may(Resource::Service, &row.calls.service, Level::Write));
+    summary.served = permitted;
+    for row in &refused {
+        let service = &row.calls.service;
+        note_refusal(call, &access, service, &summary.process, [service]);
+    }
+
+    let permission = access.permit(Resource::Service, &summary.caller, Level::Write);
+    if permission.is_err() {
+        let called = summary.services.iter().map(|calls| &calls.service);
+        note_refusal(call, &access, &summary.caller, &summary.process, called);
+    }
+    Ok(permission?)
+}
+
+fn note_refusal<'a>(
+    call: &Call<'_>,
+    access: &Access,
+    reporter: &str,
+    process: &str,
+    services: impl IntoIterator<Item = &'a String>,
+) {
+    let readable = services
+        .into_iter()
+        .filter(|service| access.may(Resource::Service, service, Level::Read))
+        .cloned()
+        .collect();
+    let mut traffic = call.api.traffic.lock();
+    traffic.refuse(reporter, process, readable, Instant::now());
+}
+
+/// Adds the node to the served rows of a process that may not read it, so that they match the rows
+/// of its callers.
+fn name_nodes(call: &Call<'_>, summary: &mut TrafficSummary) {
+    let registry = call.api.cluster.registry();
+    for row in &mut summary.served {
+        let calls = &mut row.calls;
+        let Some(endpoint) = calls.endpoints.first_mut().filter(|at| at.node.is_empty()) else {
+            continue;
+        };
+        let Ok(service) = ServiceName::parse(&calls.service) else {
+            continue;
+        };
+
+        // Instances on several nodes may have one ID. A process reports through its own agent.
+        let node = registry
+            .service(&service)
+            .filter(|(_, instance)| instance.id.as_str() == endpoint.id)
+            .map(|(node, _)| node.name.as_str())
+            .max_by_key(|node| node.eq_ignore_ascii_case(call.asked_node().as_str()));
+        node.unwrap_or_default().clone_into(&mut endpoint.node);
+        for sample in &mut calls.samples {
+            sample.node.clone_from(&endpoint.node);
+        }
+    }
 }

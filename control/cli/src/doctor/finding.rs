@@ -67,6 +67,11 @@ impl Findings {
         self.add(part, Outcome::Skipped, text, "");
     }
 
+    /// Records something that cannot be examined, and how to change that.
+    pub(super) fn unseen(&mut self, part: Part, text: impl Into<String>, remedy: &str) {
+        self.add(part, Outcome::Skipped, text, remedy);
+    }
+
     /// Records something that works, but should be changed.
     pub(super) fn warning(
         &mut self,

@@ -58,10 +58,16 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
         (None, None) => Tone::Good,
     };
     let counts: Vec<String> = failures.into_iter().chain(warnings).collect();
-    let verdict = if counts.is_empty() {
-        "no problem found".to_owned()
-    } else {
+    let lacks_calls = findings
+        .0
+        .iter()
+        .any(|finding| finding.part == Part::Calls && finding.outcome == Outcome::Skipped);
+    let verdict = if !counts.is_empty() {
         counts.join(", ")
+    } else if lacks_calls {
+        "nothing failed, but calls that are not reported were not examined".to_owned()
+    } else {
+        "no problem found".to_owned()
     };
     out.push_str(&format!("\n{}\n", terminal.paint(tone, &verdict)));
     out

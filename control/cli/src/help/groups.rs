@@ -7,7 +7,7 @@ const GROUPS: [(&str, &str); 10] = [
     ("Set up and run", "agent init validate reload"),
     (
         "Inspect and diagnose",
-        "status doctor top events monitor info rtt debug",
+        "status doctor top calls events monitor info rtt debug",
     ),
     ("Services and nodes", "services checks nodes catalog maint"),
     (

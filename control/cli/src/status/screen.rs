@@ -1,6 +1,6 @@
 //! Prints the report as text.
 
-use callboard_node::problems::{Calls, Report, Severity};
+use callboard_node::problems::{Report, Severity};
 
 use crate::datacenter;
 use crate::terminal::{Cell, Terminal, Tone};
@@ -220,8 +220,15 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         vec!["Clients".into(), clients.into()],
         vec!["Services".into(), services.into()],
     ];
-    if let Some(calls) = report.calls.as_ref().and_then(Calls::text) {
-        rows.push(vec!["Calls".into(), seen("calls", calls).into()]);
+    if let Some(calls) = &report.calls
+        && let Some(mut text) = calls.text()
+    {
+        match calls.unreported.len() {
+            0 => {}
+            1 => text += "; none reported for 1 service",
+            count => text += &format!("; none reported for {count} services"),
+        }
+        rows.push(vec!["Calls".into(), seen("calls", text).into()]);
     }
     terminal.table(0, &rows)
 }

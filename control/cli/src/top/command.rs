@@ -27,8 +27,9 @@ const CTRL_C: u8 = 3;
 
 /// Show the live success rate, volume and latency of calls between services
 ///
-/// The metrics are those that SDKs and sidecars report every five seconds. On a terminal the screen
-/// follows them until q is pressed; otherwise they are printed once.
+/// The metrics are those that SDKs and sidecars report every five seconds, as callers and as
+/// servers. On a terminal the screen follows them until q is pressed; otherwise they are printed
+/// once.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -37,7 +38,7 @@ Examples:
   callboard top -caller web -sort errors
   callboard top -o json | jq '.Edges[] | select(.ErrorShare > 0.01)'")]
 pub(crate) struct Top {
-    /// Show the callers and the endpoints of this service; if it has no callers, its own calls
+    /// Show the callers, routes and instances of this service; if it has no callers, its own calls
     service: Option<String>,
     /// Count only the calls that this service makes
     #[arg(long, value_name = "NAME")]
@@ -116,6 +117,7 @@ async fn read_calls(
     Ok(Reading {
         report: decode(DOING, &answer)?,
         filtered: answer.header(FILTERED_BY_ACLS) == Some("true"),
+        service: service.map(str::to_owned),
     })
 }
 

@@ -1,18 +1,18 @@
 //! The metrics of `top` as text.
 
 use callboard_node::text::success_rate::success_rate;
-use callboard_node::traffic::{Figures, TrafficReport, cause_words};
+use callboard_node::traffic::{
+    ConnectionFigures, Figures, RouteFigures, TrafficReport, cause_words,
+};
 use clap::ValueEnum;
 
 use crate::terminal::{Cell, Terminal, Tone};
+use crate::traffic_text::{HOW_TO_REPORT, bytes, heading, latency, number, right, unreported};
 
 /// From this share of failed calls on, the success rate is red.
 const ERRORS_BAD: f64 = 0.05;
 /// The maximum number of problems above the tables.
 const PROBLEMS_MAX: usize = 3;
-const NO_CALLS: &str = "No calls were reported in the last five minutes. SDKs and sidecars report \
-                        theirs every five seconds; with access control, their token needs \
-                        service:write on their own service.";
 
 /// The order of the rows.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -28,11 +28,26 @@ pub(super) enum Order {
     Name,
 }
 
+impl Order {
+    /// The value by which a row is sorted, the highest first.
+    fn key(self, rate: f64, error_share: f64, p99_ms: Option<f64>) -> f64 {
+        match self {
+            Order::Rate => rate,
+            Order::Errors => error_share,
+            Order::Latency => p99_ms.unwrap_or(0.0),
+            // The report is sorted by name.
+            Order::Name => 0.0,
+        }
+    }
+}
+
 /// A response of the agent.
 pub(super) struct Reading {
     pub(super) report: TrafficReport,
     /// Whether the token may not read everything.
     pub(super) filtered: bool,
+    /// The service that was asked for.
+    pub(super) service: Option<String>,
 }
 
 /// The display options.
@@ -44,34 +59,26 @@ pub(super) struct View {
     pub(super) lines: usize,
 }
 
-/// Formats the totals, the problems, the services or their callers, and the endpoints if there are
-/// any.
-pub(super) fn screen(
-    Reading { report, filtered }: &Reading,
-    view: View,
-    terminal: &Terminal,
-) -> String {
+/// Formats the totals, the problems, the services or their callers, and the routes and endpoints if
+/// there are any.
+pub(super) fn screen(reading: &Reading, view: View, terminal: &Terminal) -> String {
+    let report = &reading.report;
     let mut out = if report.services.is_empty() {
-        terminal.wrap(0, NO_CALLS)
+        let text = format!("No calls were reported in the last five minutes. {HOW_TO_REPORT}");
+        terminal.wrap(0, &text)
     } else {
         terminal.paint(Tone::Strong, &totals(report))
     } + "\n";
     out += &problems(report, terminal);
-    for (applies, note) in [
-        (
-            *filtered,
-            "Some calls are left out: the token may not read them.",
-        ),
-        (
-            report.incomplete,
-            "Some calls are missing: a summary or the leader's table is full.",
-        ),
-    ] {
-        if applies {
-            out += &(terminal.paint(Tone::Warning, note) + "\n");
-        }
+    for (tone, note) in notes(reading) {
+        out += &(terminal.paint(tone, &terminal.wrap(2, &note)) + "\n");
     }
-    let tables = [services(report, view), endpoints(report)];
+
+    let tables = [
+        services(report, view),
+        routes(report, view),
+        endpoints(report),
+    ];
     let mut left = tables.iter().filter(|rows| rows.len() > 1).count();
     for mut rows in tables.into_iter().filter(|rows| rows.len() > 1) {
         let room = (view.lines.saturating_sub(out.lines().count()) / left)
@@ -94,12 +101,64 @@ pub(super) fn screen(
 fn totals(report: &TrafficReport) -> String {
     let (rate, error_share) = report.total();
     let success = success_rate(rate, error_share).map(|success| format!("{success} success, "));
+    let connections = match report.open_connections() {
+        0 => String::new(),
+        1 => ", 1 open connection".to_owned(),
+        open => format!(", {open} open connections"),
+    };
     format!(
-        "{}{} calls/s, {} errors/s",
+        "{}{} calls/s, {} errors/s{connections}",
         success.unwrap_or_default(),
         number(rate),
         number(rate * error_share)
     )
+}
+
+/// What the figures leave out.
+fn notes(reading: &Reading) -> Vec<(Tone, String)> {
+    let report = &reading.report;
+    let mut notes = Vec::new();
+    for refused in report.refused.iter().take(PROBLEMS_MAX) {
+        notes.push((
+            Tone::Warning,
+            format!("{}: {}", refused.reporter, refused.sentence()),
+        ));
+    }
+    if report.refused.len() > PROBLEMS_MAX {
+        let more = report.refused.len() - PROBLEMS_MAX;
+        notes.push((
+            Tone::Faint,
+            format!("{more} more may not report; callboard status lists them"),
+        ));
+    }
+
+    if !report.services.is_empty() && !report.unreported.is_empty() {
+        let text = unreported(&report.unreported);
+        notes.push((
+            Tone::Faint,
+            format!("Not included: {text}; callboard doctor says more."),
+        ));
+    }
+
+    for (applies, note) in [
+        (
+            reading.filtered,
+            "Some calls are left out: the token may not read them.",
+        ),
+        (
+            report.incomplete,
+            "Some calls are missing: a summary or the leader's table is full.",
+        ),
+        (
+            reading.service.is_some() && report.routes.is_none(),
+            "Routes and calls from outside are missing: the leader runs an earlier release.",
+        ),
+    ] {
+        if applies {
+            notes.push((Tone::Warning, note.to_owned()));
+        }
+    }
+    notes
 }
 
 fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
@@ -134,14 +193,9 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
     }
     .iter()
     .collect();
-    let key = |row: &Figures| match view.order {
-        Order::Rate => row.rate,
-        Order::Errors => row.error_share,
-        Order::Latency => row.p99_ms.unwrap_or(0.0),
-        // The report is sorted by name.
-        Order::Name => 0.0,
-    };
+    let key = |row: &Figures| view.order.key(row.rate, row.error_share, row.p99_ms);
     sorted.sort_by(|a, b| key(b).total_cmp(&key(a)));
+
     let labels = [
         "CALLER",
         "SERVICE",
@@ -153,8 +207,13 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         "EJECTED",
     ];
     let mut rows = vec![heading(&labels)];
+    let has_connections = sorted.iter().any(|row| row.connections.is_some());
+    if has_connections {
+        rows[0].extend(heading(&["   OPEN", " SENT/S", " RCVD/S"]));
+    }
+
     for row in sorted {
-        rows.push(vec![
+        let mut cells = vec![
             row.caller.as_str().into(),
             row.service.as_str().into(),
             success(row.rate, row.error_share),
@@ -170,11 +229,56 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
                 },
                 row.ejected.to_string(),
             ),
-        ]);
+        ];
+        if has_connections {
+            cells.extend(connections(row.connections));
+        }
+        rows.push(cells);
     }
     rows.into_iter()
         .map(|mut row| row.split_off(usize::from(!view.by_caller)))
         .collect()
+}
+
+fn connections(figures: Option<ConnectionFigures>) -> [Cell; 3] {
+    let Some(figures) = figures else {
+        return ["-"; 3].map(|text| right(Tone::Faint, text));
+    };
+    [
+        right(Tone::Plain, &figures.open.to_string()),
+        bytes(figures.sent_rate),
+        bytes(figures.received_rate),
+    ]
+}
+
+fn routes(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
+    let mut sorted: Vec<&RouteFigures> = report.routes.iter().flatten().collect();
+    let key = |row: &RouteFigures| view.order.key(row.rate, row.error_share, row.p99_ms);
+    sorted.sort_by(|a, b| key(b).total_cmp(&key(a)));
+
+    let mut rows = vec![heading(&[
+        "ROUTE",
+        "SUCCESS",
+        "CALLS/S",
+        "UNANSWERED",
+        "    P50",
+        "    P99",
+    ])];
+    for row in sorted {
+        let route = match row.route.as_str() {
+            "" => Cell::new(Tone::Faint, "(other routes)"),
+            route => route.into(),
+        };
+        rows.push(vec![
+            route,
+            success(row.rate, row.error_share),
+            right(Tone::Plain, &number(row.rate)),
+            unanswered(row.unanswered_share),
+            latency(row.p50_ms),
+            latency(row.p99_ms),
+        ]);
+    }
+    rows
 }
 
 /// The ejected endpoints first, then by success rate.
@@ -192,6 +296,7 @@ fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
         "SUCCESS",
         "CALLS/S",
         "UNANSWERED",
+        "   MEAN",
         "EJECTED BY",
     ])];
     for row in sorted {
@@ -206,21 +311,11 @@ fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
             success(row.rate, row.error_share),
             right(Tone::Plain, &number(row.rate)),
             unanswered(row.unanswered_share),
+            latency(row.latency_ms),
             Cell::new(Tone::Warning, by.join(", ")),
         ]);
     }
     rows
-}
-
-fn heading(labels: &[&str]) -> Vec<Cell> {
-    labels
-        .iter()
-        .map(|label| Cell::new(Tone::Strong, *label))
-        .collect()
-}
-
-fn right(tone: Tone, text: &str) -> Cell {
-    Cell::new(tone, format!("{text:>7}"))
 }
 
 fn success(rate: f64, error_share: f64) -> Cell {
@@ -243,21 +338,4 @@ fn unanswered(share: f64) -> Cell {
         },
         format!("{:>9}%", number(share * 100.0)),
     )
-}
-
-fn latency(ms: Option<f64>) -> Cell {
-    match ms {
-        None => right(Tone::Faint, "-"),
-        Some(ms @ ..1000.0) => right(Tone::Plain, &format!("{}ms", number(ms))),
-        Some(ms) => right(Tone::Plain, &format!("{}s", number(ms / 1000.0))),
-    }
-}
-
-fn number(value: f64) -> String {
-    match value {
-        ..=0.0 => "0".to_owned(),
-        ..0.1 => "<0.1".to_owned(),
-        ..100.0 => format!("{value:.1}"),
-        _ => format!("{value:.0}"),
-    }
 }

@@ -56,7 +56,26 @@ pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
     report.note_optional("calls", seen);
     let Some(traffic) = seen.value() else { return };
     let (rate, error_share) = traffic.total();
-    report.calls = Some(Calls { rate, error_share });
+    report.calls = Some(Calls {
+        rate,
+        error_share,
+        open_connections: traffic.open_connections(),
+        unreported: traffic.unreported.clone(),
+    });
+    for refused in &traffic.refused {
+        let name = &refused.reporter;
+        report
+            .add(
+                (Severity::Warning, Kind::Unreported),
+                format!("service {name}"),
+                refused.sentence(),
+                format!(
+                    "add service {name:?} {{ policy = \"write\" }} to a policy of its token, or \
+                     set CALLBOARD_CALLER to a service that the token may write"
+                ),
+            )
+            .of_service(name);
+    }
     for problem in traffic.problems.iter().flatten() {
         let severity = if problem.critical {
             Severity::Critical
@@ -95,5 +114,7 @@ fn remedy(problem: &CallProblem) -> String {
             format!("callboard resolve {service} -explain says whether an instance can be called")
         }
     };
-    format!("{first}; callboard top {service} shows callers and instances")
+    format!(
+        "{first}; callboard top {service} shows callers, routes and instances, and callboard calls {service} single calls"
+    )
 }

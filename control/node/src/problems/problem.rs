@@ -62,6 +62,8 @@ pub enum Kind {
     ServiceDown,
     /// Calls to a service fail, or callers avoid an instance.
     Calls,
+    /// The summaries of a service are refused, so its calls are not seen.
+    Unreported,
     /// An xDS client has rejected its configuration.
     XdsRejected,
     /// A check does not pass.
@@ -76,7 +78,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 19] = [
+    pub const ALL: [Kind; 20] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -91,6 +93,7 @@ impl Kind {
         Kind::Certificate,
         Kind::ServiceDown,
         Kind::Calls,
+        Kind::Unreported,
         Kind::XdsRejected,
         Kind::Check,
         Kind::Maintenance,
@@ -104,7 +107,7 @@ impl Kind {
             Kind::ServiceDown | Kind::Check | Kind::Maintenance | Kind::UnprovenVersion => {
                 Area::Services
             }
-            Kind::Calls | Kind::XdsRejected => Area::Calls,
+            Kind::Calls | Kind::Unreported | Kind::XdsRejected => Area::Calls,
             _ => Area::Cluster,
         }
     }

@@ -101,17 +101,26 @@ pub struct Calls {
     pub rate: f64,
     /// The share of calls that failed or were unanswered.
     pub error_share: f64,
+    /// The raw connections that are open.
+    pub open_connections: u64,
+    /// The registered services to which no calls are reported.
+    pub unreported: Vec<String>,
 }
 
 impl Calls {
-    /// The success rate and the volume in words; none without calls.
+    /// The success rate and the volume in words; none without calls and connections.
     pub fn text(&self) -> Option<String> {
-        let digits = usize::from(self.rate < 100.0);
-        Some(format!(
-            "{} success, {:.digits$} calls/s",
-            success_rate(self.rate, self.error_share)?,
-            self.rate
-        ))
+        let mut parts = Vec::new();
+        if let Some(success) = success_rate(self.rate, self.error_share) {
+            let digits = usize::from(self.rate < 100.0);
+            parts.push(format!("{success} success, {:.digits$} calls/s", self.rate));
+        }
+        match self.open_connections {
+            0 => {}
+            1 => parts.push("1 open connection".to_owned()),
+            open => parts.push(format!("{open} open connections")),
+        }
+        (!parts.is_empty()).then(|| parts.join(", "))
     }
 }
 

@@ -1,23 +1,39 @@
 //! Which services call each other, according to the summaries that SDKs and sidecars send.
 //!
-//! The leader keeps the last summary of each process in memory, and a timeline of the last hour.
-//! Only its verdicts on instances go through the log: a new leader knows the present after one
-//! round of summaries.
+//! The leader keeps the last summary of each process in memory, a timeline of the last hour, and
+//! samples of failed and slow calls. Only its verdicts on instances go through the log: a new
+//! leader knows the present after one round of summaries.
 
+mod collector;
+#[cfg(test)]
+mod collector_tests;
 mod counts;
+mod ledger;
 mod problem;
+mod refusals;
 mod report;
+mod routes;
+mod rows;
+mod samples;
+mod sums;
 mod table;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod timeline_report;
+mod validate;
 mod verdict;
 mod verdict_checks;
 
+pub use collector::Traffic;
 pub use problem::{CallProblem, cause_words};
-pub use report::{Figures, Selection, TrafficReport, report};
-pub use table::{TrafficTable, validate};
-pub use timeline::{Timelines, Window};
+pub use refusals::RefusedReporter;
+pub use report::{Selection, TrafficReport, report};
+pub use routes::RouteFigures;
+pub use samples::{CallSelection, Kept, SampledCall, SampledCalls};
+pub use sums::{ConnectionFigures, Figures};
+pub use table::TrafficTable;
+pub use timeline::Window;
 pub use timeline_report::TimelineReport;
+pub use validate::validate;
 pub use verdict_checks::{is_critical, publish_verdicts};

@@ -1,18 +1,22 @@
 //! Adds summaries up to rates and percentiles, as far as a reader may see them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
 use callboard_proto::api::traffic::{
-    BOUNDS_US, EjectionCause, EndpointCalls, FailureCount, INTERVAL_MS, ServiceCalls,
+    EndpointCalls, FailureCount, INTERVAL_MS, RouteCalls, ServiceCalls,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::counts::{Counts, LastCalls, SAMPLE};
 use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
+use super::refusals::RefusedReporter;
+use super::routes::{self, RouteFigures};
+use super::rows::{may_read_caller, rows, shown_name};
+use super::sums::{EndpointFigures, EndpointSum, Figures, Sum};
 use super::table::{PAIRS_MAX, TrafficTable};
 
 /// The maximum number of services in a report.
@@ -33,73 +37,22 @@ pub struct TrafficReport {
     pub edges: Vec<Figures>,
     /// The calls to each endpoint; only if a service was named.
     pub endpoints: Vec<EndpointFigures>,
+    /// The calls to each route; only if a service was named, and the leader's release knows routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routes: Option<Vec<RouteFigures>>,
+    /// The services whose summaries are refused for lack of a permission.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<RefusedReporter>,
+    /// The registered services to which no calls were reported in the last five minutes; at most
+    /// 10,000.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreported: Vec<String>,
     /// The services that need attention, the critical ones first. Missing if the leader's release
     /// does not judge calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<CallProblem>>,
     /// Whether calls are missing, because a summary, the leader's table or this report was full.
     pub incomplete: bool,
-}
-
-/// Calls to a service.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schemars(rename = "TrafficFigures")]
-pub struct Figures {
-    /// The caller; missing for all callers together.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub caller: String,
-    /// The called service.
-    pub service: String,
-    /// The processes that made calls.
-    pub(crate) processes: usize,
-    /// Calls a second.
-    pub rate: f64,
-    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1
-    /// minus this.
-    pub error_share: f64,
-    /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
-    #[serde(default)]
-    pub unanswered_share: f64,
-    /// The median time to the response headers, in milliseconds; null if no call was timed.
-    pub p50_ms: Option<f64>,
-    /// The 99th percentile.
-    pub p99_ms: Option<f64>,
-    /// The endpoints that at least one process has ejected.
-    pub ejected: usize,
-}
-
-/// Calls to an endpoint.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct EndpointFigures {
-    /// The ID of the instance.
-    #[serde(rename = "ID")]
-    pub id: String,
-    /// Its node.
-    pub node: String,
-    /// Calls a second.
-    pub rate: f64,
-    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1
-    /// minus this.
-    pub error_share: f64,
-    /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
-    #[serde(default)]
-    pub unanswered_share: f64,
-    /// The callers that have ejected the endpoint, with the causes.
-    pub ejections: Vec<Ejection>,
-}
-
-/// Processes of a caller that have ejected an endpoint for one cause.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct Ejection {
-    /// The caller.
-    pub caller: String,
-    /// The cause.
-    pub cause: EjectionCause,
-    /// The number of processes.
-    pub(crate) processes: usize,
 }
 
 /// Which calls a report is about.
@@ -111,7 +64,72 @@ pub struct Selection<'a> {
     pub service: Option<&'a str>,
 }
 
+impl Selection<'_> {
+    fn has_caller(self, caller: &str) -> bool {
+        self.caller
+            .is_none_or(|wanted| wanted.eq_ignore_ascii_case(shown_name(caller)))
+    }
+
+    fn has_service(self, service: &str) -> bool {
+        self.service
+            .is_none_or(|wanted| wanted.eq_ignore_ascii_case(service))
+    }
+}
+
 impl TrafficReport {
+    /// Adds the refused reporters that concern the selection, as far as they are readable.
+    pub fn add_refused(
+        &mut self,
+        refused: Vec<RefusedReporter>,
+        selection: Selection<'_>,
+        may_read: impl Fn(Resource, &str) -> bool,
+    ) {
+        for mut row in refused {
+            let is_about_service = selection.has_service(&row.reporter)
+                || row.services.iter().any(|name| selection.has_service(name));
+            if selection.has_caller(&row.reporter)
+                && is_about_service
+                && may_read(Resource::Service, &row.reporter)
+            {
+                row.services
+                    .retain(|name| may_read(Resource::Service, name));
+                self.refused.push(row);
+            }
+        }
+    }
+
+    /// Adds those of the `registered` services about which the table has nothing.
+    pub fn add_unreported<'a>(
+        &mut self,
+        table: &TrafficTable,
+        selection: Selection<'_>,
+        registered: impl Iterator<Item = &'a str>,
+    ) {
+        // What one caller leaves alone says nothing about the others.
+        if selection.caller.is_some() {
+            return;
+        }
+
+        let in_pairs = table.pairs.keys().map(|(_, service)| service);
+        let called: HashSet<String> = in_pairs
+            .chain(self.services.iter().map(|row| &row.service))
+            .filter(|service| selection.has_service(service))
+            .map(|service| service.to_ascii_lowercase())
+            .collect();
+        self.unreported = registered
+            .filter(|name| selection.has_service(name))
+            .filter(|name| !called.contains(&name.to_ascii_lowercase()))
+            .take(SERVICE_ROWS_MAX)
+            .map(str::to_owned)
+            .collect();
+    }
+
+    /// The open raw connections to all services.
+    pub fn open_connections(&self) -> u64 {
+        let connections = self.services.iter().filter_map(|row| row.connections);
+        connections.fold(0, |sum, figures| sum.saturating_add(figures.open))
+    }
+
     /// The calls a second to all services, and the share of them that did not succeed.
     pub fn total(&self) -> (f64, f64) {
         let rate = self.services.iter().fold(0.0, |sum, row| sum + row.rate);
@@ -164,40 +182,30 @@ pub fn report(
     may_read: impl Fn(Resource, &str) -> bool,
     is_out_of_use: impl Fn(&str, &str) -> bool,
 ) -> TrafficReport {
-    let is = |wanted: Option<&str>, name: &str| {
-        wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name))
-    };
     let is_shown = |caller: &str, service: &str| {
-        let is_selected = is(selection.caller, caller) && is(selection.service, service);
-        is_selected && may_read(Resource::Service, caller) && may_read(Resource::Service, service)
+        let is_selected = selection.has_caller(caller) && selection.has_service(service);
+        is_selected && may_read_caller(caller, &may_read) && may_read(Resource::Service, service)
     };
     let may_read_node = |node: &str| may_read(Resource::Node, node);
     let mut services: BTreeMap<&str, ServiceSum<'_>> = BTreeMap::new();
     let mut edges: BTreeMap<(&str, &str), Sum<'_>> = BTreeMap::new();
     let mut report = TrafficReport {
         incomplete: table.full.is_some(),
+        routes: selection.service.map(|_| Vec::new()),
         ..TrafficReport::default()
     };
-    let mut shown = Vec::new();
-    for summary in table.summaries.values().map(|stored| &stored.summary) {
-        report.incomplete |= summary.omitted > 0 && is(selection.caller, &summary.caller);
-        let selected = summary
-            .services
-            .iter()
-            .filter(|calls| is_shown(&summary.caller, &calls.service));
-        shown.extend(selected.map(|calls| (summary, calls)));
-    }
-    // Rows are given out in this order until the report is full.
-    shown.sort_by_cached_key(|(_, calls)| {
-        Reverse((
-            calls.errors.saturating_add(calls.unanswered),
-            calls.endpoints.iter().any(is_troubled),
-            calls.calls,
-        ))
-    });
-    for (summary, calls) in shown {
-        let caller = summary.caller.as_str();
-        let seconds = f64::from(summary.period_ms) / 1000.0;
+    report.incomplete |= table
+        .summaries
+        .values()
+        .any(|stored| stored.summary.omitted > 0 && selection.has_caller(&stored.summary.caller));
+
+    for shown in shown_rows(table, is_shown) {
+        let ShownRow {
+            caller,
+            calls,
+            seconds,
+            processes,
+        } = shown;
         let Some(service) = row(
             &mut services,
             &calls.service,
@@ -207,6 +215,8 @@ pub fn report(
             continue;
         };
         service.all.add(calls, seconds);
+        service.all.processes += processes;
+        service.routes.push((seconds, &calls.routes));
         service.failures.extend(&calls.failures);
         service.listed.push((caller, seconds, &calls.endpoints));
         if let Some(edge) = row(
@@ -216,6 +226,7 @@ pub fn report(
             &mut report.incomplete,
         ) {
             edge.add(calls, seconds);
+            edge.processes += processes;
         }
     }
     for ((caller, name), pair) in table
@@ -242,7 +253,7 @@ pub fn report(
     }
     report.edges = edges
         .iter()
-        .map(|((caller, service), sum)| sum.figures(caller, service))
+        .map(|((caller, service), sum)| sum.figures(Some(caller), service))
         .collect();
 
     add_services(
@@ -256,8 +267,42 @@ pub fn report(
     report
 }
 
+/// A row of a summary that a report includes.
+struct ShownRow<'a> {
+    caller: &'a str,
+    calls: &'a ServiceCalls,
+    seconds: f64,
+    /// One for the row of a caller, and zero for that of a server.
+    processes: usize,
+}
+
+/// The rows whose caller and service are shown, in the order in which they get a place in a report.
+fn shown_rows(table: &TrafficTable, is_shown: impl Fn(&str, &str) -> bool) -> Vec<ShownRow<'_>> {
+    let mut shown = Vec::new();
+    for (summaries, processes) in [(&table.summaries, 1), (&table.served, 0)] {
+        for summary in summaries.values().map(|stored| &stored.summary) {
+            let selected = rows(summary).filter(|(caller, calls)| is_shown(caller, &calls.service));
+            shown.extend(selected.map(|(caller, calls)| ShownRow {
+                caller,
+                calls,
+                seconds: f64::from(summary.period_ms) / 1000.0,
+                processes,
+            }));
+        }
+    }
+
+    shown.sort_by_cached_key(|ShownRow { calls, .. }| {
+        Reverse((
+            calls.errors.saturating_add(calls.unanswered),
+            calls.endpoints.iter().any(is_troubled),
+            calls.calls,
+        ))
+    });
+    shown
+}
+
 /// Adds the figures and the problems of each service to a report. A selected service also gets the
-/// figures of its instances.
+/// figures of its instances and routes.
 fn add_services(
     report: &mut TrafficReport,
     services: &BTreeMap<&str, ServiceSum<'_>>,
@@ -268,10 +313,13 @@ fn add_services(
 ) {
     let mut problems = Vec::new();
     for (name, service) in services {
-        report.services.push(service.all.figures("", name));
+        report.services.push(service.all.figures(None, name));
         let sample = service.sample(now);
         if selection.service.is_none() && !has_failures(sample) && service.all.ejected.is_empty() {
             continue;
+        }
+        if let Some(routes) = &mut report.routes {
+            routes.extend(routes::figures(&service.routes));
         }
         let endpoints = service.endpoints(&mut report.incomplete);
         if selection.service.is_some() {
@@ -329,35 +377,6 @@ fn is_troubled(endpoint: &EndpointCalls) -> bool {
     endpoint.ejected.is_some() || endpoint.errors > 0 || endpoint.unanswered > 0
 }
 
-/// Calls a second by outcome, and their numbers.
-#[derive(Default)]
-struct Rates {
-    calls: f64,
-    failed: f64,
-    unanswered: f64,
-    counts: Counts,
-}
-
-impl Rates {
-    fn add(&mut self, calls: u64, errors: u64, unanswered: u64, seconds: f64) {
-        let counts = Counts::new(calls, errors, unanswered);
-        self.calls += calls as f64 / seconds;
-        self.failed += counts.failed as f64 / seconds;
-        self.unanswered += unanswered as f64 / seconds;
-        self.counts.add(counts);
-    }
-
-    /// A call may begin in one summary and fail in the next, so there can be more failures than
-    /// calls.
-    fn share(&self, part: f64) -> f64 {
-        if part > 0.0 {
-            rounded(part / self.calls.max(self.failed))
-        } else {
-            0.0
-        }
-    }
-}
-
 /// The calls of all callers to a service.
 #[derive(Default)]
 struct ServiceSum<'a> {
@@ -368,6 +387,8 @@ struct ServiceSum<'a> {
     /// The caller, the seconds and the endpoints of each summary. Added up only when they are
     /// needed.
     listed: Vec<(&'a str, f64, &'a [EndpointCalls])>,
+    /// The same for the routes.
+    routes: Vec<(f64, &'a [RouteCalls])>,
 }
 
 impl<'a> ServiceSum<'a> {
@@ -418,111 +439,11 @@ impl<'a> ServiceSum<'a> {
         }
         for &(caller, seconds, endpoints) in &self.listed {
             for endpoint in endpoints {
-                let Some(sum) = row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete) else {
-                    continue;
-                };
-                sum.rates.add(
-                    endpoint.calls,
-                    endpoint.errors,
-                    endpoint.unanswered,
-                    seconds,
-                );
-                if let Some(cause) = endpoint.ejected {
-                    *sum.ejections.entry((caller, cause)).or_default() += 1;
+                if let Some(sum) = row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete) {
+                    sum.add(caller, endpoint, seconds);
                 }
             }
         }
         sums
     }
-}
-
-#[derive(Default)]
-struct Sum<'a> {
-    processes: usize,
-    rates: Rates,
-    /// Calls a second, because the periods of summaries differ.
-    durations: [f64; BOUNDS_US.len() + 1],
-    ejected: BTreeSet<(&'a str, &'a str)>,
-}
-
-impl<'a> Sum<'a> {
-    fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
-        self.processes += 1;
-        self.rates
-            .add(calls.calls, calls.errors, calls.unanswered, seconds);
-        self.durations
-            .iter_mut()
-            .zip(calls.durations)
-            .for_each(|(sum, count)| *sum += count as f64 / seconds);
-        let ejected = calls
-            .endpoints
-            .iter()
-            .filter(|endpoint| endpoint.ejected.is_some());
-        self.ejected
-            .extend(ejected.map(|endpoint| (endpoint.id.as_str(), endpoint.node.as_str())));
-    }
-
-    fn figures(&self, caller: &str, service: &str) -> Figures {
-        Figures {
-            caller: caller.to_owned(),
-            service: service.to_owned(),
-            processes: self.processes,
-            rate: rounded(self.rates.calls),
-            error_share: self.rates.share(self.rates.failed),
-            unanswered_share: self.rates.share(self.rates.unanswered),
-            p50_ms: self.quantile(0.5),
-            p99_ms: self.quantile(0.99),
-            ejected: self.ejected.len(),
-        }
-    }
-
-    /// In milliseconds, interpolated within its bucket; at most the highest bound.
-    fn quantile(&self, share: f64) -> Option<f64> {
-        let mut rank = self.durations.iter().sum::<f64>() * share;
-        let mut lower = 0.0;
-        if rank <= 0.0 {
-            return None;
-        }
-        for (count, bound) in self.durations.into_iter().zip(BOUNDS_US) {
-            let upper = bound as f64 / 1000.0;
-            if rank <= count {
-                return Some(rounded(lower + (upper - lower) * rank / count));
-            }
-            rank -= count;
-            lower = upper;
-        }
-        Some(lower)
-    }
-}
-
-#[derive(Default)]
-struct EndpointSum<'a> {
-    rates: Rates,
-    ejections: BTreeMap<(&'a str, EjectionCause), usize>,
-}
-
-impl EndpointSum<'_> {
-    fn figures(&self, id: &str, node: &str) -> EndpointFigures {
-        let mut ejections = Vec::new();
-        for (&(caller, cause), &processes) in &self.ejections {
-            ejections.push(Ejection {
-                caller: caller.to_owned(),
-                cause,
-                processes,
-            });
-        }
-        EndpointFigures {
-            id: id.to_owned(),
-            node: node.to_owned(),
-            rate: rounded(self.rates.calls),
-            error_share: self.rates.share(self.rates.failed),
-            unanswered_share: self.rates.share(self.rates.unanswered),
-            ejections,
-        }
-    }
-}
-
-/// Keeps the JSON short.
-pub(super) fn rounded(number: f64) -> f64 {
-    (number * 1e5).round() / 1e5
 }

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard_proto::ServiceName;
 use callboard_proto::api::traffic::{
-    ENDPOINTS_MAX, EndpointCalls, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, INTERVAL_MS,
-    SERVICES_MAX, ServiceCalls, TrafficReceipt, TrafficSummary,
+    FailureCount, INTERVAL_MS, ServiceCalls, TrafficReceipt, TrafficSummary,
 };
 use imbl::OrdMap;
 use tracing::warn;
 
 use super::counts::{Counts, LastCalls};
+use super::rows::{rows, size};
 
 /// The maximum memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
@@ -24,16 +23,17 @@ const PAIR_KEPT: Duration = Duration::from_secs(300);
 const MS_PER_PROCESS: usize = 5;
 /// The longest interval that processes accept, in milliseconds.
 const INTERVAL_MAX_MS: usize = 300_000;
-/// The longest name of a process, in bytes.
-const PROCESS_MAX: usize = 64;
 /// How long a refused summary is reported.
 const FULL_FOR: Duration = Duration::from_secs(60);
 
 /// The summaries. A clone is cheap, so that a report is made without a lock.
 #[derive(Debug, Clone, Default)]
 pub struct TrafficTable {
-    /// By caller and process.
+    /// The calls that each process has made, by caller and process.
     pub(super) summaries: OrdMap<(String, String), Stored>,
+    /// The calls that it has served and no caller reports, by the same key. They are kept apart
+    /// because they count later, and are no votes in verdicts.
+    pub(super) served: OrdMap<(String, String), Stored>,
     /// By caller and service.
     pub(super) pairs: OrdMap<(String, String), Pair>,
     /// When a summary was last refused for lack of memory, if that was lately.
@@ -60,48 +60,6 @@ pub(super) struct Pair {
     reported: Instant,
 }
 
-/// Checks a summary.
-///
-/// # Errors
-/// Names the invalid field and what is accepted.
-pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
-    ServiceName::parse(&summary.caller).map_err(|error| format!("Invalid Caller: {error}"))?;
-    if !(1..=PROCESS_MAX).contains(&summary.process.len()) {
-        return Err(format!("Invalid Process: it has 1 to {PROCESS_MAX} bytes"));
-    }
-    if summary.period_ms == 0 {
-        return Err("Invalid PeriodMs: it is at least 1".to_owned());
-    }
-    let endpoints: usize = summary
-        .services
-        .iter()
-        .map(|calls| calls.endpoints.len())
-        .sum();
-    if summary.services.len() > SERVICES_MAX || endpoints > ENDPOINTS_MAX {
-        return Err(format!(
-            "Invalid Services: at most {SERVICES_MAX}, with {ENDPOINTS_MAX} endpoints together"
-        ));
-    }
-    for calls in &summary.services {
-        ServiceName::parse(&calls.service).map_err(|error| format!("Invalid Service: {error}"))?;
-        let is_text = |text: &str| {
-            text.len() <= FAILURE_TEXT_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
-        };
-        if calls.failures.len() > FAILURES_MAX
-            || !calls
-                .failures
-                .iter()
-                .all(|row| is_text(&row.cause) && is_text(&row.route))
-        {
-            return Err(format!(
-                "Invalid Failures: at most {FAILURES_MAX}, with texts of {FAILURE_TEXT_MAX} \
-                 printable ASCII characters"
-            ));
-        }
-    }
-    Ok(())
-}
-
 impl TrafficTable {
     /// Replaces the last summary of a process by a valid one. `may_read` tells which services its
     /// token may read.
@@ -113,58 +71,41 @@ impl TrafficTable {
     ) -> TrafficReceipt {
         self.expire(now);
         let key = (summary.caller.clone(), summary.process.clone());
-        self.remove(&key);
-        let size = size(&summary);
+        self.size -= self.summaries.remove(&key).map_or(0, |stored| stored.size);
+
         let mut receipt = TrafficReceipt::default();
         receipt.next_ms = self.interval_ms();
         receipt.detailed = true;
-        receipt.stored = self.size + size <= SIZE_MAX;
-        if !receipt.stored {
-            if self.full.replace(now).is_none() {
-                warn!(
-                    bytes_max = SIZE_MAX,
-                    "the table of traffic summaries is full; metrics are incomplete"
-                );
-            }
-            return receipt;
+        if let Some(mut stored) = self.admit(summary, now) {
+            stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
+                bits << 1 | u128::from(may_read(&calls.service))
+            });
+            self.summaries.insert(key, stored);
+            receipt.stored = true;
         }
-        for calls in &summary.services {
-            let pair = (summary.caller.clone(), calls.service.clone());
-            if self.pairs.len() < PAIRS_MAX || self.pairs.contains_key(&pair) {
-                let pair = self.pairs.entry(pair).or_insert_with(|| Pair {
-                    last: LastCalls::default(),
-                    failure: None,
-                    reported: now,
-                });
-                pair.reported = now;
-                pair.failure = calls
-                    .failures
-                    .iter()
-                    .max_by_key(|row| row.calls)
-                    .cloned()
-                    .or(pair.failure.take());
-                pair.last.push(
-                    Counts::new(calls.calls, calls.errors, calls.unanswered),
-                    now,
-                );
-            }
-        }
-        // One summary may be lost.
-        let expires = now + Duration::from_millis(receipt.next_ms.into()) * 5 / 2;
-        self.size += size;
-        let readable = summary.services.iter().rfold(0, |bits, calls| {
-            bits << 1 | u128::from(may_read(&calls.service))
-        });
-        self.summaries.insert(
-            key,
-            Stored {
-                summary: Arc::new(summary),
-                readable,
-                size,
-                expires,
-            },
-        );
         receipt
+    }
+
+    /// Replaces the calls that a process has served.
+    pub(super) fn put_served(&mut self, summary: TrafficSummary, now: Instant) {
+        let key = (summary.caller.clone(), summary.process.clone());
+        self.size -= self.served.remove(&key).map_or(0, |stored| stored.size);
+
+        if !summary.served.is_empty()
+            && let Some(stored) = self.admit(summary, now)
+        {
+            self.served.insert(key, stored);
+        }
+    }
+
+    /// Notes that calls were dropped for lack of memory.
+    pub(super) fn note_full(&mut self, now: Instant) {
+        if self.full.replace(now).is_none() {
+            warn!(
+                bytes_max = SIZE_MAX,
+                "the table of traffic summaries is full; metrics are incomplete"
+            );
+        }
     }
 
     /// The time between two summaries that processes are asked to keep.
@@ -190,8 +131,43 @@ impl TrafficTable {
         })
     }
 
-    fn remove(&mut self, key: &(String, String)) {
-        self.size -= self.summaries.remove(key).map_or(0, |stored| stored.size);
+    /// Reserves the memory of a summary and notes its pairs; none if the table is full.
+    fn admit(&mut self, summary: TrafficSummary, now: Instant) -> Option<Stored> {
+        let size = size(&summary);
+        if self.size + size > SIZE_MAX {
+            self.note_full(now);
+            return None;
+        }
+        self.size += size;
+
+        for (caller, calls) in rows(&summary) {
+            self.note_pair(caller, calls, now);
+        }
+        Some(Stored {
+            summary: Arc::new(summary),
+            readable: 0,
+            size,
+            // One summary may be lost.
+            expires: now + Duration::from_millis(self.interval_ms().into()) * 5 / 2,
+        })
+    }
+
+    fn note_pair(&mut self, caller: &str, calls: &ServiceCalls, now: Instant) {
+        let key = (caller.to_owned(), calls.service.clone());
+        if self.pairs.len() >= PAIRS_MAX && !self.pairs.contains_key(&key) {
+            return;
+        }
+        let pair = self.pairs.entry(key).or_insert_with(|| Pair {
+            last: LastCalls::default(),
+            failure: None,
+            reported: now,
+        });
+
+        pair.reported = now;
+        let most_frequent = calls.failures.iter().max_by_key(|row| row.calls);
+        pair.failure = most_frequent.cloned().or(pair.failure.take());
+        let counts = Counts::new(calls.calls, calls.errors, calls.unanswered);
+        pair.last.push(counts, now);
     }
 
     /// Removes what is too old, at most once a second.
@@ -204,13 +180,12 @@ impl TrafficTable {
         }
         self.swept = Some(now);
         self.full.take_if(|refused| *refused + FULL_FOR <= now);
-        for (key, _) in self
-            .summaries
-            .clone()
-            .iter()
-            .filter(|(_, stored)| stored.expires <= now)
-        {
-            self.remove(key);
+        for summaries in [&mut self.summaries, &mut self.served] {
+            let all = summaries.clone();
+            for (key, stored) in all.iter().filter(|(_, stored)| stored.expires <= now) {
+                self.size -= stored.size;
+                summaries.remove(key);
+            }
         }
         for (key, _) in self
             .pairs
@@ -221,25 +196,4 @@ impl TrafficTable {
             self.pairs.remove(key);
         }
     }
-}
-
-/// The approximate memory of a summary in the table.
-fn size(summary: &TrafficSummary) -> usize {
-    let of_service = |calls: &ServiceCalls| {
-        let names: usize = calls
-            .endpoints
-            .iter()
-            .map(|endpoint| endpoint.id.len() + endpoint.node.len())
-            .sum();
-        let failures =
-            calls.failures.capacity() * (size_of::<FailureCount>() + 2 * FAILURE_TEXT_MAX);
-        calls.service.len()
-            + failures
-            + calls.endpoints.capacity() * size_of::<EndpointCalls>()
-            + names
-    };
-    let services = summary.services.capacity() * size_of::<ServiceCalls>();
-    512 + 2 * summary.caller.len()
-        + services
-        + summary.services.iter().map(of_service).sum::<usize>()
 }

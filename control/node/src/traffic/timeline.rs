@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use callboard_proto::api::traffic::{ServiceCalls, TrafficSummary};
 
+use super::rows::rows;
+
 /// The time between two points.
 pub(super) const STEP: Duration = Duration::from_secs(15);
 /// The steps of an hour.
@@ -26,11 +28,11 @@ const SERIES_SIZE: usize = 320;
 
 /// The timelines of all services in one term of the leader.
 #[derive(Debug)]
-pub struct Timelines {
+pub(super) struct Timelines {
     term: u64,
     /// The start of step 0; none before the first summary.
     origin: Option<Instant>,
-    /// The interval of summaries. A step is complete that long after its end.
+    /// A step is complete that long after its end.
     interval: Duration,
     /// By name in lower case. Shared, so that a report is made without a lock.
     services: BTreeMap<String, Arc<Timeline>>,
@@ -103,15 +105,15 @@ impl Timelines {
 
     /// Starts again in a new term: the time under another leader would look like a time without
     /// calls.
-    pub fn in_term(&mut self, term: u64) -> &mut Self {
+    pub(super) fn in_term(&mut self, term: u64) -> &mut Self {
         if term > self.term {
             *self = Self::new(term, self.size_max);
         }
         self
     }
 
-    /// Adds a valid summary. `interval` is the time until the next one of its process.
-    pub fn add(&mut self, summary: &TrafficSummary, interval: Duration, now: Instant) {
+    /// Adds a valid summary. `interval` is the time until the next one of its process is added.
+    pub(super) fn add(&mut self, summary: &TrafficSummary, interval: Duration, now: Instant) {
         let period = Duration::from_millis(summary.period_ms.into());
         let begun = now.checked_sub(period.min(PERIOD_COUNTED)).unwrap_or(now);
         let origin = *self.origin.get_or_insert(begun);
@@ -128,14 +130,14 @@ impl Timelines {
             self.swept = step_at(to);
             self.sweep(step_at(to.saturating_sub(interval)).saturating_sub(STEPS));
         }
-        for calls in &summary.services {
-            self.add_calls(&summary.caller, calls, &shares);
+        for (caller, calls) in rows(summary) {
+            self.add_calls(caller, calls, &shares);
         }
     }
 
     /// The last hour of a service, or as much of it as is known.
     #[must_use]
-    pub fn window(&self, service: &str, now: Instant) -> Window {
+    pub(super) fn window(&self, service: &str, now: Instant) -> Window {
         let Some(origin) = self.origin else {
             return Window::default();
         };

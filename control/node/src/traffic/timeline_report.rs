@@ -8,7 +8,8 @@ use callboard_proto::acl::Resource;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::report::rounded;
+use super::rows::may_read_caller;
+use super::sums::rounded;
 use super::timeline::{STEP, Sample, Window};
 
 /// The maximum number of instances in a report.
@@ -82,7 +83,7 @@ impl TimelineReport {
         for (source, points) in &window.timeline.series {
             let position = |step| points.partition_point(|(at, _)| *at < step);
             let points = &points[position(window.steps.start)..position(window.steps.end)];
-            if points.is_empty() || !may_read(Resource::Service, &source.caller) {
+            if points.is_empty() || !may_read_caller(&source.caller, &may_read) {
                 continue;
             }
             match &source.instance {

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::table::TrafficTable;
+use super::collector::Traffic;
 use super::verdict::{Candidates, Place, Verdicts};
 
 /// How often the summaries are judged within their interval.
@@ -29,7 +29,7 @@ const BATCH_MAX: usize = 256;
 /// Runs until `stop` is cancelled.
 pub async fn publish_verdicts(
     cluster: Cluster,
-    table: Arc<Mutex<TrafficTable>>,
+    table: Arc<Mutex<Traffic>>,
     stop: CancellationToken,
 ) {
     cluster
@@ -45,7 +45,7 @@ pub fn is_critical(registry: &Registry, node: &NodeName, id: &InstanceId) -> boo
     checks.any(|check| check.status == CheckStatus::Critical)
 }
 
-async fn as_leader(cluster: &Cluster, table: &Mutex<TrafficTable>) {
+async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
     let mut verdicts = Verdicts::default();
     let mut published = BTreeSet::new();
     let mut searched = Index::ZERO;

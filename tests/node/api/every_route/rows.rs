@@ -229,6 +229,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/status/problems", "", Never),
     ("GET", "/v1/traffic?service=web", "", Never),
     ("GET", "/v1/traffic/timeline?service=web", "", Never),
+    ("GET", "/v1/traffic/calls?service=web", "", Never),
     ("GET", "/v1/changes", "", Index),
     ("GET", "/v1/changes/topics", "", Index),
     ("GET", "/v1/exported-services", "", Index),

@@ -3,21 +3,23 @@
 use callboard_node::problems::{Area, Calls, Report, Severity};
 
 use crate::doctor::finding::{Findings, Part};
+use crate::traffic_text::{HOW_TO_REPORT, unreported};
 
 /// With a named service, the failing calls of another one are only a warning.
 pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&str>) {
-    let mut problems = report
+    let problems: Vec<_> = report
         .problems
         .iter()
         .filter(|problem| problem.area == Area::Calls)
-        .peekable();
-    if problems.peek().is_none() {
-        return match report.calls.as_ref().map(Calls::text) {
-            Some(Some(text)) => findings.ok(Part::Calls, text),
-            Some(None) => findings.skipped(Part::Calls, "no calls of SDKs or sidecars are visible"),
-            None => findings.skipped(Part::Calls, "no leader shows traffic summaries"),
-        };
+        .collect();
+    match &report.calls {
+        Some(calls) => coverage(findings, calls, service, problems.is_empty()),
+        None if problems.is_empty() => {
+            findings.skipped(Part::Calls, "no leader shows traffic summaries");
+        }
+        None => {}
     }
+
     for problem in problems {
         let text = format!("{}: {}", problem.subject, problem.text);
         let is_asked = service.is_none_or(|name| name.eq_ignore_ascii_case(&problem.service));
@@ -27,5 +29,24 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
             }
             _ => findings.warning(Part::Calls, text, problem.remedy.as_str()),
         }
+    }
+}
+
+/// Says which calls are known. A success rate must not stand for calls that are not reported.
+fn coverage(findings: &mut Findings, calls: &Calls, service: Option<&str>, is_well: bool) {
+    let mut missing = calls.unreported.clone();
+    missing.retain(|name| service.is_none_or(|asked| asked.eq_ignore_ascii_case(name)));
+    let is_asked_missing = service.is_some() && !missing.is_empty();
+
+    match calls.text() {
+        Some(text) if is_well && !is_asked_missing => findings.ok(Part::Calls, text),
+        None if is_well && missing.is_empty() => {
+            let text = "no calls of SDKs or sidecars are visible";
+            findings.unseen(Part::Calls, text, HOW_TO_REPORT);
+        }
+        _ => {}
+    }
+    if !missing.is_empty() {
+        findings.unseen(Part::Calls, unreported(&missing), HOW_TO_REPORT);
     }
 }

@@ -1,0 +1,120 @@
+//! Everything that the leader keeps of summaries, and the way of a summary into it.
+//!
+//! The calls that a process has made count at once. Those that it has served first wait in the
+//! ledger, which takes out what their callers report too.
+
+use std::time::{Duration, Instant};
+
+use callboard_proto::api::traffic::{TrafficReceipt, TrafficSummary};
+
+use super::ledger::Ledger;
+use super::refusals::{Refusals, RefusedReporter};
+use super::rows::OUTSIDE;
+use super::samples::{Kept, Samples};
+use super::table::TrafficTable;
+use super::timeline::{Timelines, Window};
+
+/// The traffic of a datacenter, as its leader knows it.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    table: TrafficTable,
+    ledger: Ledger,
+    timelines: Timelines,
+    samples: Samples,
+    refusals: Refusals,
+}
+
+impl Traffic {
+    /// Starts the timelines again if this is a new term of the leader.
+    pub fn in_term(&mut self, term: u64) -> &mut Self {
+        self.timelines.in_term(term);
+        self
+    }
+
+    /// Takes a valid summary whose token may write its caller and its served services. `may_read`
+    /// tells which services that token may read.
+    pub fn put(
+        &mut self,
+        mut summary: TrafficSummary,
+        may_read: impl Fn(&str) -> bool,
+        now: Instant,
+    ) -> TrafficReceipt {
+        self.settle(now);
+        self.refusals.accepted(&summary, now);
+
+        let interval = self.interval();
+        let is_held = self.ledger.enter(&mut summary, &may_read, interval, now);
+        if !is_held {
+            self.table.note_full(now);
+        }
+
+        self.record(&mut summary, now);
+        let mut receipt = self.table.put(summary, may_read, now);
+        receipt.stored &= is_held;
+        receipt
+    }
+
+    /// Notes that the token of a summary may not write `reporter`. `services` are those of the
+    /// summary that the token may read.
+    pub fn refuse(&mut self, reporter: &str, process: &str, services: Vec<String>, now: Instant) {
+        self.refusals.note(reporter, process, services, now);
+    }
+
+    /// The services whose processes have lately been refused a report.
+    #[must_use]
+    pub fn refused_reporters(&self, now: Instant) -> Vec<RefusedReporter> {
+        self.refusals.list(now)
+    }
+
+    /// The time between two summaries that processes are asked to keep.
+    #[must_use]
+    pub fn interval_ms(&self) -> u32 {
+        self.table.interval_ms()
+    }
+
+    /// The last summaries, as a copy that needs no lock.
+    pub fn at(&mut self, now: Instant) -> TrafficTable {
+        self.settle(now);
+        self.table.at(now)
+    }
+
+    /// The last hour of a service, or as much of it as is known.
+    pub fn window(&mut self, service: &str, now: Instant) -> Window {
+        self.settle(now);
+        self.timelines.window(service, now)
+    }
+
+    /// The sampled calls to a service.
+    pub fn samples(&mut self, service: &str, now: Instant) -> Kept {
+        self.settle(now);
+        self.samples.of(service, now)
+    }
+
+    fn interval(&self) -> Duration {
+        Duration::from_millis(self.interval_ms().into())
+    }
+
+    /// Counts the served calls that have waited long enough.
+    fn settle(&mut self, now: Instant) {
+        while let Some(mut held) = self.ledger.next_settled(now) {
+            self.record(&mut held.summary, held.arrived);
+            self.table.put_served(held.summary, held.due);
+        }
+        self.ledger.sweep(self.interval(), now);
+    }
+
+    /// Adds a summary to the timelines, and moves its sampled calls to the others.
+    fn record(&mut self, summary: &mut TrafficSummary, arrived: Instant) {
+        let interval = self.interval();
+        let complete_after = interval + self.ledger.delay(interval);
+        self.timelines.add(summary, complete_after, arrived);
+
+        for calls in &mut summary.services {
+            self.samples.take(&summary.caller, calls, arrived);
+        }
+        for row in &mut summary.served {
+            let caller = row.caller.as_deref().unwrap_or(OUTSIDE);
+            self.samples.take(caller, &mut row.calls, arrived);
+        }
+    }
+}

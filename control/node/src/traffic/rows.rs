@@ -1,0 +1,69 @@
+//! The rows of a summary with their callers, whichever side of the calls has reported them.
+
+use callboard_proto::acl::Resource;
+use callboard_proto::api::traffic::{
+    CallSample, EndpointCalls, FAILURE_TEXT_MAX, FailureCount, RouteCalls, ServedCalls,
+    ServiceCalls, TrafficSummary,
+};
+
+/// The caller of calls from outside the mesh. No service has an empty name.
+pub(super) const OUTSIDE: &str = "";
+
+/// The calls that a process has made and served, each with its caller.
+pub(super) fn rows(summary: &TrafficSummary) -> impl Iterator<Item = (&str, &ServiceCalls)> {
+    let made = summary
+        .services
+        .iter()
+        .map(|calls| (summary.caller.as_str(), calls));
+    let served = summary
+        .served
+        .iter()
+        .map(|row| (row.caller.as_deref().unwrap_or(OUTSIDE), &row.calls));
+    made.chain(served)
+}
+
+/// The name of a caller in a report.
+pub(super) fn shown_name(caller: &str) -> &str {
+    if caller == OUTSIDE {
+        "(outside)"
+    } else {
+        caller
+    }
+}
+
+/// Calls from outside need only the permission on the called service.
+pub(super) fn may_read_caller(caller: &str, may_read: impl Fn(Resource, &str) -> bool) -> bool {
+    caller == OUTSIDE || may_read(Resource::Service, caller)
+}
+
+/// The approximate memory of a summary, in bytes.
+pub(super) fn size(summary: &TrafficSummary) -> usize {
+    let lists = summary.services.capacity() * size_of::<ServiceCalls>()
+        + summary.served.capacity() * size_of::<ServedCalls>();
+    let contents: usize = rows(summary)
+        .map(|(caller, calls)| caller.len() + contents_size(calls))
+        .sum();
+    512 + 2 * summary.caller.len() + lists + contents
+}
+
+/// The approximate memory of a sampled call, in bytes.
+pub(super) fn sample_size(sample: &CallSample) -> usize {
+    size_of::<CallSample>() + sample.id.len() + sample.node.len() + 2 * FAILURE_TEXT_MAX
+}
+
+fn contents_size(calls: &ServiceCalls) -> usize {
+    const FAILURE_SIZE: usize = size_of::<FailureCount>() + 2 * FAILURE_TEXT_MAX;
+    let of_endpoints: usize = calls
+        .endpoints
+        .iter()
+        .map(|at| at.id.len() + at.node.len() + at.bad_calls.capacity() * FAILURE_SIZE)
+        .sum();
+
+    calls.service.len()
+        + calls.failures.capacity() * FAILURE_SIZE
+        + calls.endpoints.capacity() * size_of::<EndpointCalls>()
+        + of_endpoints
+        + calls.routes.capacity() * size_of::<RouteCalls>()
+        + calls.routes.len() * FAILURE_TEXT_MAX
+        + calls.samples.iter().map(sample_size).sum::<usize>()
+}

@@ -1,0 +1,261 @@
+//! Sums of rows of summaries, and the figures that a report shows of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use callboard_proto::api::traffic::{
+    BOUNDS_US, Durations, EjectionCause, EndpointCalls, ServiceCalls,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::counts::Counts;
+use super::rows::{OUTSIDE, shown_name};
+
+/// Calls to a service.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schemars(rename = "TrafficFigures")]
+pub struct Figures {
+    /// The caller, or `(outside)`; missing for all callers together.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub caller: String,
+    /// Whether these are the calls of callers that have no identity in the mesh and do not report.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outside: bool,
+    /// The called service.
+    pub service: String,
+    /// The processes that made calls and reported them.
+    pub(crate) processes: usize,
+    /// Calls a second.
+    pub rate: f64,
+    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1
+    /// minus this.
+    pub error_share: f64,
+    /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
+    #[serde(default)]
+    pub unanswered_share: f64,
+    /// The median time to the response headers, in milliseconds; null if no call was timed.
+    pub p50_ms: Option<f64>,
+    /// The 99th percentile.
+    pub p99_ms: Option<f64>,
+    /// The endpoints that at least one process has ejected.
+    pub ejected: usize,
+    /// The raw connections; missing for HTTP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connections: Option<ConnectionFigures>,
+}
+
+/// Raw connections to a service.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ConnectionFigures {
+    /// The connections that are open.
+    pub open: u64,
+    /// Bytes a second from the callers to the service.
+    pub sent_rate: f64,
+    /// Bytes a second from the service to the callers.
+    pub received_rate: f64,
+}
+
+/// Calls to an endpoint.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct EndpointFigures {
+    /// The ID of the instance.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// Calls a second.
+    pub rate: f64,
+    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1
+    /// minus this.
+    pub error_share: f64,
+    /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
+    #[serde(default)]
+    pub unanswered_share: f64,
+    /// The mean time to a response, in milliseconds; null if none was reported.
+    pub latency_ms: Option<f64>,
+    /// The callers that have ejected the endpoint, with the causes.
+    pub ejections: Vec<Ejection>,
+}
+
+/// Processes of a caller that have ejected an endpoint for one cause.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Ejection {
+    /// The caller.
+    pub caller: String,
+    /// The cause.
+    pub cause: EjectionCause,
+    /// The number of processes.
+    pub(crate) processes: usize,
+}
+
+/// Calls a second by outcome, and their numbers.
+#[derive(Default)]
+pub(super) struct Rates {
+    pub(super) calls: f64,
+    failed: f64,
+    unanswered: f64,
+    pub(super) counts: Counts,
+}
+
+impl Rates {
+    pub(super) fn add(&mut self, calls: u64, errors: u64, unanswered: u64, seconds: f64) {
+        let counts = Counts::new(calls, errors, unanswered);
+        self.calls += calls as f64 / seconds;
+        self.failed += counts.failed as f64 / seconds;
+        self.unanswered += unanswered as f64 / seconds;
+        self.counts.add(counts);
+    }
+
+    pub(super) fn error_share(&self) -> f64 {
+        self.share(self.failed)
+    }
+
+    pub(super) fn unanswered_share(&self) -> f64 {
+        self.share(self.unanswered)
+    }
+
+    /// A call may begin in one summary and fail in the next, so there can be more failures than
+    /// calls.
+    fn share(&self, part: f64) -> f64 {
+        if part > 0.0 {
+            rounded(part / self.calls.max(self.failed))
+        } else {
+            0.0
+        }
+    }
+}
+
+/// Calls by duration. It holds calls a second, because the periods of summaries differ.
+#[derive(Default)]
+pub(super) struct Histogram([f64; BOUNDS_US.len() + 1]);
+
+impl Histogram {
+    pub(super) fn add(&mut self, durations: &Durations, seconds: f64) {
+        for (sum, count) in self.0.iter_mut().zip(durations) {
+            *sum += *count as f64 / seconds;
+        }
+    }
+
+    /// In milliseconds, interpolated within its bucket; at most the highest bound.
+    pub(super) fn quantile(&self, share: f64) -> Option<f64> {
+        let mut rank = self.0.iter().sum::<f64>() * share;
+        let mut lower = 0.0;
+        if rank <= 0.0 {
+            return None;
+        }
+        for (count, bound) in self.0.into_iter().zip(BOUNDS_US) {
+            let upper = bound as f64 / 1000.0;
+            if rank <= count {
+                return Some(rounded(lower + (upper - lower) * rank / count));
+            }
+            rank -= count;
+            lower = upper;
+        }
+        Some(lower)
+    }
+}
+
+/// The calls to a service, of one caller or of all.
+#[derive(Default)]
+pub(super) struct Sum<'a> {
+    pub(super) processes: usize,
+    pub(super) rates: Rates,
+    durations: Histogram,
+    pub(super) ejected: BTreeSet<(&'a str, &'a str)>,
+    connections: Option<ConnectionFigures>,
+}
+
+impl<'a> Sum<'a> {
+    pub(super) fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
+        self.rates
+            .add(calls.calls, calls.errors, calls.unanswered, seconds);
+        self.durations.add(&calls.durations, seconds);
+
+        let ejected = calls
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.ejected.is_some());
+        self.ejected
+            .extend(ejected.map(|endpoint| (endpoint.id.as_str(), endpoint.node.as_str())));
+
+        if let Some(connections) = calls.connections {
+            let sum = self.connections.get_or_insert_default();
+            sum.open = sum.open.saturating_add(connections.open);
+            sum.sent_rate += (connections.sent_bytes as f64 / seconds).ceil();
+            sum.received_rate += (connections.received_bytes as f64 / seconds).ceil();
+        }
+    }
+
+    /// The figures of one caller, or of all without one.
+    pub(super) fn figures(&self, caller: Option<&str>, service: &str) -> Figures {
+        Figures {
+            caller: caller.map_or("", shown_name).to_owned(),
+            outside: caller == Some(OUTSIDE),
+            service: service.to_owned(),
+            processes: self.processes,
+            rate: rounded(self.rates.calls),
+            error_share: self.rates.error_share(),
+            unanswered_share: self.rates.unanswered_share(),
+            p50_ms: self.durations.quantile(0.5),
+            p99_ms: self.durations.quantile(0.99),
+            ejected: self.ejected.len(),
+            connections: self.connections,
+        }
+    }
+}
+
+/// The calls to an instance.
+#[derive(Default)]
+pub(super) struct EndpointSum<'a> {
+    pub(super) rates: Rates,
+    /// The calls with a latency, and the sum of their latencies.
+    timed: f64,
+    total_ms: f64,
+    pub(super) ejections: BTreeMap<(&'a str, EjectionCause), usize>,
+}
+
+impl<'a> EndpointSum<'a> {
+    pub(super) fn add(&mut self, caller: &'a str, calls: &EndpointCalls, seconds: f64) {
+        self.rates
+            .add(calls.calls, calls.errors, calls.unanswered, seconds);
+        if let Some(latency_us) = calls.latency_us {
+            self.timed += calls.calls as f64;
+            self.total_ms += calls.calls as f64 * f64::from(latency_us) / 1000.0;
+        }
+        if let Some(cause) = calls.ejected {
+            *self
+                .ejections
+                .entry((shown_name(caller), cause))
+                .or_default() += 1;
+        }
+    }
+
+    pub(super) fn figures(&self, id: &str, node: &str) -> EndpointFigures {
+        let mut ejections = Vec::new();
+        for (&(caller, cause), &processes) in &self.ejections {
+            ejections.push(Ejection {
+                caller: caller.to_owned(),
+                cause,
+                processes,
+            });
+        }
+        EndpointFigures {
+            id: id.to_owned(),
+            node: node.to_owned(),
+            rate: rounded(self.rates.calls),
+            error_share: self.rates.error_share(),
+            unanswered_share: self.rates.unanswered_share(),
+            latency_ms: (self.timed > 0.0).then(|| rounded(self.total_ms / self.timed)),
+            ejections,
+        }
+    }
+}
+
+/// Keeps the JSON short.
+pub(super) fn rounded(number: f64) -> f64 {
+    (number * 1e5).round() / 1e5
+}

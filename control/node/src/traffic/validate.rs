@@ -1,0 +1,123 @@
+//! Checks the names, texts and sizes of a summary before the leader keeps any of it.
+
+use callboard_proto::ServiceName;
+use callboard_proto::api::traffic::{
+    BAD_CALL_ROWS_MAX, CallSample, ENDPOINTS_MAX, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount,
+    ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
+};
+use callboard_proto::name::NAME_MAX;
+
+use super::rows::rows;
+
+/// The longest name of a process, in bytes.
+const PROCESS_MAX: usize = 64;
+
+/// Checks a summary.
+///
+/// # Errors
+/// Names the invalid field and what is accepted.
+pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
+    ServiceName::parse(&summary.caller).map_err(|error| format!("Invalid Caller: {error}"))?;
+    if !(1..=PROCESS_MAX).contains(&summary.process.len()) {
+        return Err(format!("Invalid Process: it has 1 to {PROCESS_MAX} bytes"));
+    }
+    if summary.period_ms == 0 {
+        return Err("Invalid PeriodMs: it is at least 1".to_owned());
+    }
+    validate_totals(summary)?;
+
+    for row in &summary.served {
+        if let Some(caller) = &row.caller {
+            ServiceName::parse(caller).map_err(|error| format!("Invalid Caller: {error}"))?;
+        }
+        if row.calls.endpoints.len() > 1 {
+            return Err("Invalid Served: the only endpoint of a row is the instance".to_owned());
+        }
+    }
+    rows(summary).try_for_each(|(_, calls)| validate_calls(calls))
+}
+
+/// The limits that all rows of a summary share.
+fn validate_totals(summary: &TrafficSummary) -> Result<(), String> {
+    let total = |count: fn(&ServiceCalls) -> usize| -> usize {
+        rows(summary).map(|(_, calls)| count(calls)).sum()
+    };
+
+    if total(|_| 1) > SERVICES_MAX || total(|calls| calls.endpoints.len()) > ENDPOINTS_MAX {
+        return Err(format!(
+            "Invalid Services: at most {SERVICES_MAX} with those of Served, and {ENDPOINTS_MAX} \
+             endpoints together"
+        ));
+    }
+
+    let bad_calls = total(|calls| calls.endpoints.iter().map(|at| at.bad_calls.len()).sum());
+    for (field, count, max) in [
+        (
+            "Routes",
+            total(|calls| calls.routes.len()),
+            SUMMARY_ROUTES_MAX,
+        ),
+        ("Samples", total(|calls| calls.samples.len()), SAMPLES_MAX),
+        ("BadCalls", bad_calls, BAD_CALL_ROWS_MAX),
+    ] {
+        if count > max {
+            return Err(format!("Invalid {field}: at most {max} in a summary"));
+        }
+    }
+    Ok(())
+}
+
+fn validate_calls(calls: &ServiceCalls) -> Result<(), String> {
+    ServiceName::parse(&calls.service).map_err(|error| format!("Invalid Service: {error}"))?;
+
+    validate_failures("Failures", &calls.failures)?;
+    for endpoint in &calls.endpoints {
+        validate_failures("BadCalls", &endpoint.bad_calls)?;
+    }
+
+    if calls.routes.len() > ROUTES_MAX || !calls.routes.iter().all(|row| is_text(&row.route)) {
+        return Err(invalid_rows("Routes", ROUTES_MAX));
+    }
+    calls.samples.iter().try_for_each(validate_sample)
+}
+
+fn validate_failures(field: &str, rows: &[FailureCount]) -> Result<(), String> {
+    let has_texts = |row: &FailureCount| is_text(&row.cause) && is_text(&row.route);
+    if rows.len() > FAILURES_MAX || !rows.iter().all(has_texts) {
+        return Err(invalid_rows(field, FAILURES_MAX));
+    }
+    Ok(())
+}
+
+fn validate_sample(sample: &CallSample) -> Result<(), String> {
+    if !is_text(&sample.route) || !sample.cause.as_deref().is_none_or(is_text) {
+        return Err(invalid_rows("Samples", SAMPLES_MAX));
+    }
+    if sample.id.len().max(sample.node.len()) > NAME_MAX {
+        return Err(format!(
+            "Invalid Samples: an ID or a Node has at most {NAME_MAX} bytes"
+        ));
+    }
+    if !sample.trace_id.as_deref().is_none_or(is_trace_id) {
+        return Err("Invalid TraceID: it has 32 lowercase hexadecimal digits".to_owned());
+    }
+    Ok(())
+}
+
+fn invalid_rows(field: &str, max: usize) -> String {
+    format!(
+        "Invalid {field}: at most {max}, with texts of {FAILURE_TEXT_MAX} printable ASCII \
+         characters"
+    )
+}
+
+fn is_text(text: &str) -> bool {
+    text.len() <= FAILURE_TEXT_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
+fn is_trace_id(text: &str) -> bool {
+    text.len() == 32
+        && text
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
