@@ -61,7 +61,7 @@ await drive(async (page) => {
   await fits(page, "topology");
 
   await page.goto(`${node}/ui/dc1/overview`);
-  await page.getByText("None reported for 1 service").waitFor();
+  await page.getByText("1 service not reported").waitFor();
   const lines = page.locator(".changes li > span").filter({ hasText: "search" });
   await lines.first().waitFor();
   assert.deepEqual((await lines.allTextContents()).map((line) => line.replace(" on edge", "")), [

@@ -86,7 +86,9 @@ fn failures_are_shown(mesh: bool, caller: &str) {
     let settings = sidecar_settings(application.address.port())
         .replace("mesh = true", &format!("mesh = {mesh}"));
     let _sidecar = stage.sidecar("users", &settings).ready();
-    let settings = block("yaml").replace("Default: true", &format!("Default: {mesh}"));
+    let settings = block("yaml")
+        .replace("Aware: true", &format!("Aware: {mesh}"))
+        .replace("Default: true", &format!("Default: {mesh}"));
     let (_traefik, outside) = traefik(&stage, folder.path(), &settings);
     let status = || Ok(outside.request("GET", "/users/7", b"")?.status.to_string());
     until_ends_with("the route", "500", status);

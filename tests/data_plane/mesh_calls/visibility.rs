@@ -94,17 +94,17 @@ fn each_call_to_an_inbound_port_is_counted_once() {
     let (_web, inbound) = serving(&stage, "web", stage.application("http"), "http");
     let (_raw, _) = serving(&stage, "raw", stage.application("tcp"), "tcp");
     let sidecar = calling(&stage, "front", &["web=0", "raw=0,protocol=tcp"]);
-    let web = stage.in_time(async {
+    let (web, _client) = stage.in_time(async {
         let builder = Client::builder().server(stage.http.address.to_string());
         let builder = builder.token(stage.token("job").unwrap()).caller("job");
-        let client = builder.build().unwrap();
+        let client = builder.discover_timeout(LIMIT).build().unwrap();
         (client.service("web").unwrap(), client)
     });
 
-    // The calls span several summaries, so they are made both with and without marks.
+    // The calls span several summaries, whose periods do not line up.
     for _ in 0..30 {
         stage.call(sidecar.port("web"), "http").unwrap();
-        stage.in_time(web.0.get("/").send()).unwrap();
+        stage.in_time(web.get("/").send()).unwrap();
         stage.call(inbound, "http").unwrap();
         stage.call(sidecar.port("raw"), "tcp").unwrap();
         std::thread::sleep(Duration::from_millis(250));

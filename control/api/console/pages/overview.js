@@ -51,7 +51,7 @@ function SuccessFigure({ traffic }) {
     ? html`<${StatusBadge} status=${statusOf(problems[0])}>${count(problems.length, "service")} affected<//>`
     : html`<span class="soft">${!traffic ? "Unknown" : all.Rate ? `of ${figure(all.Rate)} calls/s` : "No calls reported"}</span>`;
   const unreported =
-    all.Rate > 0 && traffic?.Unreported && html`<span class="soft">None reported for ${count(traffic.Unreported.length, "service")}</span>`;
+    all.Rate > 0 && traffic?.Unreported && html`<span class="soft">${count(traffic.Unreported.length, "service")} not reported</span>`;
   return html`<li class="lead"><a class="card" href=${link`topology`}><span class="soft">Success rate</span><strong>${successRate(all) || "–"}</strong>${below}${unreported}</a></li>`;
 }
 

@@ -115,6 +115,6 @@ fn remedy(problem: &CallProblem) -> String {
         }
     };
     format!(
-        "{first}; callboard top {service} shows callers, routes and instances, and callboard calls {service} single calls"
+        "{first}; callboard top {service} shows callers, routes and instances; callboard calls {service} lists requests"
     )
 }
