@@ -22,6 +22,11 @@ pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 pub const RELEASE_HOLD: &str = "_service_maintenance:_release:";
 /// How the output of a heartbeat check begins when no heartbeat arrived in time.
 pub const TTL_EXPIRED: &str = "TTL expired";
+/// The reason of an instance that finishes its requests before it leaves: the beginning of its
+/// check's output, or the notes of its maintenance.
+pub const DRAINING: &str = "draining";
+/// How the SDK begins the output of an instance that has not been usable yet.
+pub const STARTING: &str = "starting: ";
 /// How a sidecar begins the output of a check if its instance does not listen at the registered
 /// address.
 pub const LISTENS_ELSEWHERE: &str = "callers are refused";

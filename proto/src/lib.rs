@@ -28,6 +28,7 @@ pub mod backoff;
 #[cfg(feature = "server")]
 pub mod bridge;
 pub mod check;
+pub mod clock;
 pub mod config_entry;
 pub mod coordinate;
 pub mod definition;

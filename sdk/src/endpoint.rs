@@ -42,7 +42,10 @@ pub(crate) use weight::Weight;
 
 // Only for our own programs.
 #[doc(hidden)]
-pub use self::{call_log::OpenConnection, failure::Failure};
+pub use self::{
+    call_log::OpenConnection,
+    failure::{Failure, HiddenBy},
+};
 
 // Internals, public for programs written for earlier releases.
 #[doc(hidden)]

@@ -4,6 +4,7 @@
 //! for a failure.
 
 use callboard::endpoint::{Failure as Cause, Outcome};
+use callboard::error::Rejection;
 use http::{HeaderName, StatusCode};
 
 /// The header with the kind of failure. Only responses of a sidecar itself have it.
@@ -76,12 +77,21 @@ pub(crate) enum Failure {
     Unsupported,
     /// The response of the instance cannot be forwarded.
     BadResponse,
-    /// The intentions do not allow the caller's request.
+    /// The intentions do not allow the caller, or it has no certificate.
     Denied,
     /// The client abandoned its request. No client receives this; it is only counted and logged.
     Cancelled,
     /// The rate limit of the application is reached.
     RateLimited,
+}
+
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Failure {
+        match rejection {
+            Rejection::Denied | Rejection::Plaintext => Failure::Denied,
+            _ => Failure::Connect,
+        }
+    }
 }
 
 impl Failure {

@@ -25,6 +25,10 @@ pub const DEFAULT_INTENTION_POLICY: &str = "x-callboard-default-intention-policy
 pub const LINEAGE: &str = "x-callboard-lineage";
 /// Whether rows were removed for lack of permission.
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
+/// A permission for lack of which rows were removed, such as `node:read`. Consul does not have it.
+pub const MISSING_PERMISSION: &str = "x-callboard-missing-permission";
+/// Stands for [`MISSING_PERMISSION`] if a server hides instances without naming one.
+pub const READ_INSTANCES: &str = "service:read or node:read";
 /// The hash of an agent's service, for waiting on a change.
 pub const CONTENT_HASH: &str = "x-consul-contenthash";
 /// Why a response has an unhealthy status.

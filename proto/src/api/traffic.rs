@@ -65,6 +65,21 @@ pub struct TrafficSummary {
     pub served: Vec<ServedCalls>,
     /// The number of called services and of served callers that did not fit.
     pub omitted: u32,
+    /// Present if the clock of the process differs from that of its control node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock: Option<WrongClock>,
+}
+
+/// The clock of a host that differs from that of a control node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct WrongClock {
+    /// The name of the host; empty if it is unknown.
+    pub host: String,
+    /// By how many seconds it is ahead; negative if it is behind.
+    pub ahead_seconds: i64,
 }
 
 /// The calls of one caller, as the instance that served them saw them.

@@ -25,7 +25,7 @@ use super::accept::PlainListener;
 use super::observe::Observer;
 use super::plaintext_count::PlaintextCount;
 use crate::call::is_grpc;
-use crate::error::{Cause, chain};
+use crate::error::{Cause, Rejection, chain};
 use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
 
 const GRPC_PERMISSION_DENIED: &str = "7";
@@ -104,7 +104,13 @@ async fn open(
         });
     }
 
-    let stream = mesh.authenticate(stream).await?;
+    let stream = mesh.open(stream, is_http).await.map_err(|refused| {
+        if let Some(rejection) = refused.rejection {
+            let log = &plaintext.observer.log;
+            log.refuse_connection(None, rejection.failure());
+        }
+        refused.error
+    })?;
     Ok(Accepted {
         peer: Peer::Authenticated(stream.peer().clone(), Arc::clone(&plaintext.observer)),
         stream: Either::Left(stream),
@@ -193,6 +199,7 @@ pub(crate) async fn enforce(
         Peer::Anonymous(address, plaintext) => {
             if !plaintext.rules.admit(&mut request) {
                 let response = deny(Plaintext::REFUSAL.to_owned(), is_grpc);
+                let response = ([Rejection::PLAINTEXT_HEADER], response).into_response();
                 return plaintext.observer.refuse(&mut request, None, response);
             }
             if !plaintext.rules.exposes(&request) {

@@ -15,6 +15,7 @@ use crate::endpoint::{
     CallLabel, CallRecord, Class, Endpoint, EndpointKey, EndpointStats, Failure, OpenConnection,
     Outcome,
 };
+use crate::error::Rejection;
 use crate::snapshot::Member;
 
 /// Counts one call at an endpoint. Keep it until the call is over, its body included.
@@ -161,6 +162,12 @@ impl PickGuard {
     #[doc(hidden)]
     pub fn record_broken(&mut self) {
         self.end(Some(Failure::Broken));
+    }
+
+    /// Records that the endpoint has refused the connection.
+    #[doc(hidden)]
+    pub fn record_rejection(&mut self, rejection: Rejection) {
+        self.end(Some(rejection.failure()));
     }
 
     /// Records that the client spoke and got nothing, which is a failure where other endpoints

@@ -6,7 +6,8 @@ use super::balancer::Balancer;
 use super::guard::{NoEndpoint, PickGuard};
 use super::request::PickRequest;
 use super::source::SnapshotSource;
-use crate::error::Cause;
+use crate::endpoint::HiddenBy;
+use crate::error::{Cause, Error};
 
 impl Balancer {
     /// Waits until the registry has responded for the first time, for at most
@@ -52,6 +53,21 @@ impl Balancer {
         self.shared.source.get()?.upgrade()
     }
 
+    /// Returns the permission for lack of which instances are missing.
+    pub(crate) fn hidden_by(&self) -> Option<HiddenBy> {
+        self.source()?.hidden_by()
+    }
+
+    /// Returns [`Error::Hidden`] if access control hides instances from this balancer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hidden(&self) -> Option<Error> {
+        Some(Error::Hidden {
+            permission: self.hidden_by()?.as_str(),
+            service: self.snapshot().service().to_string(),
+        })
+    }
+
     /// Says why there is no endpoint to call; none when there is one.
     pub(crate) fn explain(&self) -> Option<Cause> {
         let snapshot = self.snapshot();
@@ -60,6 +76,12 @@ impl Balancer {
                 Some(source) => source.missing(),
                 None => "no registry was asked for the service".into(),
             });
+        }
+
+        if snapshot.eligible_len() == 0
+            && let Some(hidden) = self.hidden()
+        {
+            return Some(hidden.into());
         }
 
         let listed = snapshot.members().len();

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 
+use crate::endpoint::HiddenBy;
 use crate::error::Cause;
 
 /// Publishes snapshots to balancers, and knows why there is none yet.
@@ -12,4 +13,7 @@ pub(crate) trait SnapshotSource: Send + Sync {
 
     /// Says why there is no snapshot.
     fn missing(&self) -> Cause;
+
+    /// Returns the permission for lack of which instances are missing in the snapshot.
+    fn hidden_by(&self) -> Option<HiddenBy>;
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::attempt_log::OpenAttempt;
-use super::classify::{Awaited, ResponseClassifier, record_failure};
+use super::classify::{Awaited, ResponseClassifier, record_failure, refuses_connection};
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
 use super::plan::{CallPlan, CallTarget};
@@ -23,7 +23,7 @@ use super::response_end::record_response;
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, Outcome};
-use crate::error::{Attempt, Cause, Reason};
+use crate::error::{Attempt, Cause, Reason, Rejection};
 use crate::load::{self, Undelivered};
 use crate::net::{Bounds, ConnectError, Protocol, ReplayBody, RequestBody, Upload, UploadStalled};
 use crate::snapshot::Member;
@@ -129,6 +129,9 @@ impl<T> AttemptSettings<'_, T> {
             .await;
 
         match result {
+            Ok(sent) if refuses_connection(&sent.response) => {
+                Err(self.end_with_failure(open, Failure::of_plaintext(), resent))
+            }
             Ok(sent) => Ok(self.end_with_response(open, sent, resent)),
             Err(failure) => Err(self.end_with_failure(open, failure, resent)),
         }
@@ -452,11 +455,14 @@ impl<T> AttemptSettings<'_, T> {
         let reason = failure.reason;
         open.span.failed(reason);
 
-        match failure.outcome {
-            Some(outcome) => record_failure(&mut picked, outcome, reason),
+        // The body of a request may itself come from a connection that was refused.
+        let rejection = Rejection::of(&*failure.cause).filter(|_| reason != Reason::Request);
+        match (rejection, failure.outcome) {
+            (Some(rejection), _) => picked.record_rejection(rejection),
+            (None, Some(outcome)) => record_failure(&mut picked, outcome, reason),
             // Dropping the guard counts the call as unanswered.
-            None if reason == Reason::Deadline => {}
-            None => picked.expect_no_response(),
+            (None, None) if reason == Reason::Deadline => {}
+            (None, None) => picked.expect_no_response(),
         }
 
         // A second send is listed as an attempt of its own, which begins when the first one ends.
@@ -545,6 +551,16 @@ impl<B> Failure<B> {
             outcome: None,
             reason: Reason::Request,
             cause,
+            request: None,
+        }
+    }
+
+    /// A port of the mesh has refused the connection, as every other instance would.
+    fn of_plaintext() -> Self {
+        Self {
+            outcome: None,
+            reason: Reason::Broken,
+            cause: Rejection::Plaintext.into(),
             request: None,
         }
     }

@@ -21,7 +21,7 @@ use super::target_weight::usable;
 use super::telemetry;
 use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, Outcome};
-use crate::error::{Attempt, CallError, Cause, Reason};
+use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
 use crate::retry::{ATTEMPT, may_try_another};
 use crate::snapshot::Member;
 
@@ -350,8 +350,10 @@ impl<'a> AttemptLog<'a> {
             match Deadline::within(self.plan.limits.deadline, opening).await {
                 Some(Ok(opened)) => return Ok((opened, attempt)),
                 Some(Err((outcome, cause))) => {
+                    // The intentions are the same at every instance.
+                    let is_denied = Rejection::of(&*cause) == Some(Rejection::Denied);
                     self.fail(attempt, outcome, Reason::Connect, cause);
-                    if self.plan.retry.on_connect {
+                    if self.plan.retry.on_connect && !is_denied {
                         next = self.pick_again();
                     }
                 }
@@ -372,7 +374,10 @@ impl<'a> AttemptLog<'a> {
         reason: Reason,
         cause: Cause,
     ) {
-        record_failure(&mut attempt.picked, outcome, reason);
+        match Rejection::of(&*cause) {
+            Some(rejection) => attempt.picked.record_rejection(rejection),
+            None => record_failure(&mut attempt.picked, outcome, reason),
+        }
         self.note(&attempt, reason, cause);
     }
 

@@ -9,7 +9,7 @@ use http::{HeaderMap, Method, Response, StatusCode, Uri};
 
 use crate::balance::PickGuard;
 use crate::endpoint::{Class, Failure, Outcome};
-use crate::error::Reason;
+use crate::error::{Reason, Rejection};
 use crate::load::Undelivered;
 use crate::net::find_header;
 
@@ -120,7 +120,7 @@ pub(super) fn head_failure(
     match status.as_u16() {
         ..300 | 304 if is_grpc => grpc_status(headers)?.err(),
         ..300 | 304 => None,
-        status @ (403 | 429) => refusal(headers).or(Some(Failure::Status(status))),
+        status @ (403 | 426 | 429) => refusal(headers).or(Some(Failure::Status(status))),
         // No gRPC server responds like this.
         300..500 if is_grpc && !headers.contains_key(GRPC_STATUS) => Some(Failure::Grpc(UNKNOWN)),
         status => Some(Failure::Status(status)),
@@ -130,10 +130,19 @@ pub(super) fn head_failure(
 /// Recognizes a refusal by an inbound port or a layer of the SDK.
 fn refusal(headers: &HeaderMap) -> Option<Failure> {
     match headers.get("x-callboard-error")?.as_bytes() {
+        b"denied" if headers.contains_key(Rejection::PLAINTEXT_HEADER.0) => {
+            Some(Failure::Plaintext)
+        }
         b"denied" => Some(Failure::Denied),
         b"rate-limited" => Some(Failure::RateLimited),
         _ => None,
     }
+}
+
+/// Returns whether a response refuses its whole connection for being in plaintext.
+pub(super) fn refuses_connection<B>(response: &Response<B>) -> bool {
+    response.status() == StatusCode::UPGRADE_REQUIRED
+        && refusal(response.headers()) == Some(Failure::Plaintext)
 }
 
 /// Records an attempt that got no response: a timeout as unanswered, anything else as `outcome`.

@@ -281,7 +281,10 @@ impl<'a> CallPlan<'a> {
 
         // The guard of a picked endpoint logs its failures. No guard sees these two.
         let failure = match reason {
-            Reason::NoEndpoint => Some(Failure::NoEndpoint),
+            Reason::NoEndpoint => {
+                let hidden_by = self.target.balancer.hidden_by();
+                Some(hidden_by.map_or(Failure::NoEndpoint, Failure::Hidden))
+            }
             Reason::Overloaded => Some(Failure::Overloaded),
             _ => None,
         };

@@ -26,7 +26,7 @@ use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::endpoint::{Endpoint, OpenConnection, Outcome};
-use crate::error::{CallError, Cause};
+use crate::error::{CallError, Cause, Rejection};
 use crate::net::{ConnectError, Dialer, Stream, open};
 use crate::retry::RetryBudget;
 use crate::snapshot::Member;
@@ -312,13 +312,17 @@ impl ServiceStream {
             return Poll::Ready(Ok(()));
         };
 
-        let mut first = [0; TLS_ALERT_START_BYTES];
+        let mut first = [0; Rejection::PLAINTEXT_STATUS_LINE.len()];
         let mut first = ReadBuf::new(&mut first);
         let peeked = ready!(stream.poll_peek(cx, &mut first));
         self.plaintext = None;
 
         let kind = match peeked {
-            Ok(_) if is_tls_alert(first.filled()) => io::ErrorKind::ConnectionReset,
+            Ok(_) if refuses_plaintext(first.filled()) => {
+                self.recorded = Recorded::Failure;
+                self.picked.record_rejection(Rejection::Plaintext);
+                io::ErrorKind::ConnectionReset
+            }
             Ok(_) => return Poll::Ready(Ok(())),
             Err(error) => error.kind(),
         };
@@ -328,9 +332,14 @@ impl ServiceStream {
     /// Passes on the result of a read or write. The first error is a failure of the endpoint, also
     /// after a success.
     fn record_error<T>(&mut self, result: io::Result<T>) -> Poll<io::Result<T>> {
-        if result.is_err() && self.recorded != Recorded::Failure {
+        if let Err(error) = &result
+            && self.recorded != Recorded::Failure
+        {
             self.recorded = Recorded::Failure;
-            self.picked.record_broken();
+            match Rejection::of(error) {
+                Some(rejection) => self.picked.record_rejection(rejection),
+                None => self.picked.record_broken(),
+            }
         }
         Poll::Ready(result)
     }
@@ -370,13 +379,11 @@ impl AsyncRead for ServiceStream {
     }
 }
 
-/// How many bytes [`is_tls_alert`] needs.
-const TLS_ALERT_START_BYTES: usize = 6;
-
-/// Returns whether the first bytes of a stream are a fatal alert of TLS (RFC 8446 section 5.1).
-fn is_tls_alert(bytes: &[u8]) -> bool {
+/// Returns whether the first bytes of an instance in the mesh refuse a stream in plaintext. Envoy and
+/// earlier releases send any fatal alert of TLS (RFC 8446 section 5.1).
+fn refuses_plaintext(first: &[u8]) -> bool {
     // The type of the record, its version, its length of two bytes, and the level.
-    matches!(bytes, [21, 3, _, 0, 2, 2])
+    matches!(first, [21, 3, _, 0, 2, 2, ..]) || first == Rejection::PLAINTEXT_STATUS_LINE.as_bytes()
 }
 
 impl AsyncWrite for ServiceStream {

@@ -26,7 +26,7 @@ use self::served::add_served;
 use crate::call::{CallTotals, ServedLog};
 use crate::config::ClientBuilder;
 use crate::endpoint::{EjectionState, EndpointKey, Period};
-use crate::registry::Api;
+use crate::registry::{Api, wrong_clock};
 use crate::snapshot::{Member, Snapshot};
 
 /// The caller name of a client that has no name and registers nothing.
@@ -168,7 +168,9 @@ impl Traffic {
             }
             limit_size(&mut summary);
 
-            let is_idle = summary.services.is_empty() && summary.served.is_empty();
+            summary.clock = wrong_clock();
+            let is_idle =
+                summary.services.is_empty() && summary.served.is_empty() && summary.clock.is_none();
             let is_still_idle = last_period_was_idle && is_idle;
             last_period_was_idle = is_idle;
             if !is_still_idle || delivery.is_forbidden() {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use callboard_proto::api::meta::READ_INSTANCES;
 use callboard_proto::api::traffic::FailureCount;
 
 /// Why a call did not succeed.
@@ -24,12 +25,16 @@ pub enum Failure {
     Silent,
     /// An intention refused the call.
     Denied,
+    /// A certificate of the handshake has expired or is not valid yet.
+    CertificateTime,
     /// A rate limit refused the call.
     RateLimited,
     /// A service that demands mutual TLS refused a caller without a certificate.
     Plaintext,
     /// The call found no endpoint.
     NoEndpoint,
+    /// Access control hides the instances.
+    Hidden(HiddenBy),
     /// A limit of the caller is reached.
     Overloaded,
     /// An inbound port could not connect to its application.
@@ -40,6 +45,35 @@ pub enum Failure {
     Closing,
     /// The application recorded a failure itself.
     Other,
+}
+
+/// The permission that a token lacks to see instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HiddenBy {
+    /// `node:read` on their nodes.
+    NodeRead,
+    /// `service:read` on the service or its proxy.
+    ServiceRead,
+    /// Consul and earlier releases do not name it.
+    Unknown,
+}
+
+impl HiddenBy {
+    pub(crate) fn named(permission: &str) -> Self {
+        [Self::NodeRead, Self::ServiceRead]
+            .into_iter()
+            .find(|known| known.as_str() == permission)
+            .unwrap_or(Self::Unknown)
+    }
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::NodeRead => "node:read",
+            Self::ServiceRead => "service:read",
+            Self::Unknown => READ_INSTANCES,
+        }
+    }
 }
 
 /// The kinds of outcome that are compared between endpoints, from the most to the least harmless.
@@ -73,6 +107,7 @@ impl Failure {
             | Self::RateLimited
             | Self::Plaintext
             | Self::NoEndpoint
+            | Self::Hidden(_)
             | Self::Overloaded => return None,
             // gRPC: NOT_FOUND.
             Self::Status(404) | Self::Grpc(5) => Class::NotFound,
@@ -94,7 +129,9 @@ impl fmt::Display for Failure {
         f.write_str(match self {
             Self::Status(status) => return write!(f, "status {status}"),
             Self::Grpc(status) => return write!(f, "gRPC status {status}"),
-            Self::Connect => "no connection",
+            Self::Hidden(by) => return write!(f, "{}{}", FailureCount::TOKEN_LACKS, by.as_str()),
+            Self::Connect => FailureCount::NO_CONNECTION,
+            Self::CertificateTime => FailureCount::CERTIFICATE_TIME,
             Self::Broken => "broken connection",
             Self::Timeout => "timeout",
             Self::Cancelled => "cancelled by the caller",

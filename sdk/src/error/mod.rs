@@ -5,10 +5,15 @@
 
 mod call;
 mod cause;
+mod rejection;
 mod sdk;
 
 pub use call::{Attempt, CallError, Reason};
 pub use cause::Cause;
 #[doc(hidden)]
 pub use cause::chain;
+#[doc(hidden)]
+pub use rejection::Rejection;
+#[cfg(feature = "tls")]
+pub(crate) use rejection::explain_tls;
 pub use sdk::Error;

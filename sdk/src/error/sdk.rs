@@ -132,6 +132,17 @@ pub enum Error {
         /// How many of the missing endpoints were dialed.
         dialled: usize,
     },
+    /// The registry has instances of a service that the token may not read. The snapshot has the
+    /// others, and follows a change of the token's permissions.
+    #[error("access control hides instances of {service}: the token lacks {permission}")]
+    #[non_exhaustive]
+    Hidden {
+        /// The service.
+        service: String,
+        /// The missing permission: `node:read` on their nodes, or `service:read` on the service or
+        /// its proxy.
+        permission: &'static str,
+    },
     /// The value of a key cannot be decoded, or encoded. The last good value stays.
     #[error("unexpected value of key {key:?}")]
     Decode {
@@ -220,6 +231,7 @@ impl Error {
             | Error::Name { .. }
             | Error::Decode { .. }
             | Error::CallerRefused { .. }
+            | Error::Hidden { .. }
             | Error::LockConflict { .. } => false,
         }
     }

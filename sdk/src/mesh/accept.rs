@@ -1,25 +1,53 @@
 //! The server side of a connection: the handshake, and who the caller is.
 
 use std::fmt::Write as _;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard_proto::intention::ServiceId;
 use http::HeaderValue;
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use super::caller::{Caller, Peer};
 use super::identity::Mesh;
-use super::peer_verifier::spiffe_id;
+use super::peer_verifier::Gate;
+use super::rbac::Refusal;
+use super::refuse::{HTTP2_PREFACE, close, plaintext_reply};
 use super::stream::MeshStream;
-use crate::error::{Cause, Error, chain};
+use crate::error::{Cause, Error, Rejection, chain, explain_tls};
+use crate::net::spiffe_id;
 
 /// How long a TLS handshake may take.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The ALPN names of HTTP.
 const HTTP: &[&str] = &["h2", "http/1.1"];
+/// The first byte of a TLS connection (RFC 8446 section 5.1).
+pub(super) const HANDSHAKE_RECORD: u8 = 22;
+
+/// A connection that was not accepted, with what its server counts about it.
+#[derive(Debug)]
+pub struct RefusedCaller {
+    /// The service in the caller's certificate, if the intentions have denied it.
+    pub caller: Option<String>,
+    /// The reason, unless the connection merely failed.
+    pub rejection: Option<Rejection>,
+    /// The error for the log.
+    pub error: Error,
+}
+
+impl From<Error> for RefusedCaller {
+    fn from(error: Error) -> Self {
+        Self {
+            caller: None,
+            rejection: None,
+            error,
+        }
+    }
+}
 
 impl Mesh {
     /// Performs the TLS handshake with a caller, and decides about its connection by the last known
@@ -42,15 +70,8 @@ impl Mesh {
         stream: TcpStream,
         protocols: &[&str],
     ) -> Result<MeshStream, Error> {
-        let stream = self.handshake(stream, protocols).await?;
-        self.intentions().await?;
-        match stream.peer().admit_connection() {
-            Ok(()) => Ok(stream),
-            Err(refusal) => Err(self.refused(format!(
-                "service {} is not allowed: {refusal}",
-                stream.caller()
-            ))),
-        }
+        let accepted = self.admit_connection(stream, protocols).await;
+        accepted.map_err(|refused| refused.error)
     }
 
     /// Performs the TLS handshake with a caller, without deciding whether it is allowed:
@@ -59,33 +80,119 @@ impl Mesh {
     /// # Errors
     /// [`Error::CallerRefused`] when the handshake fails. The connection is closed then.
     pub async fn authenticate(&self, stream: TcpStream) -> Result<MeshStream, Error> {
-        self.handshake(stream, HTTP).await
+        let accepted = self.handshake(stream, HTTP, None).await;
+        accepted.map_err(|refused| refused.error)
     }
 
-    /// Performs the TLS handshake and identifies the caller. Does not authorize the caller.
-    async fn handshake(&self, stream: TcpStream, protocols: &[&str]) -> Result<MeshStream, Error> {
-        let address = stream
-            .peer_addr()
-            .map_err(|error| self.refused(chain(&error)))?;
+    /// As [`Self::authenticate`] for HTTP, and otherwise as [`Self::accept_with_alpn`] without a
+    /// protocol.
+    #[doc(hidden)]
+    pub async fn open(
+        &self,
+        stream: TcpStream,
+        is_http: bool,
+    ) -> Result<MeshStream, Box<RefusedCaller>> {
+        if is_http {
+            self.handshake(stream, HTTP, None).await
+        } else {
+            self.admit_connection(stream, &[]).await
+        }
+    }
 
-        let handshake = self.shared.settings.accept(stream, protocols);
-        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+    /// Performs the TLS handshake, which fails for a caller that the intentions do not allow.
+    async fn admit_connection(
+        &self,
+        stream: TcpStream,
+        protocols: &[&str],
+    ) -> Result<MeshStream, Box<RefusedCaller>> {
+        let intentions = self.intentions().await.map_err(RefusedCaller::from)?;
+        let gate = Arc::new(Gate {
+            authorize: Box::new(move |caller: &str| intentions.authorize(caller, None)),
+            refused: OnceLock::new(),
+        });
+        let opened = self
+            .handshake(stream, protocols, Some(Arc::clone(&gate)))
+            .await;
+        if let Some((caller, refusal)) = gate.refused.get() {
+            return Err(self.denied(caller, *refusal));
+        }
+
+        // From here on, the connection follows changes of the intentions.
+        let stream = opened?;
+        match stream.peer().admit_connection() {
+            Ok(()) => Ok(stream),
+            Err(refusal) => Err(self.denied(stream.caller(), refusal)),
+        }
+    }
+
+    /// Performs the TLS handshake and identifies the caller. Only `gate` authorizes the caller.
+    async fn handshake(
+        &self,
+        stream: TcpStream,
+        protocols: &[&str],
+        gate: Option<Arc<Gate>>,
+    ) -> Result<MeshStream, Box<RefusedCaller>> {
+        let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+        let address = stream.peer_addr().map_err(|error| self.failed(&error))?;
+        let stream = self
+            .unless_plaintext(stream, address, protocols == HTTP, deadline)
+            .await?;
+
+        let acceptor = self.shared.settings.acceptor(protocols, gate);
+        let acceptor = acceptor.map_err(|error| self.failed(&error))?;
+        let stream = match timeout_at(deadline, acceptor.accept(stream).into_fallible()).await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(self.refused(chain(&error))),
+            Ok(Err((error, stream))) => {
+                // The handshake has sent its alert.
+                close(stream, &[]).await;
+                return Err(self.failed(&explain_tls(error, true)));
+            }
             Err(_elapsed) => {
-                return Err(self.refused(format!("no TLS handshake within {HANDSHAKE_TIMEOUT:?}")));
+                let reason = format!("no TLS handshake within {HANDSHAKE_TIMEOUT:?}");
+                return Err(self.refused(None, reason));
             }
         };
 
         let peer = self
             .identify_peer(&stream, address)
-            .map_err(|error| self.refused(chain(&*error)))?;
+            .map_err(|error| self.failed(&*error))?;
 
         // The token works in both directions: a denial makes the stream fail, and dropping the
         // stream ends the task that watches the caller's intentions.
         let closed = CancellationToken::new();
         let caller = Caller::new(peer, self.clone(), closed.clone());
         Ok(MeshStream::new(stream, caller, closed))
+    }
+
+    /// Waits for the first bytes, and refuses a caller that does not begin a TLS handshake.
+    async fn unless_plaintext(
+        &self,
+        stream: TcpStream,
+        address: std::net::SocketAddr,
+        is_http: bool,
+        deadline: Instant,
+    ) -> Result<TcpStream, Box<RefusedCaller>> {
+        let mut first = [0; HTTP2_PREFACE.len()];
+        let (length, what) = match timeout_at(deadline, stream.peek(&mut first)).await {
+            Ok(Err(error)) => return Err(self.failed(&error)),
+            // The handshake reports the end of the stream.
+            Ok(Ok(length)) if length == 0 || first[0] == HANDSHAKE_RECORD => return Ok(stream),
+            Ok(Ok(length)) => (length, "calls in plaintext".to_owned()),
+            // It may wait for the greeting of a database.
+            Err(_elapsed) => (
+                0,
+                format!("began no TLS handshake within {HANDSHAKE_TIMEOUT:?}"),
+            ),
+        };
+
+        close(stream, &plaintext_reply(&first[..length], is_http)).await;
+        let reason = format!(
+            "{} {what}, and the service accepts only mutual TLS; give the caller a sidecar, or set \
+             MutualTLSMode to permissive",
+            address.ip()
+        );
+        let rejection = (length > 0).then_some(Rejection::Plaintext);
+        Err(self.refused(rejection, reason))
     }
 
     /// Reads the caller's identity from its certificate, which the handshake has verified.
@@ -117,11 +224,24 @@ impl Mesh {
         })
     }
 
-    fn refused(&self, reason: String) -> Error {
-        Error::CallerRefused {
-            service: self.shared.service.clone(),
-            reason,
-        }
+    fn denied(&self, caller: &str, refusal: Refusal) -> Box<RefusedCaller> {
+        let reason = format!("service {caller} is not allowed: {refusal}");
+        let mut refused = self.refused(Some(Rejection::Denied), reason);
+        refused.caller = Some(caller.to_owned());
+        refused
+    }
+
+    fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Box<RefusedCaller> {
+        self.refused(Rejection::of(error), chain(error))
+    }
+
+    fn refused(&self, rejection: Option<Rejection>, reason: String) -> Box<RefusedCaller> {
+        let service = self.shared.service.clone();
+        Box::new(RefusedCaller {
+            caller: None,
+            rejection,
+            error: Error::CallerRefused { service, reason },
+        })
     }
 }
 

@@ -18,10 +18,13 @@ mod peer_verifier;
 mod plaintext;
 mod prepare;
 mod rbac;
+mod refuse;
 mod renewal;
 mod settings;
 mod stream;
 
+#[doc(hidden)]
+pub use accept::RefusedCaller;
 pub use caller::{Admission, Caller};
 pub use credentials::Certificate;
 pub use identity::Mesh;

@@ -1,7 +1,7 @@
 //! Verifies the certificate of the other side: its CA, its validity, and the service in its SPIFFE
 //! ID.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use callboard_proto::intention::ServiceId;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
@@ -10,26 +10,50 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DistinguishedName, Error};
+use rustls::{CertificateError, DistinguishedName, Error};
 
 use super::credentials::Credentials;
-use crate::net::signature_methods;
+use super::rbac::Refusal;
+use crate::net::{signature_methods, spiffe_id};
 
 #[derive(Debug)]
 pub(super) struct PeerVerifier {
     pub(super) credentials: Arc<Credentials>,
     /// The service that the peer must be; none for any of the mesh.
     pub(super) expected: Option<String>,
+    /// Decides about a caller within the handshake, where a refusal can have a reason.
+    pub(super) gate: Option<Arc<Gate>>,
     pub(super) provider: CryptoProvider,
 }
 
-/// Returns the SPIFFE ID in a certificate.
-pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Option<String> {
-    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
-    parsed
-        .valid_uri_names()
-        .find(|uri| uri.starts_with("spiffe://"))
-        .map(str::to_owned)
+/// Decides by the name of a calling service.
+type Authorize = dyn Fn(&str) -> Result<(), Refusal> + Send + Sync;
+
+/// Applies the intentions to the caller of one raw connection.
+pub(super) struct Gate {
+    pub(super) authorize: Box<Authorize>,
+    /// The caller and the reason, once it is refused.
+    pub(super) refused: OnceLock<(String, Refusal)>,
+}
+
+impl std::fmt::Debug for Gate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Gate").finish_non_exhaustive()
+    }
+}
+
+impl Gate {
+    fn admit(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+        let uri = spiffe_id(certificate).unwrap_or_default();
+        let caller = ServiceId::parse(&uri).map(|id| id.service);
+        let caller = caller.unwrap_or_default();
+
+        (self.authorize)(&caller).map_err(|refusal| {
+            self.refused.get_or_init(|| (caller.clone(), refusal));
+            // rustls sends the alert `access_denied` for this error.
+            CertificateError::ApplicationVerificationFailure.into()
+        })
+    }
 }
 
 impl PeerVerifier {
@@ -109,8 +133,11 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(end_entity, intermediates, now)
-            .map(|()| ClientCertVerified::assertion())
+        self.verify(end_entity, intermediates, now)?;
+        if let Some(gate) = &self.gate {
+            gate.admit(end_entity)?;
+        }
+        Ok(ClientCertVerified::assertion())
     }
 
     signature_methods!(self => self.provider);

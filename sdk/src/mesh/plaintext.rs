@@ -8,12 +8,11 @@ use std::time::Duration;
 use http::{Method, Request};
 use tokio::net::TcpStream;
 
+use super::accept::{HANDSHAKE_RECORD, HANDSHAKE_TIMEOUT};
 use super::prepare::CLIENT_CERT;
 use crate::net::remove_header;
 use crate::watch::declarations::Declarations;
 
-/// The first byte of a TLS connection (RFC 8446 section 5.1).
-const HANDSHAKE_RECORD: u8 = 22;
 /// How long a TCP caller may be silent before it counts as one that waits for the server's
 /// greeting.
 const GREETING_AFTER: Duration = Duration::from_secs(1);
@@ -28,8 +27,7 @@ pub struct Plaintext {
 
 impl Plaintext {
     /// The text for a caller whose request is refused.
-    pub const REFUSAL: &str = "this service accepts only mutual TLS; the caller needs a service name \
-        and a certificate: use a sidecar, or Client::service of the SDK with the feature `tls`";
+    pub const REFUSAL: &str = super::refuse::PLAINTEXT_TEXT;
 
     /// Waits until the mode of the service is known.
     pub async fn new(declarations: Declarations, service: &str, exposed: &[String]) -> Self {
@@ -51,23 +49,26 @@ impl Plaintext {
     /// about it.
     ///
     /// # Errors
-    /// When the connection breaks.
+    /// When the connection breaks. Also when a caller that needs TLS ends it without a byte, as a
+    /// probe of the port does: that is no refused call.
     pub async fn accepts(&self, stream: &TcpStream, is_http: bool) -> io::Result<bool> {
         let has_exposed_paths = is_http && !self.exposed.is_empty();
-        if !self.declarations.is_permissive(&self.service) && !has_exposed_paths {
-            return Ok(false);
-        }
+        let is_allowed = has_exposed_paths || self.declarations.is_permissive(&self.service);
 
-        let timeout = if is_http {
-            super::accept::HANDSHAKE_TIMEOUT
+        let timeout = if is_http && is_allowed {
+            HANDSHAKE_TIMEOUT
         } else {
             GREETING_AFTER
         };
         let mut first = [0];
         match tokio::time::timeout(timeout, stream.peek(&mut first)).await {
-            Ok(peeked) => peeked.map(|_| first != [HANDSHAKE_RECORD]),
+            Ok(Ok(0)) if !is_allowed => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the caller closed the connection without sending anything",
+            )),
+            Ok(peeked) => peeked.map(|_| is_allowed && first != [HANDSHAKE_RECORD]),
             // In TLS the caller speaks first, so a silent caller does not use it.
-            Err(_elapsed) => Ok(true),
+            Err(_elapsed) => Ok(is_allowed),
         }
     }
 

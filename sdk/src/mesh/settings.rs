@@ -14,12 +14,10 @@ use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 
 use super::credentials::Credentials;
-use super::peer_verifier::PeerVerifier;
+use super::peer_verifier::{Gate, PeerVerifier};
 use crate::error::Cause;
 use crate::net::crypto_provider;
 
@@ -57,18 +55,24 @@ impl Settings {
         Ok(())
     }
 
-    /// Performs the handshake with a caller.
-    pub(super) async fn accept(
+    /// Returns the acceptor for the handshake with one caller.
+    pub(super) fn acceptor(
         &self,
-        stream: TcpStream,
         protocols: &[&str],
-    ) -> io::Result<TlsStream<TcpStream>> {
+        gate: Option<Arc<Gate>>,
+    ) -> io::Result<TlsAcceptor> {
+        let verifier = PeerVerifier {
+            credentials: Arc::clone(&self.credentials),
+            expected: None,
+            gate,
+            provider: crypto_provider(),
+        };
         let (provider, versions) = self.suites_and_versions("Incoming")?;
         let builder =
             ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let mut config = builder
             .map_err(io::Error::other)?
-            .with_client_cert_verifier(self.verifier(None))
+            .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(Arc::clone(&self.credentials) as _);
         config.alpn_protocols = protocols
             .iter()
@@ -79,7 +83,7 @@ impl Settings {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
 
-        TlsAcceptor::from(Arc::new(config)).accept(stream).await
+        Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
     /// Returns the configuration for a connection to a service.
@@ -103,6 +107,7 @@ impl Settings {
         Arc::new(PeerVerifier {
             credentials,
             expected,
+            gate: None,
             provider: crypto_provider(),
         })
     }

@@ -16,7 +16,9 @@ use tokio::sync::mpsc;
 use super::address::UNIX;
 use super::small_write::poll_write_joined;
 #[cfg(feature = "tls")]
-use super::tls::Tls;
+use super::tls::{Tls, has_mesh_peer};
+#[cfg(feature = "tls")]
+use crate::error::explain_tls;
 
 /// Capacity of a pipe in each direction, in bytes.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -212,15 +214,21 @@ impl Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.io().poll_read(cx, buf) {
+        match self.as_mut().io().poll_read(cx, buf) {
             // Many servers close TCP without ending TLS, also after a body that only this ends. A
             // body with a length or with chunks still shows that it is incomplete.
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Poll::Ready(Ok(()))
+            }
+            // With TLS 1.3, the server refuses a certificate after the client's handshake has ended.
+            #[cfg(feature = "tls")]
+            Poll::Ready(Err(error)) => {
+                let is_mesh = matches!(&*self, Stream::Tls(stream) if has_mesh_peer(stream));
+                Poll::Ready(Err(explain_tls(error, is_mesh)))
             }
             polled => polled,
         }

@@ -55,7 +55,7 @@ pub use tls::Tls;
 #[cfg(feature = "check")]
 pub(crate) use tls::versions;
 #[cfg(feature = "tls")]
-pub(crate) use tls::{crypto_provider, signature_methods};
+pub(crate) use tls::{crypto_provider, signature_methods, spiffe_id};
 pub use tls_options::TlsOptions;
 pub use token_file::TokenFile;
 pub use upgraded::UpgradedStream;

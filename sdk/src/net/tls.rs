@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 use super::address::without_brackets;
 use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
-use crate::error::Error;
+use crate::error::{Error, explain_tls};
 
 /// Implements the signature methods of a client or server certificate verifier with a crypto
 /// provider.
@@ -381,12 +381,29 @@ impl Tls {
         };
 
         let connector = TlsConnector::from(config);
-        if self.offers_http2 {
+        let connected = if self.offers_http2 {
             let protocols = vec![b"h2".to_vec()];
-            return connector.with_alpn(protocols).connect(name, stream).await;
-        }
-        connector.connect(name, stream).await
+            connector.with_alpn(protocols).connect(name, stream).await
+        } else {
+            connector.connect(name, stream).await
+        };
+        connected.map_err(|error| explain_tls(error, self.is_mesh()))
     }
+}
+
+/// Returns the SPIFFE ID in a certificate.
+pub(crate) fn spiffe_id(certificate: &CertificateDer<'_>) -> Option<String> {
+    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
+    parsed
+        .valid_uri_names()
+        .find(|uri| uri.starts_with("spiffe://"))
+        .map(str::to_owned)
+}
+
+/// Returns whether the server of a connection has the certificate of a service.
+pub(super) fn has_mesh_peer(stream: &TlsStream<TcpStream>) -> bool {
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    chain.first().and_then(spiffe_id).is_some()
 }
 
 /// Accepts any certificate for which the server holds the key.

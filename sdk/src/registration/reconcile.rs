@@ -9,6 +9,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::AgentService;
 use callboard_proto::api::check::CheckUpdate;
 use callboard_proto::api::query::escape;
+use callboard_proto::check::DRAINING;
 use http::{Method, StatusCode};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -296,7 +297,7 @@ impl Reconciler {
 
         // Without heartbeats, only maintenance mode stops callers from using the instance.
         let id = escape(self.service.instance_id());
-        let path = format!("/v1/agent/service/maintenance/{id}?enable=true&reason=draining");
+        let path = format!("/v1/agent/service/maintenance/{id}?enable=true&reason={DRAINING}");
         match self.put(&self.api.agent_target(&path), Bytes::new()).await {
             // The drain waits for this status.
             Ok(_) => self

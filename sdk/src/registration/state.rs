@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard_proto::CheckStatus;
+use callboard_proto::check::{DRAINING, STARTING};
 use callboard_proto::definition::Figures;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -84,6 +85,8 @@ struct Health {
     reported: (CheckStatus, String),
     checks: Vec<CheckState>,
     draining: bool,
+    // Whether the status has been critical from the beginning.
+    is_starting: bool,
     // Since when the application's runtime has been stuck.
     stuck: Option<Instant>,
     figures: Option<Figures>,
@@ -117,6 +120,7 @@ impl SharedState {
                 reported: (service.status, service.output.clone()),
                 checks: checks.iter().map(CheckState::before_first_run).collect(),
                 draining: false,
+                is_starting: true,
                 stuck: None,
                 figures: None,
             }),
@@ -159,6 +163,7 @@ impl SharedState {
     fn update(&self, change: impl FnOnce(&mut Health)) {
         let mut health = self.health.lock();
         let (old_status, old_output) = health.status();
+        health.is_starting &= old_status == CheckStatus::Critical;
         change(&mut health);
         let (status, output) = health.status();
         drop(health);
@@ -256,7 +261,7 @@ impl Health {
         if self.draining {
             return (
                 CheckStatus::Critical,
-                "draining: finishing requests before leaving".to_owned(),
+                format!("{DRAINING}: finishing requests before leaving"),
             );
         }
 
@@ -281,6 +286,15 @@ impl Health {
                 output.push_str(&format!("{}: {text}", check.name));
             }
         }
+
+        // This tells a start from a failure, for which `callboard status` raises a problem.
+        let is_waiting = worst == CheckStatus::Critical && self.stuck.is_none();
+        if self.is_starting && is_waiting && !output.is_empty() {
+            output.insert_str(0, STARTING);
+        } else if !self.is_starting && is_waiting && output.is_empty() {
+            // An empty output would look like that of a check which has not run yet.
+            output.push_str("the application reports itself as critical");
+        }
         (worst, output)
     }
 }
@@ -303,6 +317,8 @@ mod tests {
             CheckStatus::Critical,
             "no check has run yet"
         );
+        state.set_check(0, CheckStatus::Critical, "refused".into());
+        assert_eq!(state.status().1, "starting: db: refused");
         state.set_check(0, CheckStatus::Passing, "fine".into());
         state.set_check(1, CheckStatus::Warning, "90 % full".into());
         assert_eq!(state.status().1, "disk: 90 % full");

@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 
 use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestKind};
 use super::login::Login;
+use super::own_clock;
 use super::servers::Server;
 use super::streamed_response::StreamedResponse;
 use crate::net::{
@@ -247,6 +248,7 @@ where
     K: Copy + Eq + Hash + Send + 'static,
 {
     let (head, incoming) = response.into_parts();
+    own_clock::compare(&head.headers);
 
     // A body that is announced as too long is not read at all.
     if incoming.size_hint().lower() > RESPONSE_MAX as u64 {

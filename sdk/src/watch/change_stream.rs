@@ -15,7 +15,7 @@ use callboard_proto::json::null_as_empty;
 use serde::Deserialize;
 
 use super::rows::endpoint;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, HiddenBy};
 use crate::error::{Cause, Error};
 use crate::registry::{LineStream, encode};
 
@@ -31,6 +31,8 @@ pub(super) type Identity = (String, String);
 struct Line {
     index: Index,
     all: Option<Vec<ServiceEntry>>,
+    /// Comes with `all`, and holds until the next one.
+    missing_permission: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
     set: Vec<ServiceEntry>,
     #[serde(default, deserialize_with = "null_as_empty")]
@@ -55,6 +57,8 @@ pub(super) struct StreamedChange {
 pub(super) struct ChangeStream {
     pub(super) lines: LineStream,
     meta: ReadMeta,
+    /// The permission for lack of which rows are missing.
+    pub(super) hidden_by: Option<HiddenBy>,
     /// All rows as JSON, if they are kept for the cache file.
     cached_rows: Option<BTreeMap<Identity, Bytes>>,
 }
@@ -64,6 +68,7 @@ impl ChangeStream {
         Self {
             lines,
             meta,
+            hidden_by: None,
             cached_rows: keeps_rows.then(BTreeMap::new),
         }
     }
@@ -113,6 +118,9 @@ impl ChangeStream {
 
     fn update_meta(&mut self, line: &Line) {
         self.meta.index = line.index;
+        if line.all.is_some() {
+            self.hidden_by = line.missing_permission.as_deref().map(HiddenBy::named);
+        }
         if let Some(known_leader) = line.known_leader {
             self.meta.known_leader = known_leader;
             self.meta.last_contact = Duration::from_millis(line.last_contact);

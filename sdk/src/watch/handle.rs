@@ -153,7 +153,8 @@ impl Watch {
         self.handle.shared.view().held
     }
 
-    /// Returns the error of the last query, if it failed. The snapshot stays.
+    /// Returns the error of the last query, if it failed; the snapshot stays then. Otherwise returns
+    /// [`Error::Hidden`] while access control hides instances.
     #[must_use]
     pub fn error(&self) -> Option<Arc<Error>> {
         self.handle.shared.view().error

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::handle::WatchHandle;
 use super::service_loop::publish;
 use super::service_state::{Origin, ServiceState};
+use crate::balance::SnapshotSource as _;
 use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::net::Tasks;
 use crate::snapshot::Snapshot;
@@ -54,6 +55,7 @@ pub(crate) async fn join(
     loop {
         let instances = plain.newest();
         let declared = connect.newest();
+        joined.set_hidden_by(plain.hidden_by().or(connect.hidden_by()));
 
         let generations = [instances.generation(), declared.generation()];
         if can_merge(plain, &instances, &declared, has_waited)

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::api::meta::ReadMeta;
+use callboard_proto::api::meta::{FILTERED_BY_ACLS, MISSING_PERMISSION, ReadMeta};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
 use callboard_proto::{Index, ServiceName, spill};
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::blocking_query::{BlockingQuery, Reply, Step};
 use super::change_stream::{ChangeStream, Identity, unusable};
@@ -30,7 +30,8 @@ use super::query_loop::{no_leader, query_settings, read_options};
 use super::removal_check::RemovalCheck;
 use super::rows::{endpoints, only_misses_heartbeats};
 use super::service_state::{Origin, ServiceState};
-use crate::endpoint::Endpoint;
+use crate::balance::SnapshotSource as _;
+use crate::endpoint::{Endpoint, HiddenBy};
 use crate::error::{Error, chain};
 use crate::net::{Dialer, Tasks};
 use crate::registry::{ApiResponse, QueryResponse, RegistryHandle, read_meta, response_meta};
@@ -44,6 +45,9 @@ const FALLBACK_AFTER: Duration = Duration::from_millis(25);
 /// The longest wait of a query for a remote service. A link that fails between two queries does not
 /// end the second.
 const REMOTE_WAIT: Duration = Duration::from_secs(10);
+/// The longest wait of a query while instances are hidden. Consul ends no wait for a changed policy,
+/// and no server notices a change between two queries.
+const HIDDEN_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct ServiceLoop {
     service: ServiceName,
@@ -73,6 +77,8 @@ struct ServiceUpdate {
     removed: Option<Vec<Identity>>,
     /// The whole response as JSON; none if it is not needed.
     body: Option<Bytes>,
+    /// The permission for lack of which instances are missing.
+    hidden_by: Option<HiddenBy>,
 }
 
 impl ServiceUpdate {
@@ -170,10 +176,12 @@ impl ServiceLoop {
         response: Result<ServiceUpdate, Error>,
     ) {
         // Look for a suspicious mass removal. Only a full list can lose endpoints silently, because
-        // a delta names each one that left.
+        // a delta names each one that left. A list that access control has cut says so.
         let old = self.shared.newest();
         let missing = match &response {
-            Ok(update) if update.is_full_list() => self.missing(&old, update),
+            Ok(update) if update.is_full_list() && update.hidden_by.is_none() => {
+                self.missing(&old, update)
+            }
             Ok(_) | Err(_) => Vec::new(),
         };
 
@@ -295,6 +303,7 @@ impl ServiceLoop {
             endpoints,
             removed: None,
             body: Some(body),
+            hidden_by: hidden_by(&response),
         })
     }
 
@@ -308,6 +317,7 @@ impl ServiceLoop {
         // The lineage identifies the history of the server's data. `Self::missing` compares it with
         // that of the next full list, to tell deregistrations from a loss of data.
         self.lineage = update.lineage;
+        self.note_hidden(update.hidden_by);
 
         // An endpoint in the mesh is called with mutual TLS, so have the client obtain its
         // certificate.
@@ -346,6 +356,23 @@ impl ServiceLoop {
                 .cut_off(update.meta.last_contact, Instant::now());
         } else {
             self.shared.confirm(Instant::now());
+        }
+    }
+
+    /// Records whether access control hides instances, and logs a change of that.
+    fn note_hidden(&self, hidden_by: Option<HiddenBy>) {
+        if self.shared.set_hidden_by(hidden_by) == hidden_by {
+            return;
+        }
+
+        let service = self.service.as_str();
+        match hidden_by {
+            Some(by) => warn!(
+                service,
+                missing = by.as_str(),
+                "access control hides instances; add the permission to a policy of the token"
+            ),
+            None => info!(service, "access control hides no instance any more"),
         }
     }
 
@@ -467,6 +494,7 @@ impl ServiceLoop {
             let transport = &self.registry.api().transport;
             let stays_open =
                 change.meta.known_leader || !transport.record_leaderless(&stream.lines);
+            let hidden_by = stream.hidden_by;
             if stays_open {
                 self.changes = Some(stream);
             }
@@ -484,6 +512,7 @@ impl ServiceLoop {
                 endpoints: change.upserts,
                 removed,
                 body: change.body,
+                hidden_by,
             });
         }
 
@@ -512,6 +541,7 @@ impl ServiceLoop {
             return Err(unusable(operation, "the stream ended without a line"));
         };
 
+        let hidden_by = stream.hidden_by;
         self.changes = Some(stream);
         Ok(ServiceUpdate {
             meta: first.meta,
@@ -519,6 +549,7 @@ impl ServiceLoop {
             endpoints: first.upserts,
             removed: None,
             body: first.body,
+            hidden_by,
         })
     }
 
@@ -540,6 +571,9 @@ impl ServiceLoop {
         if let Some(datacenter) = self.datacenter() {
             options.datacenter = Some(datacenter.into());
             options.wait = options.wait.map(|wait| wait.min(REMOTE_WAIT));
+        }
+        if self.shared.hidden_by().is_some() {
+            options.wait = options.wait.map(|wait| wait.min(HIDDEN_WAIT));
         }
         options
     }
@@ -572,6 +606,7 @@ impl ServiceLoop {
             lineage,
             endpoints,
             removed: None,
+            hidden_by: hidden_by(&response),
             body: Some(response.body),
         })
     }
@@ -623,6 +658,12 @@ impl ServiceLoop {
         let new = old.next(found.endpoints, found.index);
         publish(&self.shared, self.registry.tasks(), &old, new, found.origin).await;
     }
+}
+
+/// Returns the permission for lack of which a response leaves instances out.
+fn hidden_by(response: &ApiResponse) -> Option<HiddenBy> {
+    let permission = response.header(MISSING_PERMISSION).unwrap_or_default();
+    (response.header(FILTERED_BY_ACLS) == Some("true")).then(|| HiddenBy::named(permission))
 }
 
 /// Returns the callable members of `old` that `update` lists as critical only for missing

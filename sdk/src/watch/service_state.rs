@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::balance::{Balancer, BalancerSettings, Ordinal, SnapshotSource};
+use crate::endpoint::HiddenBy;
 use crate::error::{Cause, Error, chain};
 use crate::snapshot::Snapshot;
 
@@ -41,6 +42,8 @@ pub enum Origin {
 pub(crate) struct ServiceState {
     pub(crate) snapshot: watch::Sender<Arc<Snapshot>>,
     freshness: Mutex<Freshness>,
+    // The permission for lack of which the last response left instances out.
+    hidden_by: Mutex<Option<HiddenBy>>,
     balancers: Mutex<Balancers>,
     // The zone of balancers whose settings name none.
     zone: Option<String>,
@@ -141,6 +144,7 @@ impl ServiceState {
             }),
             snapshot: watch::Sender::new(snapshot),
             freshness: Mutex::default(),
+            hidden_by: Mutex::default(),
         }
     }
 
@@ -239,6 +243,11 @@ impl ServiceState {
         }
     }
 
+    /// Records whether access control hides instances, and returns what was recorded before.
+    pub(crate) fn set_hidden_by(&self, hidden_by: Option<HiddenBy>) -> Option<HiddenBy> {
+        std::mem::replace(&mut *self.hidden_by.lock(), hidden_by)
+    }
+
     pub(crate) fn fail(&self, error: Error) {
         self.freshness.lock().error = Some(Arc::new(error));
     }
@@ -271,6 +280,10 @@ impl ServiceState {
 
     pub(crate) fn view(&self) -> WatchView {
         let snapshot = Arc::clone(&self.snapshot.borrow());
+        let hidden = self.hidden_by().map(|by| Error::Hidden {
+            service: snapshot.service().to_string(),
+            permission: by.as_str(),
+        });
         let freshness = self.freshness.lock();
         WatchView {
             service: Arc::clone(snapshot.service()),
@@ -280,7 +293,7 @@ impl ServiceState {
             origin: freshness.origin,
             age: freshness.age(),
             held: freshness.withheld(),
-            error: freshness.error.clone(),
+            error: freshness.error.clone().or(hidden.map(Arc::new)),
         }
     }
 
@@ -373,6 +386,10 @@ impl SnapshotSource for ServiceState {
             }
         };
         text.into()
+    }
+
+    fn hidden_by(&self) -> Option<HiddenBy> {
+        *self.hidden_by.lock()
     }
 }
 

@@ -199,7 +199,7 @@ async fn a_new_status_is_sent_immediately() {
         .await
         .unwrap();
     registry
-        .until(|state| output(state, "web-1") == "warming up")
+        .until(|state| output(state, "web-1") == "starting: warming up")
         .await;
     let before = Instant::now();
     me.set_status(CheckStatus::Passing, "");

@@ -21,6 +21,9 @@ pub(crate) struct UpstreamState {
     /// Where the rules lead.
     targets: Vec<TargetState>,
     instances: Vec<InstanceView>,
+    /// Why further instances are missing, if access control hides some.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hidden: Option<String>,
 }
 
 /// Describes one upstream.
@@ -32,6 +35,7 @@ pub(crate) fn describe(upstream: &Upstream) -> UpstreamState {
         index: targets.index(),
         targets: targets.states(),
         instances: targets.instances(),
+        hidden: targets.hidden(),
     }
 }
 
@@ -115,6 +119,10 @@ fn write_upstream(page: &mut String, upstream: &UpstreamState) {
             "gets no calls"
         };
         _ = write!(page, ", policy {}: {state}", target.policy);
+    }
+
+    if let Some(hidden) = &upstream.hidden {
+        _ = write!(page, "<p class=bad>{}", escaped(hidden));
     }
 
     page.push_str(

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use callboard::balance::PickGuard;
 use callboard::endpoint::{OpenConnection, Outcome};
+use callboard::error::Rejection;
 use parking_lot::Mutex;
 
 use super::websocket::Frames;
@@ -50,6 +51,8 @@ pub(crate) struct Flow<'a> {
     bytes: [AtomicU64; 2],
     first_to_end: OnceLock<Side>,
     broken: OnceLock<(Side, String)>,
+    /// Why the instance has refused the connection, if that is how it broke.
+    rejection: OnceLock<Rejection>,
     /// For a WebSocket, the frames of each side.
     frames: Option<Box<Mutex<[Frames; 2]>>>,
 }
@@ -64,6 +67,7 @@ impl<'a> Flow<'a> {
             bytes: Default::default(),
             first_to_end: OnceLock::new(),
             broken: OnceLock::new(),
+            rejection: OnceLock::new(),
             frames: None,
         }
     }
@@ -95,8 +99,17 @@ impl<'a> Flow<'a> {
     }
 
     /// Records bytes that a side has sent, before they are passed on.
+    ///
+    /// # Errors
+    /// If they are the refusal of a port that requires mutual TLS, which the client would take for
+    /// data of its own protocol.
     #[inline]
-    pub(super) fn read(&self, from: Side, bytes: &[u8]) {
+    pub(super) fn read(&self, from: Side, bytes: &[u8]) -> io::Result<()> {
+        let is_first_response = from == Side::Instance && self.bytes(from) == 0;
+        if is_first_response && bytes.starts_with(Rejection::PLAINTEXT_ALERT) {
+            return Err(self.record_error(from, io::Error::other(Rejection::Plaintext)));
+        }
+
         // A message of a WebSocket needs no response, so only an incomplete one is in flight.
         let is_incomplete = match &self.frames {
             None => from == Side::Client,
@@ -107,6 +120,7 @@ impl<'a> Flow<'a> {
             }
         };
         self.state.tunnel.set_awaits_more(is_incomplete);
+        Ok(())
     }
 
     /// Counts bytes of a side that the other has taken.
@@ -136,14 +150,26 @@ impl<'a> Flow<'a> {
     #[cold]
     pub(super) fn record_error(&self, side: Side, error: io::Error) -> io::Error {
         self.broken.get_or_init(|| (side, error.to_string()));
+        if side == Side::Instance
+            && let Some(rejection) = Rejection::of(&error)
+        {
+            self.rejection.get_or_init(|| rejection);
+        }
         error
+    }
+
+    /// Returns why the instance has refused the connection, if it has.
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        self.rejection.get().copied()
     }
 
     /// Returns why the connection is not a success. Many clients end with a reset, which only
     /// counts while they wait for their first byte.
     pub(super) fn failure(&self) -> Option<(Failure, &str)> {
         match self.broken.get()? {
-            (Side::Instance, text) => Some((Failure::Reset, text)),
+            (Side::Instance, text) => {
+                Some((self.rejection().map_or(Failure::Reset, Into::into), text))
+            }
             (Side::Client, text) if self.is_client_waiting() => Some((Failure::Cancelled, text)),
             (Side::Client, _) => None,
         }
@@ -176,7 +202,10 @@ impl<'a> Flow<'a> {
             copying.await;
         }
         if self.is_reset_by_instance() {
-            picked.record_broken();
+            match self.rejection() {
+                Some(rejection) => picked.record_rejection(rejection),
+                None => picked.record_broken(),
+            }
         }
     }
 
@@ -203,7 +232,7 @@ impl<'a> Flow<'a> {
     }
 
     fn is_reset_by_instance(&self) -> bool {
-        matches!(self.failure(), Some((Failure::Reset, _)))
+        matches!(self.broken.get(), Some((Side::Instance, _)))
     }
 
     /// Returns whether the client has sent bytes and received none.

@@ -26,7 +26,7 @@ use super::link::Link;
 use super::local_reply::ReplyFormat;
 use super::report::Report;
 use super::response_body::ResponseBody;
-use super::{headers, target, tunnel};
+use super::{headers, target, tcp, tunnel};
 use crate::clients::connection::ConnectionKind;
 use crate::clients::expectation::{ContinueSignal, expectation};
 use crate::clients::request_body::RequestBody;
@@ -225,6 +225,10 @@ fn undelivered(error: &CallError) -> Option<Undelivered> {
 
 /// Returns the kind of failure that a failed call is reported and counted as.
 fn failure_of(error: &CallError) -> Failure {
+    if let Some(rejection) = tcp::rejection_of(error) {
+        return rejection.into();
+    }
+
     let cause = cause_of(error);
     let is_unparsable = cause
         .and_then(|cause| cause.downcast_ref::<hyper::Error>())

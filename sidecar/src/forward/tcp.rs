@@ -14,6 +14,7 @@ use bytes::Bytes;
 use callboard::balance::PickGuard;
 use callboard::call::{CallError, Deadline, Reason};
 use callboard::endpoint::Outcome;
+use callboard::error::Rejection;
 use callboard::http::Stream;
 use futures_util::TryFutureExt;
 use tokio::io::AsyncWriteExt;
@@ -34,8 +35,13 @@ pub(crate) fn failure_of(error: &CallError) -> Failure {
     match error.reason {
         Reason::NoEndpoint => Failure::NoEndpoint,
         Reason::Overloaded => Failure::Overloaded,
-        _ => Failure::Connect,
+        _ => rejection_of(error).map_or(Failure::Connect, Into::into),
     }
+}
+
+/// Returns why the instance of the last attempt has refused the connection, if it has.
+pub(super) fn rejection_of(error: &CallError) -> Option<Rejection> {
+    Rejection::of(&*error.attempts.last()?.cause)
 }
 
 /// A client of a raw connection.

@@ -62,6 +62,15 @@ pub(crate) async fn relay(
         Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => {
             tunnel.log(CloseReason::Unreachable);
         }
+        // Raw TCP has no way to tell the client the reason.
+        Some(Err(error)) if flow.rejection().is_some() => {
+            tracing::warn!(
+                service = upstream.shared.label,
+                instance = instance.id(),
+                %error,
+                "the instance refused the connection; client connection reset"
+            );
+        }
         Some(Err(error)) => {
             tracing::debug!(
                 error = &error as &dyn std::error::Error,
@@ -185,7 +194,7 @@ async fn copy_one_way(
     let write_failed = |error| flow.record_error(side.other(), error);
 
     if !buffered.is_empty() {
-        flow.read(side, &buffered);
+        flow.read(side, &buffered)?;
         let writing = flow.state().tunnel.writing(to.write_all(&buffered));
         writing.await.map_err(write_failed)?;
         flow.moved(side, buffered.len());
@@ -242,7 +251,7 @@ fn try_copy(
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::NothingToRead),
         Err(error) => return Err(flow.record_error(side, error)),
     };
-    flow.read(side, &buffer[..length]);
+    flow.read(side, &buffer[..length])?;
 
     let written = match to.try_write(&buffer[..length]) {
         Ok(written) => written,
@@ -278,7 +287,7 @@ async fn copy_one_way_layered(
             Err(error) => return Err(flow.record_error(side, error)),
         }
 
-        flow.read(side, &buffer);
+        flow.read(side, &buffer)?;
         let writing = flow.state().tunnel.writing(async {
             to.write_all(&buffer).await?;
             to.flush().await

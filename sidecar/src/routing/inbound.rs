@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use callboard::call::Undelivered;
 use callboard::endpoint::{Failure as Cause, Load};
+use callboard::error::Rejection;
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
 use callboard::mesh::{Caller, Mesh, Plaintext, Refusal};
 use callboard::rate_limit::RateLimiter;
@@ -118,25 +119,22 @@ impl Inbound {
             return Ok(ClientStream::Plain(Socket::Tcp(socket)));
         }
 
-        let accepted = if is_http {
-            mesh.authenticate(socket).await
-        } else {
-            // Unlike `authenticate`, this also applies the intentions. It offers no ALPN protocol.
-            mesh.accept_with_alpn(socket, &[])
-                .await
-                .inspect_err(|_| self.count_refused_connection(None, Cause::Denied))
-        };
-        accepted.map(ClientStream::Mesh).map_err(|error| {
+        let opened = mesh.open(socket, is_http).await;
+        opened.map(ClientStream::Mesh).map_err(|refused| {
+            if let Some(rejection) = refused.rejection {
+                self.count_refused_connection(refused.caller.as_deref(), rejection);
+            }
+            let error = refused.error;
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)
         })
     }
 
     /// Counts a connection that is refused before any request.
-    fn count_refused_connection(&self, caller: Option<&str>, cause: Cause) {
-        self.application.counters().failed(Failure::Denied);
+    fn count_refused_connection(&self, caller: Option<&str>, rejection: Rejection) {
+        self.application.counters().failed(rejection.into());
         if let Some(served) = self.application.shared.served() {
-            served.refuse_connection(caller, cause);
+            served.refuse_connection(caller, rejection.failure());
         }
     }
 
@@ -207,7 +205,7 @@ impl Inbound {
             if !plaintext.admit(&mut request) {
                 report.record_cause(Some(Cause::Plaintext));
                 let format = ReplyFormat::of(request.headers());
-                return self.refuse(Failure::Denied, format, Plaintext::REFUSAL);
+                return self.refuse_plaintext(format);
             }
             // The counter shows the requests that strict mode would refuse.
             if !plaintext.exposes(&request) {
@@ -247,6 +245,15 @@ impl Inbound {
             ..load
         };
         load::report(&mut response, load);
+        response
+    }
+
+    fn refuse_plaintext(&self, format: ReplyFormat) -> Response<ResponseBody> {
+        let mut response = self.refuse(Failure::Denied, format, Plaintext::REFUSAL);
+        let (name, value) = Rejection::PLAINTEXT_HEADER;
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
         response
     }
 

@@ -78,6 +78,12 @@ impl Targets {
             .filter(move |&snapshot| seen.insert(snapshot.service()))
     }
 
+    /// Says which instances access control hides, if it hides any.
+    pub(crate) fn hidden(&self) -> Option<String> {
+        let hidden = self.all.iter().find_map(|(view, _)| view.balancer.hidden());
+        hidden.map(|error| error.to_string())
+    }
+
     /// Returns the registry's index of the latest change.
     pub(crate) fn index(&self) -> u64 {
         self.snapshots()

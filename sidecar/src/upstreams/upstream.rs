@@ -282,6 +282,10 @@ impl Upstream {
             ));
         }
 
+        if let Some(hidden) = targets.hidden() {
+            return Some(format!("upstream {label}: {hidden}"));
+        }
+
         let known = targets.members().count();
         let index = targets.index();
         let cause = self

@@ -158,6 +158,24 @@ fn permissions_are_checked_again_when_a_blocking_query_wakes() {
     );
     let woken = read.join().expect("the thread does not panic");
     assert_eq!(woken.text(), "[]");
+
+    // No row changes from here on, so only the policy can end the waits.
+    let service = r#"service "web" { policy = "read" }"#;
+    let both = policy["Rules"].as_str().expect("a text");
+    for (rules, missing) in [
+        (service, Some("node:read")),
+        (both, None),
+        ("", Some("service:read")),
+    ] {
+        let path = format!("{path}?index={}&wait=10m", woken.index());
+        let read = blocking_query(&world, Some(&secret), path);
+        let changed = json!({"Name": "shrinks", "Rules": rules}).to_string();
+        world.root("PUT", &format!("/v1/acl/policy/{id}"), &changed);
+
+        let reply = read.join().expect("the thread does not panic");
+        assert_eq!(reply.text().contains("web-2"), missing.is_none());
+        assert_eq!(reply.header("x-callboard-missing-permission"), missing);
+    }
 }
 
 #[test]

@@ -253,8 +253,17 @@ fn other_permissions_begin_with_the_whole_answer() {
         |row| vec![text(row, "/Key")],
     );
     let keys = |stream: &ChangeStream| stream.rows.keys().flatten().cloned().collect::<Vec<_>>();
-    stream.next_line().expect("a line");
+    let line = stream.next_line().expect("a line");
+    assert_eq!(line["MissingPermission"], "key:read");
     assert_eq!(keys(&stream), ["a/x"]);
+
+    // The stream also tells when the last hidden row goes, and when one comes.
+    for (method, missing) in [("DELETE", Value::Null), ("PUT", json!("key:read"))] {
+        write(method, "/v1/kv/a/y", json!(1));
+        let line = stream.next_line().expect("a line");
+        assert!(line["All"].is_array(), "{line}");
+        assert_eq!(line["MissingPermission"], missing);
+    }
     write(
         "PUT",
         &format!("/v1/acl/policy/{}", text(&policy, "/ID")),

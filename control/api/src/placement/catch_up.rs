@@ -33,7 +33,7 @@ impl UnconfirmedAccess {
     /// Replaces a response that may be wrong because of what is unconfirmed.
     pub(crate) fn apply(self, call: &Call<'_>, route: &Route, response: Response) -> Response {
         let is_refusal = response.status() == StatusCode::FORBIDDEN;
-        // A stream does not say what it leaves out.
+        // The headers of a stream do not say what it leaves out.
         let may_omit = response.headers().contains_key(FILTERED_BY_ACLS) || call.accept_changes;
         let unknown = match self {
             UnconfirmedAccess::Token if is_refusal => "this token",

@@ -203,7 +203,7 @@ impl Read {
     }
 
     /// Returns the parts and the sum of their indexes. A blocking read waits for a higher one, or
-    /// until a link fails or returns.
+    /// until a link fails or returns, or the permissions of the caller change.
     async fn wait(&self, call: &Call<'_>) -> Result<(Parts, Index), Failure> {
         let api = call.api;
         let topics: Vec<Topic> = self
@@ -223,6 +223,7 @@ impl Read {
         let wait = Wait::begin(api, self.options.wait);
         let catching_up = wait.at_most(2 * HEARTBEAT);
         let mut were_live = None;
+        let mut had_rights = None;
         let mut is_over = false;
         loop {
             let parts = self.parts(call)?;
@@ -241,7 +242,12 @@ impl Read {
             let is_behind = index < seen && live > 0;
             let has_gone_back = is_over && is_behind && begun.elapsed() > HEARTBEAT;
             let has_link_changed = *were_live.get_or_insert(live) != live;
-            if is_over || has_link_changed {
+            let rights = parts
+                .iter()
+                .filter_map(|(view, _)| view.access.fingerprint());
+            let rights: String = rights.collect();
+            let has_other_rights = *had_rights.get_or_insert_with(|| rights.clone()) != rights;
+            if is_over || has_link_changed || has_other_rights {
                 return Ok((parts, if has_gone_back { index } else { seen }));
             }
             drop(parts);
@@ -304,9 +310,8 @@ impl Read {
                     .insert(http::header::AGE, last_contact.as_secs().into());
             }
         }
-        if answers.iter().any(|answer| answer.left_out) {
-            reply::mark_filtered(&mut response);
-        }
+        let left_out = answers.iter().find_map(|answer| answer.left_out);
+        reply::mark_missing(&mut response, left_out);
         response
     }
 }

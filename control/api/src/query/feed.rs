@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use callboard_cluster::acl::Access;
+use callboard_cluster::acl::{Access, MissingPermission};
 use callboard_proto::Index;
 use callboard_registry::Registry;
 use parking_lot::Mutex;
@@ -89,6 +89,8 @@ struct Changes {
     round: u64,
     /// The last response, if the query has no rows.
     last: Option<Bytes>,
+    /// The permission for lack of which rows are left out. Whole responses name it.
+    left_out: Option<MissingPermission>,
     lines: VecDeque<Bytes>,
     /// How many lines were dropped, and the size of the others.
     dropped: u64,
@@ -144,7 +146,11 @@ impl Feed {
         let encoded = if changes.age == Some(age) {
             None
         } else {
-            let advance = || changes.advance(age, &registry, question, access);
+            let advance = || {
+                let encoded = changes.advance(age, &registry, question, access);
+                changes.note_left_out(access.missing());
+                encoded
+            };
             long_work.run_if(is_large, advance).await
         };
         changes.checked.store(registry.index().0, Ordering::Relaxed);
@@ -156,8 +162,8 @@ impl Feed {
             let body = encoded.or_else(|| changes.last.clone());
             let body = body.unwrap_or_else(|| whole_answer(question, &registry, access));
             SharedAnswer {
-                body: whole_line(age, &body),
-                left_out: false,
+                body: whole_line(age, &body, changes.left_out),
+                left_out: changes.left_out,
             }
         });
         // A response without rows may have changed without its index since it was shared.
@@ -243,7 +249,9 @@ impl Changes {
                     None => {}
                 }
             };
+        // Only a visit of all rows shows that none is left out any more.
         let is_partial = follows
+            && self.left_out.is_none()
             && question.rows(
                 registry,
                 access,
@@ -259,7 +267,7 @@ impl Changes {
             if !follows {
                 self.restart();
             } else if self.last.as_ref() != Some(&answer) {
-                self.push(whole_line(age, &answer));
+                self.push(whole_line(age, &answer, access.missing()));
             }
             self.last = Some(answer);
             return None;
@@ -292,6 +300,13 @@ impl Changes {
         None
     }
 
+    /// Has every reader get the whole response when rows begin or cease to be left out.
+    fn note_left_out(&mut self, left_out: Option<MissingPermission>) {
+        if std::mem::replace(&mut self.left_out, left_out) != left_out {
+            self.restart();
+        }
+    }
+
     fn push(&mut self, line: Bytes) {
         self.bytes += line.len();
         self.lines.push_back(line);
@@ -320,7 +335,9 @@ fn whole_answer(question: &Query, registry: &Registry, access: &Access) -> Bytes
     }
 }
 
-fn whole_line(age: AnswerAge, answer: &[u8]) -> Bytes {
-    let begin = format!("{{\"Index\":{},\"All\":", age.index.on_wire());
+fn whole_line(age: AnswerAge, answer: &[u8], left_out: Option<MissingPermission>) -> Bytes {
+    let missing = left_out.map(|permission| format!("\"MissingPermission\":\"{permission}\","));
+    let missing = missing.unwrap_or_default();
+    let begin = format!("{{\"Index\":{},{missing}\"All\":", age.index.on_wire());
     [begin.as_bytes(), answer, b"}\n"].concat().into()
 }

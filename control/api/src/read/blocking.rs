@@ -4,15 +4,15 @@
 //! has passed it, the wait time is over or the node stops. A query for a single missing object
 //! returns once when its table has changed, and then waits until the object exists: changes of
 //! other objects do not wake it. Permissions are checked in the state that the response comes from,
-//! again after every wake-up. A server that is cut off ends the wait early and reports that it has
-//! no leader. An index that this cluster has never issued ends no wait, so none begins.
+//! and a change of them ends the wait. A server that is cut off ends the wait early and reports that
+//! it has no leader. An index that this cluster has never issued ends no wait, so none begins.
 
 use bytes::Bytes;
-use callboard_cluster::acl::Access;
+use callboard_cluster::acl::{Access, MissingPermission};
 use callboard_cluster::{Error, View};
 use callboard_proto::Index;
 use callboard_proto::api::query::{Consistency, ReadOptions};
-use callboard_registry::Registry;
+use callboard_registry::{Registry, Topic};
 use http::StatusCode;
 
 use crate::api::Api;
@@ -93,13 +93,17 @@ async fn after_index(
     seen: Index,
 ) -> Result<View, Failure> {
     let api = call.api;
-    let mut subscription = api
-        .cluster
-        .hub()
-        .subscribe(&question.wait_topics(&api.cluster.registry()));
+    let mut subscription = {
+        let mut topics = question.wait_topics(&api.cluster.registry());
+        if api.acl.is_enabled() {
+            topics.extend(Topic::PERMISSIONS);
+        }
+        api.cluster.hub().subscribe(&topics)
+    };
     let mut view = call.view(options).await?;
     // A caller without permission must not wait.
-    question.permit(&call.access_in(&view.registry)?)?;
+    let access = call.access_in(&view.registry)?;
+    question.permit(&access)?;
     let mut past = seen;
     let wait = Wait::begin(api, options.wait);
     let wait = if api.cluster.is_cut_off() {
@@ -123,12 +127,18 @@ async fn after_index(
                 break false;
             }
             let registry = api.cluster.registry();
-            if was_absent
-                && question.is_absent(&registry)
-                && registry.restore_generation() == restore_generation
-            {
-                past = past.max(question.index(&registry));
-            } else {
+            if registry.restore_generation() != restore_generation {
+                break true;
+            }
+            // Other permissions may show other rows at the same index.
+            if call.access_in(&registry)?.fingerprint() != access.fingerprint() {
+                break false;
+            }
+
+            let index = question.index(&registry);
+            if was_absent && question.is_absent(&registry) {
+                past = past.max(index);
+            } else if index.on_wire() > past {
                 break true;
             }
         };
@@ -206,13 +216,11 @@ async fn answer(
     if options.cached && question.is_cacheable {
         stamp_cache(&mut response, call);
     }
-    if left_out {
-        reply::mark_filtered(&mut response);
-    }
+    reply::mark_missing(&mut response, left_out);
     Ok(response)
 }
 
-/// Encodes the response from the state of a datacenter, and tells whether rows were left out.
+/// Encodes the response from the state of a datacenter, and tells why rows were left out.
 pub(crate) async fn encode(
     call: &Call<'_>,
     question: &Query,
@@ -220,7 +228,7 @@ pub(crate) async fn encode(
     age: AnswerAge,
     registry: &Registry,
     access: &Access,
-) -> (Answer, bool) {
+) -> (Answer, Option<MissingPermission>) {
     let encode = || (question.answer)(registry, access, call.pretty());
     let encoded = async {
         let is_large = question.is_large(registry);
@@ -228,7 +236,7 @@ pub(crate) async fn encode(
     };
     // The order by distance can change without the index.
     if !question.is_shared || call.params.has("near") {
-        return (encoded.await, access.left_out());
+        return (encoded.await, access.missing());
     }
 
     let key = call.read_key(&[datacenter, " ", access.fingerprint().unwrap_or_default()]);
@@ -240,7 +248,7 @@ pub(crate) async fn encode(
         };
         SharedAnswer {
             body,
-            left_out: access.left_out(),
+            left_out: access.missing(),
         }
     };
     let shared = call.api.answers.get(&key, age, for_all).await;

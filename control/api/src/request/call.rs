@@ -198,9 +198,7 @@ impl<'a> Call<'a> {
     /// A JSON response, which tells whether `access` has left anything out.
     pub(crate) fn filtered(&self, value: &impl Serialize, access: &Access) -> Response {
         let mut response = reply::json(value, self.pretty());
-        if access.left_out() {
-            reply::mark_filtered(&mut response);
-        }
+        reply::mark_missing(&mut response, access.missing());
         response
     }
 

@@ -9,6 +9,7 @@ use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use callboard_cluster::acl::MissingPermission;
 use callboard_proto::Index;
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
@@ -60,8 +61,8 @@ impl Entry {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SharedAnswer {
     pub(crate) body: Bytes,
-    /// Whether rows were left out by access control.
-    pub(crate) left_out: bool,
+    /// The permission for lack of which rows were left out.
+    pub(crate) left_out: Option<MissingPermission>,
 }
 
 /// The age of a response: the generation of states, which a restore increments, and the index in
@@ -153,7 +154,7 @@ mod tests {
                     encoded += 1;
                     SharedAnswer {
                         body: Bytes::from(index.to_string()),
-                        left_out: false,
+                        left_out: None,
                     }
                 },
             )
@@ -179,7 +180,7 @@ mod tests {
             for query in 0..2 * QUERIES_MAX {
                 get(&cache, &query.to_string(), age, || SharedAnswer {
                     body: body.clone(),
-                    left_out: false,
+                    left_out: None,
                 });
                 get(&cache, &query.to_string(), age, || {
                     panic!("query {query} of {size} bytes is encoded twice")

@@ -1,7 +1,7 @@
 //! Responses: bodies, headers, and the only place that chooses an error's status code.
 
 use bytes::Bytes;
-use callboard_cluster::acl::{Denial, UnknownToken};
+use callboard_cluster::acl::{Denial, MissingPermission, UnknownToken};
 use callboard_node::check::HeartbeatError;
 use callboard_node::event::FireError;
 use callboard_node::local_state::WriteError;
@@ -254,6 +254,16 @@ pub(crate) fn mark_filtered(response: &mut Response) {
     response
         .headers_mut()
         .insert(LEFT_OUT, HeaderValue::from_static("true"));
+}
+
+/// As [`mark_filtered`] if a permission is missing, which the response then names.
+pub(crate) fn mark_missing(response: &mut Response, missing: Option<MissingPermission>) {
+    let Some(missing) = missing else { return };
+    mark_filtered(response);
+    if let Ok(name) = HeaderValue::try_from(missing.to_string()) {
+        let headers = response.headers_mut();
+        headers.insert(meta::MISSING_PERMISSION, name);
+    }
 }
 
 /// Encodes JSON; pretty output has four spaces of indentation and a final newline.

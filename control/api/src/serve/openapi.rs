@@ -169,6 +169,10 @@ fn change_line() -> Value {
                 "description": "The index of a plain read with the same rows",
             },
             "All": {"description": "The whole response; it replaces all earlier rows"},
+            "MissingPermission": {
+                "type": "string",
+                "description": "With All: a permission for lack of which rows are left out",
+            },
             "Set": {"type": "array", "description": "Rows that are new or differ"},
             "Gone": {
                 "type": "array",

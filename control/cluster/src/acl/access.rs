@@ -1,8 +1,7 @@
 //! What one caller may do in one state of the registry, and the refusal when it may not.
 
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard_proto::Check;
@@ -26,8 +25,19 @@ pub fn of_check(check: &Check) -> (Resource, &str) {
 pub struct Access {
     /// `None` allows everything: access control is off.
     pub(super) rights: Option<Arc<Rights>>,
-    /// Whether [`Self::allows`] has denied anything.
-    pub(super) left_out: AtomicBool,
+    /// The first permission that [`Self::allows`] has denied.
+    pub(super) left_out: OnceLock<MissingPermission>,
+}
+
+/// A permission for lack of which a row is left out, such as `node:read`. It does not have the name
+/// of the row, which the caller may not see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MissingPermission(Resource, Level);
+
+impl fmt::Display for MissingPermission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.0, self.1)
+    }
 }
 
 /// The rights of one token.
@@ -82,7 +92,7 @@ impl Access {
     pub fn anew(&self) -> Access {
         Access {
             rights: self.rights.clone(),
-            left_out: AtomicBool::new(false),
+            left_out: OnceLock::new(),
         }
     }
 
@@ -95,7 +105,7 @@ impl Access {
     pub(super) fn of(rights: Arc<Rights>) -> Access {
         Access {
             rights: Some(rights),
-            left_out: AtomicBool::new(false),
+            left_out: OnceLock::new(),
         }
     }
 
@@ -105,7 +115,8 @@ impl Access {
     pub fn allows(&self, resource: Resource, name: &str, level: Level) -> bool {
         let allowed = self.may(resource, name, level);
         if !allowed {
-            self.left_out.store(true, Ordering::Relaxed);
+            self.left_out
+                .get_or_init(|| MissingPermission(resource, level));
         }
         allowed
     }
@@ -197,7 +208,13 @@ impl Access {
     /// Whether [`Self::allows`] has denied anything, so that the response is incomplete.
     #[must_use]
     pub fn left_out(&self) -> bool {
-        self.left_out.load(Ordering::Relaxed)
+        self.missing().is_some()
+    }
+
+    /// The first permission that [`Self::allows`] has denied.
+    #[must_use]
+    pub fn missing(&self) -> Option<MissingPermission> {
+        self.left_out.get().copied()
     }
 
     /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable

@@ -21,7 +21,7 @@ mod resolver;
 mod secret;
 pub mod seed;
 
-pub use access::{Access, Denial, of_check};
+pub use access::{Access, Denial, MissingPermission, of_check};
 pub use agent_tokens::{AgentTokens, SharedTokens, TokenUse, UnwritableTokens};
 pub use cluster_rules::{AccessRules, LeaderRules};
 pub use expiry::{delete_expired_tokens, now};

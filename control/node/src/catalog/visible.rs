@@ -13,8 +13,9 @@ pub fn can_read_node(access: &Access, node: &Node) -> bool {
 /// Whether the caller may see an instance and its node.
 #[must_use]
 pub fn can_read_instance(access: &Access, node: &Node, instance: &Instance) -> bool {
-    can_read_node(access, node)
-        && access.allows(Resource::Service, instance.service.as_str(), Level::Read)
+    // The first missing permission is named, and that for the service concerns all its instances.
+    access.allows(Resource::Service, instance.service.as_str(), Level::Read)
+        && can_read_node(access, node)
 }
 
 /// Whether the caller may see a check: its node, and its service if it has one.

@@ -33,6 +33,13 @@ impl FailureCount {
     pub const UNREACHABLE: &str = "application not reachable";
     /// The cause of a call that found no instance.
     pub const NO_INSTANCE: &str = "no instance";
+    /// The cause of a call that found no instance because access control hides them begins like
+    /// this. The permission follows.
+    pub const TOKEN_LACKS: &str = "the caller's token lacks ";
+    /// The cause of an attempt whose connection could not be opened.
+    pub const NO_CONNECTION: &str = "no connection";
+    /// The cause of a call whose TLS handshake failed for the validity period of a certificate.
+    pub const CERTIFICATE_TIME: &str = "certificate expired or clock wrong";
     /// Stands for an unknown cause, and for the causes that found no row.
     pub const OTHER: &str = "other cause";
 

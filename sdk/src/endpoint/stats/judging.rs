@@ -132,7 +132,7 @@ impl EndpointStats {
         let service = self.shared();
         let mark_before = self.load().mark();
 
-        if failure == Failure::Connect {
+        if matches!(failure, Failure::Connect | Failure::CertificateTime) {
             self.count_consecutive_failure();
             self.eject(CONNECT_REFUSED);
             return true;
@@ -325,13 +325,20 @@ impl EndpointStats {
         }
     }
 
-    /// Returns why it is avoided. An ejection lasts until a call succeeds again.
+    /// Returns why it is avoided. An ejection lasts until a call succeeds again, or its trial is long
+    /// overdue.
     pub(crate) fn ejection_cause(&self) -> Option<EjectionCause> {
-        match self.load().mark() {
+        /// An endpoint that waits this long for its trial gets no calls for another reason, such as
+        /// a rule.
+        const TRIAL_OVERDUE_MS: u64 = 10_000;
+
+        let now_ms = self.clock().coarse();
+        let mark = Some(self.load().mark())
+            .filter(|mark| now_ms < mark.until_ms().saturating_add(TRIAL_OVERDUE_MS))
+            .unwrap_or(EjectionMark::NONE);
+        match mark {
             EjectionMark::NONE if self.is_suspect() => Some(EjectionCause::Peers),
-            EjectionMark::NONE => self
-                .is_avoided(self.clock().coarse())
-                .then_some(EjectionCause::Outlier),
+            EjectionMark::NONE => self.is_avoided(now_ms).then_some(EjectionCause::Outlier),
             mark if mark.has(EjectionMark::OUTLIER) => Some(EjectionCause::Outlier),
             mark if mark.has(EjectionMark::SOFT) => Some(EjectionCause::Failures),
             _ => Some(EjectionCause::Connect),

@@ -97,9 +97,8 @@ async fn send(
 }
 
 /// The fronts that stay in plaintext, with the remedy that their errors name.
-const IN_PLAINTEXT: [(Front, &str); 4] = [
+const IN_PLAINTEXT: [(Front, &str); 3] = [
     (Front::Reqwest, "call with Client::service"),
-    (Front::Tower, "call with Client::http"),
     (
         Front::PlaintextBalancer,
         "replace Client::plaintext_balancer",
@@ -124,6 +123,10 @@ async fn in_strict_mode_a_front_follows_or_names_the_remedy() {
         let error = get(front, &shop(&registry), "/").await.unwrap_err();
         assert_explained(&chain(&*error), remedy);
     }
+
+    // The service below a layer reads the port's response, whose text has the reason.
+    let status = get(Front::Tower, &shop(&registry), "/").await.unwrap();
+    assert_eq!(status, StatusCode::UPGRADE_REQUIRED);
 }
 
 #[tokio::test]
@@ -161,7 +164,10 @@ async fn plaintext_goes_on_in_permissive_mode_and_for_exposed_paths() {
         let unnamed = registry.client().unwrap();
 
         let fronts = IN_PLAINTEXT.map(|(front, _)| front);
-        for front in fronts.into_iter().chain([Front::Builder, Front::Hyper]) {
+        for front in fronts
+            .into_iter()
+            .chain([Front::Builder, Front::Hyper, Front::Tower])
+        {
             assert_eq!(get(front, &unnamed, "/metrics").await.unwrap(), 200);
             assert_eq!(get(front, &unnamed, "/").await.unwrap(), status);
         }
