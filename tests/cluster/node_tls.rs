@@ -1,4 +1,5 @@
-//! Turns on TLS between the nodes of a running cluster, as `node-tls.md` describes.
+//! Turns on TLS between the nodes of a running cluster, as `node-tls.md` describes, and names what
+//! keeps it from working.
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::fs;
@@ -8,7 +9,8 @@ use std::time::Duration;
 
 use callboard_tests::datacenter::tls;
 use callboard_tests::member::{Member, wait_for_leader, wait_for_voters};
-use callboard_tests::{binaries, wait};
+use callboard_tests::process::succeed;
+use callboard_tests::{binaries, tools, wait};
 use serde_json::{Value, json};
 
 const PAGE: &str = include_str!("../../control/docs/node-tls.md");
@@ -39,6 +41,12 @@ fn until_status(member: &Member, lines: &str) {
         lines.all(|line| printed.contains(&line)).then_some(())
     });
     assert!(found.is_some(), "expected {lines}\nprinted {printed}");
+}
+
+fn until_logged(member: &Member, text: &str) {
+    let is_logged = || member.process.stderr().contains(text).then_some(());
+    let found = wait::within(LIMIT, is_logged);
+    assert!(found.is_some(), "{text} in {}", member.process.stderr());
 }
 
 /// Writes a key. As the page says, writes fail until the servers have elected a leader.
@@ -83,7 +91,7 @@ fn status_names_the_nodes_that_are_cut_off_until_all_have_tls() {
     let other_ca = tempfile::tempdir().unwrap();
     restart_with(&mut agent, dir, &tls(other_ca.path(), "dc1", "client"));
     until_status(&servers[0], "0 alive, 1 cut off\nno server responds to it");
-    assert!(agent.process.stderr().contains("certificate"));
+    until_logged(&agent, "this node does not trust the CA of the servers");
 
     restart_with(&mut agent, dir, &tls(dir, "dc1", "client"));
     until_status(&servers[0], shown(2));
@@ -92,4 +100,44 @@ fn status_names_the_nodes_that_are_cut_off_until_all_have_tls() {
         rows.is_some_and(|rows| rows != json!([]))
     });
     assert_eq!(agent.get("/v1/kv/?keys"), Some(json!(["first", "second"])));
+}
+
+#[test]
+#[ignore = "needs libfaketime: cargo verify"]
+fn an_agent_names_its_expired_certificate_and_the_cluster_a_wrong_clock() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    let with_clock = |offset| {
+        let mut command = Command::new(binaries::control());
+        command.envs(tools::wrong_clock(offset)).current_dir(dir);
+        command
+    };
+    for line in ["tls ca create", "tls cert create -client -days 1"] {
+        succeed(with_clock("-3d").args(line.split(' ')));
+    }
+    let with_certificate = |number: u8| {
+        let file = |suffix| dir.join(format!("dc1-client-consul-{number}{suffix}.pem"));
+        let mut tls = tls(dir, "dc1", "client");
+        tls["internal_rpc"]["cert_file"] = json!(file(""));
+        tls["internal_rpc"]["key_file"] = json!(file("-key"));
+        json!({"tls": tls}).to_string()
+    };
+
+    let settings = json!({"tls": tls(dir, "dc1", "server")}).to_string();
+    let server = Member::configured("s1", dir, &["-server", "-bootstrap"], &settings);
+    wait_for_leader(&server);
+    let expired = Member::configured("expired", dir, &[], &with_certificate(0));
+    let settings = with_certificate(1);
+    let late = Member::at("127.0.0.1", with_clock("-5m"), "late", dir, &[], &settings);
+    expired.join(&server);
+    late.join(&server);
+
+    until_logged(&expired, "the certificate of this node, or its CA, expired");
+    until_logged(&expired, "callboard init -renew");
+    until_written(&late, "key");
+    until_logged(&late, "5 minutes behind the leader");
+    until_status(
+        &server,
+        "critical certificate of expired expired\nwarning clock of late 5 minutes behind",
+    );
 }

@@ -4,6 +4,7 @@
 //! The name of a tool's directory contains its version, or a checksum of what it is made from.
 //! Checkouts therefore share what is equal, and a changed tool is installed beside the old one.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use crate::binaries::workspace;
@@ -23,6 +24,8 @@ pub const ETCD: Tool = Tool::new("etcd", Source::Conda("3.4.16"));
 pub const COREDNS: Tool = Tool::new("coredns", Source::Conda("1.8.4"));
 /// Nomad, in the last version of conda-forge whose licence is the MPL 2.0.
 pub const NOMAD: Tool = Tool::new("nomad", Source::Conda("1.6.3"));
+/// A library that gives one process a wrong clock.
+pub const FAKETIME: Tool = Tool::new("libfaketime", Source::Conda("0.9.8"));
 /// Traefik.
 pub const TRAEFIK: Tool = Tool::new("traefik", Source::Conda("3.7.1"));
 /// Envoy, whose binary is in a Python package.
@@ -223,6 +226,17 @@ impl Tool {
             ),
         }
     }
+}
+
+/// The variables with which a process has a clock that differs by an offset such as `-5m`.
+#[must_use]
+pub fn wrong_clock(offset: &str) -> [(&'static str, OsString); 3] {
+    let library = FAKETIME.file("lib/faketime/libfaketimeMT.so.1");
+    [
+        ("LD_PRELOAD", library.into()),
+        ("FAKETIME", offset.into()),
+        ("DONT_FAKE_MONOTONIC", "1".into()),
+    ]
 }
 
 /// The directory of all tools.

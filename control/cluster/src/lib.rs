@@ -60,6 +60,7 @@ pub use options::{BootstrapMode, ClusterOptions, Network};
 pub use role::Role;
 pub use rpc::{RpcHandlers, RpcServer, RpcTls};
 pub use upkeep::certificate_expiry::state_expiry;
+pub use upkeep::clock_check::check_clock;
 pub use upkeep::decision_expiry::expire_decisions;
 pub use upkeep::history_trim::trim_history;
 pub use write::leader_memory::{

@@ -7,7 +7,7 @@ use callboard_api::{HttpListener, advance_releases};
 use callboard_cluster::auto_encrypt::AutoEncrypt;
 use callboard_cluster::links::LinkHandler;
 use callboard_cluster::{
-    Cluster, acl, expire_decisions, retry_join, state_expiry, tls, trim_history,
+    Cluster, acl, check_clock, expire_decisions, retry_join, state_expiry, tls, trim_history,
 };
 use callboard_node::consul_data::ConsulData;
 use callboard_node::copies::Origin;
@@ -237,6 +237,7 @@ impl Node {
             let follow = self.reloader.clone().follow_files(self.stop());
             tasks.duty("configuration files", follow);
         }
+        tasks.duty("clock", check_clock(self.cluster(), self.stop()));
         if !api.certificates.is_empty() {
             let expiry = state_expiry(api.certificates.clone(), self.cluster(), self.stop());
             tasks.duty("certificate expiry", expiry);

@@ -18,6 +18,7 @@ mod keyring;
 mod keyring_operation;
 mod member_info;
 mod member_list;
+pub(crate) mod obstacle;
 mod options;
 mod push_pull;
 mod rejoin;

@@ -45,6 +45,8 @@ pub struct Statement {
     pub rpc_tls: Option<bool>,
     /// Whether it is a client agent to which no server responds, although gossip finds some up.
     pub cut_off: bool,
+    /// By how many seconds its clock is ahead of the leader's; 0 unless the difference matters.
+    pub clock_ahead_s: i64,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later
@@ -245,6 +247,7 @@ mod tests {
             None::<u8>,
             None::<bool>,
             false,
+            0i64,
             8u32,
         ))
         .unwrap();

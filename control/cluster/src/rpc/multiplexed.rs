@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::client::{Lane, RESPONSE_MAX, RpcClient, RpcError, message, successful};
 use crate::http2::{Sender, Settings, whole_body};
+use crate::tls::describe;
 
 impl RpcClient {
     /// Sends a message to a server and returns the body of a successful response.
@@ -40,7 +41,8 @@ impl RpcClient {
             sender
                 .fetch(request.map(whole_body), RESPONSE_MAX)
                 .await
-                .map_err(|error| no_response(error.to_string()))
+                // Only the causes tell that the server has refused the certificate.
+                .map_err(|error| no_response(describe(&*error)))
         };
         tokio::time::timeout_at(deadline, exchange)
             .await

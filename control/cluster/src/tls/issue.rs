@@ -12,9 +12,6 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
-/// New certificates are backdated by this much, to allow for clock differences.
-const SKEW: Duration = Duration::minutes(1);
-
 /// A certificate and its key, PEM.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Issued {
@@ -84,7 +81,7 @@ fn params(common_name: &str, days: u32, now: OffsetDateTime) -> CertificateParam
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common_name);
     params.distinguished_name = name;
-    params.not_before = now - SKEW;
+    params.not_before = now - callboard_proto::clock::TOLERANCE;
     params.not_after = now + Duration::days(days.into());
     params
 }

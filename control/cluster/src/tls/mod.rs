@@ -22,4 +22,5 @@ pub use context::{Reloaded, Tls};
 pub use renewal::renew;
 pub use settings::{Purpose, TlsError, TlsSettings, TlsVersion};
 pub use signing_key::signing_key;
+pub(crate) use watch::describe;
 pub use watch::{first_to_expire, reload_all, watch};

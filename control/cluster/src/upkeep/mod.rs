@@ -1,6 +1,7 @@
 //! Background tasks that look after the registry and this node.
 
 pub(crate) mod certificate_expiry;
+pub(crate) mod clock_check;
 pub(crate) mod decision_expiry;
 pub(crate) mod hanging_log;
 pub(crate) mod history_trim;

@@ -8,6 +8,7 @@ use callboard_consensus::{Leadership, Peer, Role};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::gossip::obstacle::Obstacle;
 use crate::gossip::{Member, MemberList};
 use crate::handle::Cluster;
 use crate::upkeep::hanging_log;
@@ -102,7 +103,21 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
 
 /// Logs what this node waits for, if it does.
 fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
+    // An agent that is cut off logs the cause itself.
+    let own = cluster.gossip().statement(cluster.node_id());
+    if own.is_some_and(|stated| stated.cut_off) {
+        return;
+    }
+
     let members = cluster.members();
+    if cluster.leader_address().is_empty()
+        && let Some(Obstacle { cause, remedy }) =
+            Obstacle::stated(cluster.gossip(), &members, cluster.node_id())
+    {
+        warn!(cause, remedy, "this node cannot reach the servers");
+        return;
+    }
+
     if voters.is_empty() {
         let servers: Vec<&str> = members
             .iter()
@@ -111,8 +126,17 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
             .collect();
         let found = servers.join(", ");
         let what = match expect {
-            _ if cluster.is_client_agent() => "waiting for a server; check retry_join",
+            _ if cluster.is_client_agent() && servers.is_empty() => {
+                "waiting for a server; check retry_join"
+            }
+            _ if cluster.is_client_agent() => {
+                "waiting for a server to respond, or to have a leader"
+            }
             Some(_) => "waiting for more servers before starting a cluster; check retry_join",
+            None if servers.len() > 1 => {
+                "waiting for the leader of a cluster to add this node; check port 8300, and that \
+                 all certificates are of one CA"
+            }
             None => "waiting for the leader of a cluster to add this node; check retry_join",
         };
         warn!(expect, found, "{what}");

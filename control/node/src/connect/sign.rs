@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use callboard_proto::Index;
+use callboard_proto::clock;
 use callboard_proto::text::Text;
 use callboard_registry::{CaRoot, Hidden};
 use pem::{EncodeConfig, LineEnding, Pem};
@@ -25,8 +26,6 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::settings::{KeyKind, ProvidedRoot};
 
-/// New certificates are backdated by this much, to allow for clock differences.
-const SKEW: Duration = Duration::from_secs(60);
 /// Characters that stand unescaped in the path of a SPIFFE id (RFC 3986, unreserved).
 pub(super) const PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -115,7 +114,7 @@ fn root_params(
     name.push(DnType::CommonName, common_name);
     params.distinguished_name = name;
     params.serial_number = Some(SerialNumber::from(serial));
-    params.not_before = now - SKEW;
+    params.not_before = now - clock::TOLERANCE;
     params.not_after = now + ttl;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![
@@ -358,7 +357,7 @@ pub(super) fn leaf_params(
 ) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.serial_number = Some(SerialNumber::from(serial));
-    params.not_before = now - SKEW;
+    params.not_before = now - clock::TOLERANCE;
     params.not_after = earlier(now + ttl, root.not_after);
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

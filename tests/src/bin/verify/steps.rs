@@ -79,6 +79,7 @@ const PACKAGES: &[Package] = &[
 const TOOLS: &[Tool] = &[
     tools::CONSUL,
     tools::NOMAD,
+    tools::FAKETIME,
     tools::TRAEFIK,
     tools::ENVOY,
     tools::PYTHON_CLIENTS,

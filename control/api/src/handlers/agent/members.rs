@@ -85,6 +85,9 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
     if stated.cut_off {
         tags["cut_off"] = json!("1");
     }
+    if stated.clock_ahead_s != 0 {
+        tags["clock_ahead"] = json!(stated.clock_ahead_s.to_string());
+    }
     if stated.quota_percent > 0 {
         tags["quota_percent"] = json!(stated.quota_percent.to_string());
     }

@@ -71,7 +71,7 @@ impl Feed {
                 None => Err("no server is known".to_owned()),
             };
             let failure = asked.as_ref().err().filter(|_| !up.is_empty());
-            reach.record(failure, &cluster.gossip).await;
+            reach.record(failure, cluster).await;
 
             match (asked, server) {
                 (Ok(ServerContact::CutOff), Some(server)) => {
