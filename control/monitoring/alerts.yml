@@ -50,7 +50,12 @@ groups:
   - name: callers
     rules:
       - alert: ServiceWithoutEndpoints
-        expr: max by (service) (callboard_client_endpoints{state="healthy"}) == 0
+        # A service that is redirected, stands by or is not called needs no endpoint.
+        expr: >
+          max by (service) (callboard_client_endpoints{state="healthy"}) == 0
+          and (sum by (service) (rate(callboard_client_requests_total{class="error"}[2m])) > 0
+          or sum by (service) (rate(callboard_client_failures_total[2m])) > 0
+          or sum by (service) (rate(callboard_client_calls_failed_total[2m])) > 0)
         for: 30s
         labels: {severity: critical}
         annotations:

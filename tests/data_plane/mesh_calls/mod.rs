@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
+mod alarms;
 mod catalog;
 mod declared;
 mod pairs;
+mod refusals;
 mod stage;
 mod tls;
 mod token_files;

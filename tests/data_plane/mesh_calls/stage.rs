@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 
 use callboard::balance::Policy;
 use callboard::call::HttpSettings;
@@ -10,8 +11,8 @@ use callboard::{Client, Service};
 use callboard_tests::http::Http;
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::port::free_port;
-use callboard_tests::wait;
-use serde_json::json;
+use callboard_tests::{binaries, wait};
+use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
@@ -203,6 +204,42 @@ impl Stage {
             "tcp" => self.in_time(async { talk(TcpStream::connect(port).await?).await }),
             _ => Ok(Http::new(port).request("GET", "/", b"")?.text()),
         }
+    }
+
+    /// Runs a command with a token. Returns its exit code, and its output on one line.
+    pub(super) fn command_as(&self, token: &str, line: &str) -> (i32, String) {
+        let mut command = Command::new(binaries::control());
+        command.args(line.split(' '));
+        command.env("CONSUL_HTTP_ADDR", self.http.address.to_string());
+        let output = command.env("CONSUL_HTTP_TOKEN", token).output().unwrap();
+
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let words: Vec<_> = text.split_whitespace().collect();
+        (output.status.code().unwrap(), words.join(" "))
+    }
+
+    /// Returns what a command prints for the management token.
+    pub(super) fn output(&self, line: &str) -> String {
+        self.command_as(MANAGEMENT, line).1
+    }
+
+    /// Repeats `call` and a command until its output has all the texts, and returns that.
+    #[track_caller]
+    pub(super) fn until_shown(&self, line: &str, texts: &[&str], call: impl Fn()) -> String {
+        let mut shown = String::new();
+        let is_shown = wait::within(LIMIT, || {
+            (0..5).for_each(|_| call());
+            shown = self.output(line);
+            texts.iter().all(|text| shown.contains(text)).then_some(())
+        });
+        assert!(is_shown.is_some(), "{texts:?} in {shown}");
+        shown
+    }
+
+    /// Returns the problems of the cluster.
+    pub(super) fn problems(&self) -> Vec<Value> {
+        let report = self.http.get("/v1/status/problems").ok().json();
+        report["Problems"].as_array().unwrap().clone()
     }
 
     pub(super) fn in_time<T>(&self, work: impl Future<Output = T>) -> T {

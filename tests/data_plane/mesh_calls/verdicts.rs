@@ -1,37 +1,24 @@
 //! What the registry learns from the calls of SDKs and sidecars: at a client agent, with access
 //! control.
 
-use std::process::Command;
 use std::time::Duration;
 
 use callboard::balance::{PickRequest, Policy};
 use callboard::call::HttpSettings;
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
-use callboard_tests::node::MANAGEMENT;
+use callboard_tests::node::Node;
 use callboard_tests::port::free_port;
-use callboard_tests::{binaries, wait};
+use callboard_tests::wait;
 use serde_json::json;
+use tokio::io::AsyncReadExt;
 
 use super::stage::Stage;
 
 /// Longer than a verdict and an ejection last together.
 const LIMIT: Duration = Duration::from_secs(120);
-
-pub(super) fn output(stage: &Stage, line: &str) -> String {
-    let mut command = Command::new(binaries::control());
-    command.args(line.split(' ')).args([
-        "-http-addr",
-        &stage.http.address.to_string(),
-        "-token",
-        MANAGEMENT,
-    ]);
-    String::from_utf8(command.output().unwrap().stdout)
-        .unwrap()
-        .split_whitespace()
-        .collect::<Vec<_>>()
-        .join(" ")
-}
+/// How soon a fault is among the problems.
+const NAMED_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_caller_avoids_an_instance_at_which_only_others_have_failed() {
@@ -86,12 +73,64 @@ fn a_caller_avoids_an_instance_at_which_only_others_have_failed() {
             .len(),
         4
     );
-    wait::until_true("doctor to name the cause", LIMIT, || {
+    wait::until_true("doctor to name the cause", NAMED_WITHIN, || {
         (0..10).for_each(|_| call());
-        output(&stage, "doctor").contains("status 404 on GET /users/*")
+        stage
+            .output("doctor")
+            .contains("status 404 on GET /users/*")
     });
     instances[0].set_status(200);
     until_picked("its end", 45..55);
+}
+
+#[test]
+fn each_gray_failure_is_named_with_its_instance_within_30_seconds() {
+    let node = Node::dev();
+    let stage = Stage::at(node.http);
+    let [healthy, failing, lacking] = [200, 500, 404].map(|status| {
+        let backend = Backend::start("");
+        backend.set_status(status);
+        backend
+    });
+    let hanging = stage.listen(async |mut stream| {
+        stream.read_to_end(&mut Vec::new()).await?;
+        Ok(())
+    });
+    let closing = stage.listen(async |mut stream| Ok(stream.read_u8().await.map(drop)?));
+    let faults = [
+        ("fails", failing.address.port(), "status 500"),
+        ("lacks", lacking.address.port(), "status 404"),
+        ("hangs", hanging, "timeout"),
+        ("closes", closing, "broken connection"),
+        ("refuses", free_port(), "no connection"),
+    ];
+
+    let good = healthy.address.port();
+    for (service, bad, _) in faults {
+        for (id, port) in [("a", good), ("b", good), ("c", good), ("bad", bad)] {
+            let id = format!("{service}-{id}");
+            let row = json!({"Name": service, "ID": id, "Address": "127.0.0.1", "Port": port});
+            stage.http.put_json("/v1/agent/service/register", &row);
+        }
+    }
+    let upstreams = faults.map(|(service, ..)| format!("{service}=0,protocol=http"));
+    let settings = format!("upstreams = {upstreams:?}\ntimeouts.response_header = '300ms'");
+    let sidecar = stage.sidecar("shop", &settings).ready();
+
+    let mut unnamed = faults.to_vec();
+    let mut problems = Vec::new();
+    wait::within(NAMED_WITHIN, || {
+        for (service, ..) in unnamed.repeat(8) {
+            drop(Http::new(sidecar.port(service)).get("/"));
+        }
+        problems = stage.problems();
+        unnamed.retain(|(service, _, cause)| {
+            let mut texts = problems.iter().filter_map(|it| it["Text"].as_str());
+            !texts.any(|text| text.contains(&format!("{service}-bad on")) && text.contains(cause))
+        });
+        unnamed.is_empty().then_some(())
+    });
+    assert!(unnamed.is_empty(), "{unnamed:?} in {problems:#?}");
 }
 
 #[test]
@@ -143,7 +182,7 @@ fn denials_and_rate_limits_are_failures_with_their_cause_and_eject_nothing() {
                         ),
                     );
                 }
-                let shown = output(&stage, tool);
+                let shown = stage.output(tool);
                 routes.iter().all(|route| shown.contains(route))
                     && (tool != "doctor" || shown.contains(remedy))
             });

@@ -12,7 +12,6 @@ use callboard_tests::wait;
 use serde_json::{Value, json};
 
 use super::stage::{Sidecar, Stage};
-use super::verdicts::output;
 use crate::upstreams::redis::Redis;
 use crate::upstreams::stage::Lines;
 
@@ -29,7 +28,7 @@ pub(super) fn until_shown(
     let mut shown = String::new();
     let found = wait::within(LIMIT, || {
         call();
-        shown = output(stage, line);
+        shown = stage.output(line);
         if parts.iter().all(|part| shown.contains(part)) {
             return Some(());
         }
@@ -194,7 +193,7 @@ fn a_slow_route_leads_to_one_request() {
     let parts = ["front web-1", "GET /reports/* 200", TRACE];
     until_shown(&stage, "calls web -n 1", &parts, &mut call);
 
-    let listed = output(&stage, "calls web -o json");
+    let listed = stage.output("calls web -o json");
     let slowest = &serde_json::from_str::<Value>(&listed).unwrap()["Slowest"][0];
     assert!(slowest["DurationMs"].as_f64() >= Some(1100.0), "{listed}");
     assert!(!listed.contains("hidden"), "{listed}");

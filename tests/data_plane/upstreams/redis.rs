@@ -49,7 +49,7 @@ impl Redis {
     }
 }
 
-fn ask(address: SocketAddr, command: &str) -> io::Result<String> {
+pub(crate) fn ask(address: SocketAddr, command: &str) -> io::Result<String> {
     Lines::open(address)?.ask(command)
 }
 

@@ -44,15 +44,11 @@ impl Sidecar {
         let file = directory.path().join("sidecar.toml");
         std::fs::write(&file, settings).expect("writing the settings succeeds");
         let mut command = Command::new(binaries::sidecar());
-        command
-            .args([
-                "--control",
-                &format!("http://{control}"),
-                "--settle",
-                "0s",
-                "--config",
-            ])
-            .arg(file);
+        command.args(["--control", &format!("http://{control}")]);
+        if !settings.contains("timeouts.settle") {
+            command.args(["--settle", "0s"]);
+        }
+        command.arg("--config").arg(file);
         let process = Process::start(adjust(&mut command));
         let printed = serde_json::from_str(&process.line(LIMIT)).expect("the first line is JSON");
         Self {

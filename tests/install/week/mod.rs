@@ -1,4 +1,5 @@
-//! A week of planned changes, by the commands of the manual, while no call or lookup may fail.
+//! A week of planned changes, by the commands of the manual, while no call or lookup may fail, and
+//! no problem may be critical.
 //!
 //! `shop` (SDK) posts to `web` (Node), which calls `users` (Python) and `greeter` (tonic). Both
 //! hosts have an instance of each service. `lone` is only on the second one.
@@ -249,6 +250,10 @@ impl Week {
         for (query, value) in [
             ("sum(up)", 9),
             ("sum(callboard_problems)", 0),
+            (
+                "sum(max_over_time(callboard_problems{severity=\"critical\"}[1d]))",
+                0,
+            ),
             ("count(callboard_certificate_expiry_timestamp_seconds)", 5),
             (
                 "max(callboard_client_snapshot_age_seconds{service=~\"inbound:.*\"})",

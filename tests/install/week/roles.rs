@@ -8,6 +8,7 @@ use axum::Router;
 use callboard::request::ServiceClient;
 use callboard::{Client, Service, signal};
 use callboard_tests::dns::{Dns, question};
+use callboard_tests::http::Http;
 use callboard_tests::wait;
 use hickory_proto::op::Message;
 use hickory_proto::rr::RecordType;
@@ -62,6 +63,7 @@ async fn greeter(client: &Client) {
 /// Calls and looks up until it is stopped, and reports each failure.
 async fn shop(client: &Client) {
     let web = client.service("web").unwrap();
+    std::thread::spawn(watch_problems);
     let mut calls = JoinSet::new();
     let mut stop = std::pin::pin!(signal::shutdown());
     for number in 0_u32.. {
@@ -79,6 +81,26 @@ async fn shop(client: &Client) {
         "finished {} calls and lookups",
         calls.join_all().await.len()
     ));
+}
+
+/// Reports each critical problem that the agent of this host lists, until the process ends.
+fn watch_problems() {
+    let agent = Http::new(SocketAddr::from(([127, 0, 0, 1], 8500)));
+    let token_file = std::env::var("CALLBOARD_HTTP_TOKEN_FILE").unwrap();
+    loop {
+        std::thread::sleep(Duration::from_millis(250));
+        let token = std::fs::read_to_string(&token_file).unwrap();
+        // The agent is restarted too.
+        let reply = agent.request_as(Some(token.trim()), "GET", "/v1/status/problems", b"");
+        let Some(reply) = reply.ok().filter(|reply| reply.status == 200) else {
+            continue;
+        };
+        for problem in reply.json()["Problems"].as_array().unwrap() {
+            if problem["Severity"] == "critical" {
+                report(&format!("failed: a false alarm: {problem}"));
+            }
+        }
+    }
 }
 
 async fn call(web: ServiceClient, waits: String) {

@@ -193,6 +193,11 @@ const TABLE: &[(&str, &str, &str)] = &[
         "on reads with rows left out",
     ),
     (
+        "*",
+        "=header x-callboard-missing-permission",
+        "on reads with rows left out",
+    ),
+    (
         "GET /v1/agent/members",
         "[].Port",
         "the node's own id, ports and version",

@@ -11,7 +11,7 @@ use callboard_node::traffic::{
 };
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
-use callboard_proto::{InstanceId, NodeName, ServiceName};
+use callboard_proto::{CheckStatus, InstanceId, NodeName, ServiceName};
 use callboard_registry::Registry;
 
 use crate::request::call::{BODY_MAX, Call};
@@ -185,7 +185,13 @@ fn is_out_of_use(registry: &Registry, node: &str, id: &str) -> bool {
     let (Ok(node), Ok(id)) = (NodeName::parse(node), InstanceId::parse(id)) else {
         return false;
     };
-    is_critical(registry, &node, &id)
+
+    // Only the weight for the status warning can be 0.
+    let instance = registry.instance(&node, id.as_str());
+    let mut checks = registry.checks_of(&node, &id);
+    let has_no_weight = instance.is_some_and(|instance| instance.weights.warning == 0)
+        && checks.any(|check| check.status == CheckStatus::Warning);
+    has_no_weight || is_critical(registry, &node, &id)
 }
 
 /// After a server error, the SDK would move its watches away from a node that serves them well.

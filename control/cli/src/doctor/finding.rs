@@ -24,7 +24,7 @@ pub(super) enum Part {
     Connection,
     /// The API's certificate, and the CA of the service mesh.
     Tls,
-    /// The clocks of this machine and of the servers.
+    /// The clocks of this machine, of the members, and of the hosts of SDKs and sidecars.
     Clock,
     /// The ACL token and its permissions.
     Token,
@@ -92,7 +92,8 @@ impl Findings {
         self.add(part, Outcome::Failed, text, remedy);
     }
 
-    fn add(
+    /// Records a check with any outcome.
+    pub(super) fn add(
         &mut self,
         part: Part,
         outcome: Outcome,

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use callboard::http::Address;
 use callboard_node::problems::Member;
+use callboard_proto::clock::parse_date;
 use http::Method;
-use time::{Date, Month, OffsetDateTime};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::certificate::{Certificate, presented};
@@ -103,7 +103,7 @@ async fn answer(flags: &ClientFlags) -> Result<Answer, Failure> {
     let _: String = decode("this is not an agent", &answer)?;
     let clock_ahead = answer
         .header("date")
-        .and_then(seconds)
+        .and_then(parse_date)
         .map(|theirs| ahead(theirs, sent, SystemTime::now()));
     Ok(Answer {
         clock_ahead,
@@ -129,46 +129,12 @@ fn ahead(theirs: i64, sent: SystemTime, received: SystemTime) -> i64 {
     }
 }
 
-/// The seconds since 1970 of a date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, section
-/// 5.6.7).
-fn seconds(text: &str) -> Option<i64> {
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    let mut words = text.split_once(", ")?.1.split(' ');
-    let day = words.next()?.parse().ok()?;
-    let month = words.next()?;
-    let month = u8::try_from(MONTHS.iter().position(|name| *name == month)? + 1).ok()?;
-    let date = Date::from_calendar_date(
-        words.next()?.parse().ok()?,
-        Month::try_from(month).ok()?,
-        day,
-    )
-    .ok()?;
-    let mut clock = words.next()?.split(':').map(str::parse::<u8>);
-    let hour = clock.next()?.ok()?;
-    let minute = clock.next()?.ok()?;
-    let second = clock.next()?.ok()?;
-    let time = date.with_hms(hour, minute, second).ok()?;
-    Some(OffsetDateTime::unix_timestamp(time.assume_utc()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_time_of_a_server_is_compared() {
-        assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(784_111_777));
-        for wrong in [
-            "",
-            "now",
-            "Sun, 06 Nov 1994",
-            "Sun, 31 Feb 1994 08:49:37 GMT",
-            "Sun, 06 Nov 1994 08:49 GMT",
-        ] {
-            assert_eq!(seconds(wrong), None, "{wrong}");
-        }
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
         assert_eq!(
             (ahead(100, at(100), at(102)), ahead(101, at(100), at(102))),

@@ -1,12 +1,14 @@
 //! A named service: its instances, their ports as this machine reaches them, its rules and its DNS
 //! name.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use callboard::http::Address;
-use callboard::route::compile;
+use callboard::route::{Rules, compile};
 use callboard::watch::endpoint;
 use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::spill;
 use futures_util::{StreamExt as _, stream};
 
 use super::dns;
@@ -15,7 +17,7 @@ use crate::check_output::fill_outputs;
 use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::report_source::{ReadResult, Source as _};
-use crate::resolve::{nearest_service, rule_entries};
+use crate::resolve::{missing_permission, nearest_service, rule_entries};
 
 /// The maximum number of ports to try, in total and concurrently.
 const PORTS_MAX: usize = 200;
@@ -25,8 +27,13 @@ const CONNECTIONS: usize = 16;
 #[derive(Debug)]
 pub(super) struct ServiceFacts {
     pub(super) name: String,
-    /// Its instances, with the result of a connection to each. At most 200 are tried.
-    pub(super) instances: ReadResult<Vec<Instance>>,
+    /// The services to which its calls go: itself, unless its rules say otherwise.
+    pub(super) targets: BTreeSet<String>,
+    /// Their instances in this datacenter, with the result of a connection to each. At most 200 are
+    /// tried. The error says why they cannot be read.
+    pub(super) instances: Result<Vec<Instance>, String>,
+    /// The permission for lack of which instances are missing.
+    pub(super) hidden_by: Option<String>,
     /// A known service with a similar name, if it has no instance.
     pub(super) near: Option<String>,
     /// Why its rules cannot be followed, if so.
@@ -54,49 +61,70 @@ pub(super) async fn examine(
     name: &str,
     dns_server: Option<&dns::DnsServer>,
 ) -> Result<ServiceFacts, Failure> {
-    let mut entries: ReadResult<Vec<ServiceEntry>> =
-        api.look(Target::of("/v1/health/service/", name)).await?;
-    fill_outputs(
-        api,
-        entries
-            .value_mut()
-            .into_iter()
-            .flatten()
-            .flat_map(|entry| &mut entry.checks),
-    )
-    .await?;
-    let instances = match entries {
-        ReadResult::Seen { value, is_filtered } => {
-            let tried = stream::iter(value.into_iter().enumerate())
-                .map(|(place, entry)| instance(entry, place < PORTS_MAX))
-                .buffered(CONNECTIONS);
-            ReadResult::Seen {
-                value: tried.collect::<Vec<Instance>>().await,
-                is_filtered,
+    let (entries, _) = rule_entries(api).await?;
+    // The name only tells which targets are remote, and a node without servers may not know it.
+    let datacenter = api.asked_datacenter().await.unwrap_or_default();
+    let rules = compile(&entries.into_iter().collect(), name, &datacenter);
+    let mut targets: BTreeSet<String> = rules
+        .iter()
+        .flatten()
+        .flat_map(Rules::targets)
+        .map(|target| target.service.to_string())
+        .collect();
+    if targets.is_empty() {
+        targets.insert(name.to_owned());
+    }
+
+    let mut facts = ServiceFacts {
+        name: name.to_owned(),
+        targets,
+        instances: Ok(Vec::new()),
+        hidden_by: None,
+        near: None,
+        rules: rules.map(drop).map_err(|error| error.to_string()),
+        dns: None,
+    };
+    add_instances(api, &mut facts).await?;
+    if facts.instances.as_ref().is_ok_and(Vec::is_empty) {
+        facts.near = nearest_service(api, name).await?;
+    }
+    if let Some(server) = dns_server {
+        facts.dns = Some(server.look_up(api, name).await?);
+    }
+    Ok(facts)
+}
+
+/// Returns whether a target is in another datacenter, whose addresses may be out of reach here.
+pub(super) fn is_remote(target: &str) -> bool {
+    spill::split(target).1.is_some()
+}
+
+/// Reads the instances of the targets, and connects to them.
+async fn add_instances(api: &Api, facts: &mut ServiceFacts) -> Result<(), Failure> {
+    let mut entries: Vec<ServiceEntry> = Vec::new();
+    for target in facts.targets.iter().filter(|target| !is_remote(target)) {
+        let seen: ReadResult<Vec<ServiceEntry>> =
+            api.look(Target::of("/v1/health/service/", target)).await?;
+        match seen {
+            ReadResult::Seen { value, is_filtered } => {
+                entries.extend(value);
+                if is_filtered {
+                    facts.hidden_by = Some(missing_permission(api, target).await?);
+                }
+            }
+            ReadResult::Denied(reason) | ReadResult::Failed(reason) => {
+                facts.instances = Err(reason);
+                return Ok(());
             }
         }
-        ReadResult::Denied(reason) => ReadResult::Denied(reason),
-        ReadResult::Failed(reason) => ReadResult::Failed(reason),
-    };
-    let near = match &instances {
-        ReadResult::Seen { value, .. } if value.is_empty() => nearest_service(api, name).await?,
-        _ => None,
-    };
-    let (entries, _) = rule_entries(api).await?;
-    let rules = compile(&entries.into_iter().collect(), name, "")
-        .map(drop)
-        .map_err(|error| error.to_string());
-    let dns = match dns_server {
-        Some(server) => Some(server.look_up(api, name).await?),
-        None => None,
-    };
-    Ok(ServiceFacts {
-        name: name.to_owned(),
-        instances,
-        near,
-        rules,
-        dns,
-    })
+    }
+    fill_outputs(api, entries.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
+
+    let tried = stream::iter(entries.into_iter().enumerate())
+        .map(|(place, entry)| instance(entry, place < PORTS_MAX))
+        .buffered(CONNECTIONS);
+    facts.instances = Ok(tried.collect().await);
+    Ok(())
 }
 
 async fn instance(entry: ServiceEntry, is_tried: bool) -> Instance {

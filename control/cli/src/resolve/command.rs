@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use super::facts;
 use super::screen::screen;
 use crate::client::{Api, ClientFlags, Target};
-use crate::error::{CommandResult, Failure, PROBLEMS_FOUND};
+use crate::error::{CommandResult, Failure, Kind, PROBLEMS_FOUND};
 use crate::flags::ShapeFlag;
 use crate::output::{print_note, write};
 
@@ -25,6 +25,7 @@ use crate::output::{print_note, write};
 Exit codes:
   0  there is an instance to call
   3  there is no such service
+  4  the token may see none of its instances
   8  no instance can be called
 
 Examples:
@@ -99,7 +100,17 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
         headers: &headers,
         source: None,
     };
-    let (facts, is_filtered) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
+    let (facts, hidden) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
+    let hidden_instances = hidden.instances.map(|(service, permission)| {
+        format!("access control hides instances of {service}: the token lacks {permission}")
+    });
+    if let Some(text) = &hidden_instances
+        && facts.instances.values().all(Vec::is_empty)
+    {
+        return Err(Failure::new(Kind::Denied, text.clone())
+            .hint("add the permission to a policy of the token"));
+    }
+
     let caller = Caller {
         call,
         zone: resolve.zone.as_deref(),
@@ -119,8 +130,10 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
     } else {
         write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?;
     }
-    if is_filtered {
-        print_note("The result is incomplete: the token may not read all rules and instances");
+    if let Some(text) = hidden_instances {
+        print_note(format!("The result is incomplete, because {text}"));
+    } else if hidden.rules {
+        print_note("The result is incomplete: the token may not read all rules");
     }
     Ok(
         if explanation

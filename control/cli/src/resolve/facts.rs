@@ -6,7 +6,9 @@ use callboard::route::{Rules, compile};
 use callboard_node::catalog::explain::{Facts, RULE_KINDS, routes};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::api::meta::{FILTERED_BY_ACLS, KNOWN_LEADER};
+use callboard_proto::api::meta::{
+    FILTERED_BY_ACLS, KNOWN_LEADER, MISSING_PERMISSION, READ_INSTANCES,
+};
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::spill;
 use serde_json::Value;
@@ -43,13 +45,38 @@ pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), 
     Ok((entries, is_incomplete))
 }
 
-/// Reads the facts. Also returns whether instances or rules are missing that the token may not
-/// read.
+/// What the token may not read.
+pub(super) struct Hidden {
+    /// Whether rules are missing, which may be those of other services.
+    pub(super) rules: bool,
+    /// A service whose instances are missing, and the permission that would show them.
+    pub(super) instances: Option<(String, String)>,
+}
+
+/// Asks for the permission for lack of which instances of a service are hidden.
+///
+/// # Errors
+/// If the node cannot be reached.
+pub(crate) async fn missing_permission(api: &Api, service: &str) -> Result<String, Failure> {
+    let target = Target::of("/v1/health/service/", service).flag("stale", true);
+    let response = api.fetch(target).await?;
+    let named = response.as_ref().ok().and_then(|response| {
+        let permission = response.headers().get(MISSING_PERMISSION)?;
+        permission.to_str().ok()
+    });
+    Ok(named.unwrap_or(READ_INSTANCES).to_owned())
+}
+
+/// Reads the facts, and what is missing in them because the token may not read it.
 ///
 /// # Errors
 /// If the service is unknown, or its rules cannot be followed.
-pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Failure> {
-    let (entries, mut is_filtered) = rule_entries(api).await?;
+pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), Failure> {
+    let (entries, lacks_rules) = rule_entries(api).await?;
+    let mut hidden = Hidden {
+        rules: lacks_rules,
+        instances: None,
+    };
     let routes = entries
         .iter()
         .flat_map(|entry| routes(entry, service))
@@ -85,7 +112,10 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
                 cut_off.push(name.clone());
             }
             if let Some(answer) = answer {
-                is_filtered |= answer.header(FILTERED_BY_ACLS) == Some("true");
+                if answer.header(FILTERED_BY_ACLS) == Some("true") {
+                    let permission = answer.header(MISSING_PERMISSION).unwrap_or(READ_INSTANCES);
+                    hidden.instances = Some((name.clone(), permission.to_owned()));
+                }
                 instances.insert(name, decode(&doing, &answer)?);
             }
             continue;
@@ -96,10 +126,12 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
         {
             ReadResult::Seen {
                 mut value,
-                is_filtered: some,
+                is_filtered,
             } => {
                 fill_outputs(api, value.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
-                is_filtered |= some;
+                if is_filtered {
+                    hidden.instances = Some((name.clone(), missing_permission(api, &name).await?));
+                }
                 instances.insert(name, value);
             }
             ReadResult::Denied(reason) => {
@@ -116,7 +148,8 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
             }
         }
     }
-    if rules.is_none() && !is_filtered && instances.values().all(Vec::is_empty) {
+    let is_complete = !hidden.rules && hidden.instances.is_none();
+    if rules.is_none() && is_complete && instances.values().all(Vec::is_empty) {
         let failure = Failure::new(Kind::NotFound, format!("there is no service {service:?}"));
         return Err(match nearest_service(api, service).await? {
             Some(near) => failure.hint(format!("did you mean {near}?")),
@@ -130,7 +163,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
             instances,
             cut_off,
         },
-        is_filtered,
+        hidden,
     ))
 }
 

@@ -21,7 +21,7 @@ use crate::output::write;
 Exit codes:
   0  nothing is critical; there may be warnings
   6  no agent responds
-  8  something is critical, such as a failed member or check, failing calls, an expired \
+  8  something is critical: no leader, a service that is down, failing calls, an expired \
                         certificate, a full registry
   9  nothing critical was seen, but the token may not see everything
 

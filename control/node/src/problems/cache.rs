@@ -12,11 +12,17 @@ use super::problem::Problem;
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// How long a scrape waits for a new result. A later one serves the next scrape.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// After how long a result is not used even in place of a late one. A node judges only at times, so
+/// its last result may be about an outage that is long over.
+const OUTDATED_AFTER: Duration = Duration::from_secs(150);
+
+/// Problems, and when they were found.
+type Found = (Instant, Arc<[Problem]>);
 
 /// The last result.
 #[derive(Default)]
 pub struct ProblemCache {
-    last: Arc<Mutex<Option<Arc<[Problem]>>>>,
+    last: Arc<Mutex<Option<Found>>>,
     /// When the judge last finished. Locked while it runs.
     judged: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
@@ -33,11 +39,12 @@ impl ProblemCache {
             let last = Arc::clone(&self.last);
             tokio::spawn(async move {
                 let problems = judge.await;
-                *last.lock() = Some(problems.into());
+                *last.lock() = Some((Instant::now(), problems.into()));
                 *judged = Some(Instant::now());
             });
         }
         drop(tokio::time::timeout(WAIT_MAX, self.judged.lock()).await);
-        self.last.lock().clone()
+        let (at, problems) = self.last.lock().clone()?;
+        (at.elapsed() < OUTDATED_AFTER).then_some(problems)
     }
 }

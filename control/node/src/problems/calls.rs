@@ -8,7 +8,7 @@ use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::{Calls, Report};
 use crate::api_target::Target;
-use crate::traffic::{CallProblem, TrafficReport};
+use crate::traffic::{CallProblem, Figures, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";
 
@@ -87,19 +87,44 @@ pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
                 (severity, Kind::Calls),
                 format!("service {}", problem.service),
                 problem.sentence(),
-                remedy(problem),
+                remedy(problem, traffic),
             )
             .of_service(&problem.service);
     }
 }
 
-fn remedy(problem: &CallProblem) -> String {
+/// The caller at which most calls to a service fail.
+fn worst_caller<'a>(traffic: &'a TrafficReport, service: &str) -> &'a str {
+    let failures = |edge: &Figures| edge.rate * edge.error_share;
+    let edges = traffic.edges.iter().filter(|edge| edge.service == service);
+    edges
+        .filter(|edge| edge.error_share > 0.0)
+        .max_by(|a, b| failures(a).total_cmp(&failures(b)))
+        .map_or("CALLER", |edge| &edge.caller)
+}
+
+fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
     let service = &problem.service;
+    let caller = worst_caller(traffic, service);
     let cause = problem.causes.first().map_or("", |row| &row.cause);
     let first = match problem.instances.first() {
-        _ if cause == FailureCount::DENIED => {
-            format!("callboard intention match {service} lists who may call it")
+        _ if cause == FailureCount::DENIED => format!(
+            "if {caller} may call it: callboard intention create -allow {caller} {service}; \
+             callboard intention match {service} lists who may"
+        ),
+        _ if cause == FailureCount::PLAINTEXT => format!(
+            "give the caller a sidecar with a service name, or set MutualTLSMode of {service} to \
+             permissive"
+        ),
+        _ if cause == FailureCount::CERTIFICATE_TIME => {
+            "synchronize the clocks of callers and instances; if they agree, the log of the sidecar \
+             or SDK says why its certificate was not renewed"
+                .to_owned()
         }
+        _ if cause.starts_with(FailureCount::TOKEN_LACKS) => format!(
+            "access control hides the instances: add {} to a policy of the token of {caller}",
+            cause.trim_start_matches(FailureCount::TOKEN_LACKS)
+        ),
         _ if cause == FailureCount::RATE_LIMITED => {
             format!("raise the rate limit of {service}, or slow its callers")
         }

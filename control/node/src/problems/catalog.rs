@@ -6,17 +6,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
-use callboard_proto::check::AggregatedStatus;
-use callboard_proto::{Check, CheckStatus, ServiceName};
+use callboard_proto::instance::STARTED_META;
+use callboard_proto::{Check, CheckStatus, InstanceId, NodeName, ServiceName};
 use callboard_registry::Registry;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use super::instance_state::{CheckFacts, InstanceState};
 use super::read_result::{REQUESTS, ReadResult, Source};
 use crate::api_target::Target;
 use crate::catalog::instance_checks;
 use crate::catalog::visible::{can_read_check, can_read_instance};
+use crate::connect::now;
+
+/// The maximum number of services without a usable instance whose rules are followed. The others
+/// count as down.
+const RESOLVED_MAX: usize = 32;
 
 /// What a token sees of the health of the catalog.
 #[derive(Debug, PartialEq)]
@@ -25,9 +31,27 @@ pub struct CatalogHealth {
     pub checks: [ReadResult<Vec<HealthCheck>>; 2],
     /// The number of services.
     pub(super) services: ReadResult<usize>,
-    /// The status of each instance, for at least every service that has, or runs on a node that
+    /// The state of each instance, for at least every service that has, or runs on a node that
     /// has, a check that does not pass.
-    pub(super) suspects: BTreeMap<String, ReadResult<Vec<AggregatedStatus>>>,
+    pub(super) suspects: BTreeMap<String, ReadResult<Vec<InstanceHealth>>>,
+}
+
+/// An instance with its state.
+#[derive(Debug, PartialEq)]
+pub(super) struct InstanceHealth {
+    pub(super) node: NodeName,
+    pub(super) id: InstanceId,
+    pub(super) state: InstanceState,
+}
+
+impl InstanceHealth {
+    pub(super) fn of(entry: &ServiceEntry) -> InstanceHealth {
+        InstanceHealth {
+            node: entry.node.node.clone(),
+            id: entry.service.id.clone(),
+            state: InstanceState::of_entry(entry, now().unix_timestamp()),
+        }
+    }
 }
 
 impl CatalogHealth {
@@ -51,8 +75,8 @@ impl CatalogHealth {
         });
 
         let suspects = suspects(registry, access).into_iter().map(|name| {
-            let statuses = seen(access, |access| statuses(registry, access, name));
-            (name.to_string(), statuses)
+            let instances = seen(access, |access| instances(registry, access, name));
+            (name.to_string(), instances)
         });
         CatalogHealth {
             checks,
@@ -78,14 +102,39 @@ impl CatalogHealth {
         let suspects = stream::iter(names).map(|name| async move {
             let target = Target::of("/v1/health/service/", &name);
             let entries = api.look::<Vec<ServiceEntry>>(target).await?;
-            let statuses = entries.map(|all| all.iter().map(ServiceEntry::status).collect());
-            Ok((name, statuses))
+            let instances = entries.map(|all| all.iter().map(InstanceHealth::of).collect());
+            Ok((name, instances))
         });
         Ok(CatalogHealth {
             checks,
             services: services.map(|names| names.len()),
             suspects: suspects.buffered(REQUESTS).try_collect().await?,
         })
+    }
+
+    /// Finds the services without a usable instance whose calls a redirect or a failover leads to
+    /// another service.
+    pub(super) async fn served_elsewhere<S: Source>(
+        &self,
+        api: &S,
+    ) -> Result<BTreeSet<String>, S::Error> {
+        let down = self.suspects.iter().filter(|(_, instances)| {
+            let mut instances = instances.value().into_iter().flatten();
+            instances.all(|instance| !instance.state.is_usable())
+        });
+        let names: Vec<String> = down.take(RESOLVED_MAX).map(|it| it.0.clone()).collect();
+
+        let served = stream::iter(names).map(|name| async move {
+            let target = Target::of("/v1/resolve/", &name);
+            let explanation = api.look::<Value>(target).await?;
+            // The instances that are called come first.
+            let share = explanation
+                .value()
+                .and_then(|explanation| explanation["Instances"][0]["Share"].as_f64());
+            Ok(share.is_some_and(|share| share > 0.0).then_some(name))
+        });
+        let served: Vec<Option<String>> = served.buffered(REQUESTS).try_collect().await?;
+        Ok(served.into_iter().flatten().collect())
     }
 }
 
@@ -118,14 +167,21 @@ fn suspects<'a>(registry: &'a Registry, access: &Access) -> BTreeSet<&'a Service
     names
 }
 
-fn statuses(registry: &Registry, access: &Access, service: &ServiceName) -> Vec<AggregatedStatus> {
+fn instances(registry: &Registry, access: &Access, service: &ServiceName) -> Vec<InstanceHealth> {
+    let now = now().unix_timestamp();
     let readable = registry
         .service(service)
         .filter(|(node, instance)| can_read_instance(access, node, instance));
     readable
         .map(|(node, instance)| {
             let checks = instance_checks(registry, node, instance);
-            AggregatedStatus::of(checks.map(|check| (check.id.as_str(), check.status)))
+            let checks = checks.map(|check| CheckFacts::from(&**check));
+            let started = instance.meta.get(STARTED_META);
+            InstanceHealth {
+                node: node.name.clone(),
+                id: instance.id.clone(),
+                state: InstanceState::of(checks, started.map(|text| &**text), now),
+            }
         })
         .collect()
 }

@@ -65,8 +65,8 @@ impl Servers {
             }),
             _ if member.tags.contains_key("cut_off") => Some(CutOff {
                 text: "cut off: it takes part in gossip, but no server responds to it",
-                remedy: "its log has the reason; check its certificate, and port 8300 (TCP) of \
-                         the servers",
+                remedy: "its log has the cause and the remedy: its certificate, its clock, or port \
+                         8300 (TCP) of the servers",
             }),
             _ => None,
         }

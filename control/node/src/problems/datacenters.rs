@@ -99,8 +99,9 @@ fn link_problem(row: &DatacenterReport) -> Option<(Severity, String, &'static st
                 remedy,
             )
         }
+        // Its copies still serve callers here, and its own servers report a lasting outage.
         LinkState::Leaderless => (
-            Severity::Critical,
+            Severity::Warning,
             "it has no leader".to_owned(),
             "run callboard status at one of its nodes",
         ),

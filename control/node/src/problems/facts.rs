@@ -1,7 +1,7 @@
 //! A node's view of its cluster. The public API shows all of it, so any node can be asked.
 
-use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant, SystemTime};
 
 use callboard_cluster::tls::Certificate;
 use callboard_proto::api::connect::CaRoots;
@@ -17,6 +17,10 @@ use crate::datacenter_report::DatacenterReport;
 use crate::scheduled_snapshots::SnapshotReport;
 use crate::telemetry::RejectionReport;
 use crate::traffic::TrafficReport;
+
+/// How long an election may take. One that ends within this time is no problem.
+const ELECTION: Duration = Duration::from_secs(4);
+const ELECTION_POLL: Duration = Duration::from_millis(400);
 
 /// Everything that a report is made from.
 #[derive(Debug)]
@@ -34,6 +38,8 @@ pub struct Facts {
     pub(super) servers: ReadResult<AutopilotHealth>,
     /// The checks and services.
     pub catalog: CatalogHealth,
+    /// The services without a usable instance whose calls the rules lead to another one.
+    pub(super) served_elsewhere: BTreeSet<String>,
     /// The calls between services; none without a leader that collects them.
     pub(super) traffic: Option<ReadResult<TrafficReport>>,
     /// The datacenters; none if there is only one.
@@ -103,7 +109,7 @@ impl Member {
 /// If the node cannot be reached.
 pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Result<Facts, S::Error> {
     // An unreachable node fails here, once.
-    let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
+    let leader = leader_after_election(api).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
 
     let of_node = async {
@@ -141,6 +147,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     } else {
         None
     };
+    let served_elsewhere = catalog.served_elsewhere(api).await?;
 
     let now = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -155,6 +162,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         members,
         servers,
         catalog,
+        served_elsewhere,
         traffic,
         datacenters,
         roots,
@@ -163,6 +171,18 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         releases,
         certificates: Vec::new(),
     })
+}
+
+/// Reads the leader's address, after waiting for an election if there is none.
+async fn leader_after_election<S: Source>(api: &S) -> Result<ReadResult<String>, S::Error> {
+    let begun = Instant::now();
+    loop {
+        let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
+        if !leader.value().is_some_and(String::is_empty) || begun.elapsed() >= ELECTION {
+            return Ok(leader);
+        }
+        tokio::time::sleep(ELECTION_POLL).await;
+    }
 }
 
 fn no_leader<T>() -> ReadResult<T> {

@@ -1,21 +1,16 @@
 //! Finds the problems in the gathered facts. Pure.
+//!
+//! A problem is critical only if callers suffer, or soon will. So the loss of a member or of an
+//! instance is a warning, and what follows from it, such as a missing leader, is a problem of its own.
 
-use std::collections::HashSet;
-
-use callboard_proto::CheckStatus;
-use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::operator::ServerHealth;
-use callboard_proto::check::{
-    AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE, TTL_EXPIRED,
-};
 
 use super::cut_off::Servers;
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
-use super::report::{Report, Server, Service, Voters};
-use super::{calls, datacenters, releases, upkeep};
-use crate::catalog::explain::first_line;
+use super::report::{Report, Server, Voters};
+use super::{calls, clocks, datacenters, releases, services, upkeep};
 
 /// Judges the facts.
 pub fn judge(facts: &Facts) -> Report {
@@ -32,11 +27,12 @@ pub fn judge(facts: &Facts) -> Report {
         datacenters::judge(&mut report, seen);
     }
     upkeep::judge(&mut report, facts);
-    services(&mut report, facts);
+    clocks::judge(&mut report, facts);
+    services::judge(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);
     }
-    checks(&mut report, facts);
+    services::judge_checks(&mut report, facts);
     if let Some(seen) = &facts.releases {
         releases::judge(&mut report, seen);
     }
@@ -145,9 +141,19 @@ fn members(report: &mut Report, facts: &Facts) {
         let cut_off = servers.cut_off(member);
         if let Some(cut_off) = &cut_off {
             let subject = format!("{kind} {}", member.name);
-            let critical = (Severity::Critical, Kind::CutOff);
+            // Other servers take over from a server, but the programs of a host have only its agent.
+            let severity = if member.is_server() {
+                Severity::Warning
+            } else {
+                Severity::Critical
+            };
             report
-                .add(critical, subject, cut_off.text, cut_off.remedy)
+                .add(
+                    (severity, Kind::CutOff),
+                    subject,
+                    cut_off.text,
+                    cut_off.remedy,
+                )
                 .on_node(&member.name);
         }
         let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
@@ -164,7 +170,7 @@ fn members(report: &mut Report, facts: &Facts) {
         if member.status == FAILED {
             report
                 .add(
-                    (Severity::Critical, Kind::NodeDown),
+                    (Severity::Warning, Kind::NodeDown),
                     format!("{kind} {}", member.name),
                     format!("down, no response at {}:{}", member.addr, member.port),
                     format!(
@@ -243,127 +249,6 @@ fn server(member: &Member, health: Option<&ServerHealth>, last: Option<u64>) -> 
     }
 }
 
-fn services(report: &mut Report, facts: &Facts) {
-    let all = facts.catalog.services.value().copied().unwrap_or(0);
-    for (name, entries) in &facts.catalog.suspects {
-        report.note("services", entries);
-        let entries = entries.value().map(Vec::as_slice).unwrap_or_default();
-        // Maintenance is deliberate, so it does not hide the status of the other instances.
-        let worst = entries.iter().copied().max_by_key(|status| match status {
-            AggregatedStatus::Maintenance => 1,
-            AggregatedStatus::Status(CheckStatus::Passing) => 0,
-            AggregatedStatus::Status(CheckStatus::Warning) => 2,
-            AggregatedStatus::Status(CheckStatus::Critical) => 3,
-        });
-        let services = &mut report.services;
-        match worst {
-            None | Some(AggregatedStatus::Status(CheckStatus::Passing)) => continue,
-            Some(AggregatedStatus::Status(CheckStatus::Warning)) => services.warning += 1,
-            Some(AggregatedStatus::Status(CheckStatus::Critical)) => services.critical += 1,
-            Some(AggregatedStatus::Maintenance) => services.maintenance += 1,
-        }
-        let is_usable = |status: &&AggregatedStatus| {
-            matches!(
-                status,
-                AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning)
-            )
-        };
-        let usable = entries.iter().filter(is_usable).count();
-        let instances = entries.len();
-        let status = worst.map_or("", AggregatedStatus::as_str);
-        services.unhealthy.push(Service {
-            name: name.clone(),
-            status,
-            instances,
-            usable,
-        });
-        if usable == 0 {
-            report
-                .add(
-                    (Severity::Critical, Kind::ServiceDown),
-                    format!("service {name}"),
-                    format!("none of its {instances} instances can be called"),
-                    format!("callboard doctor {name}"),
-                )
-                .of_service(name);
-        }
-    }
-    let services = &mut report.services;
-    services.passing =
-        all.saturating_sub(services.warning + services.critical + services.maintenance);
-    report.note("services", &facts.catalog.services);
-}
-
-fn checks(report: &mut Report, facts: &Facts) {
-    let members = facts.members.value().into_iter().flatten();
-    let failed = members.filter(|member| member.status == FAILED);
-    let down: HashSet<&str> = failed.map(|member| member.name.as_str()).collect();
-    let found: Vec<&HealthCheck> = facts
-        .catalog
-        .checks
-        .iter()
-        .filter_map(ReadResult::value)
-        .flatten()
-        .collect();
-    for check in found {
-        let is_maintenance = check.id.as_str() == NODE_MAINTENANCE
-            || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
-        // The failed member is already reported.
-        if check.id.as_str() == SERF_HEALTH && down.contains(check.node.as_str()) {
-            continue;
-        }
-        let subject = match check.instance.as_str() {
-            "" => format!("node {}", check.node),
-            instance => format!("{instance} on {}", check.node),
-        };
-        let output = if is_maintenance {
-            &check.notes
-        } else {
-            &check.output
-        };
-        let line = first_line(output);
-        let (severity, text) = match check.status {
-            _ if is_maintenance => (Severity::Warning, format!("in maintenance: {line}")),
-            CheckStatus::Critical => (Severity::Critical, format!("{}: {line}", check.name)),
-            CheckStatus::Warning | CheckStatus::Passing => {
-                (Severity::Warning, format!("{}: {line}", check.name))
-            }
-        };
-        let remedy = match (is_maintenance, check.instance.as_str()) {
-            (true, "") => "callboard maint -disable, at that node".to_owned(),
-            (true, instance) => {
-                format!("callboard maint -disable -service {instance}, at that node")
-            }
-            (false, "") => "look at the node".to_owned(),
-            (false, _) => missing_heartbeats(check)
-                .map_or_else(|| format!("callboard doctor {}", check.service), Into::into),
-        };
-        let kind = if is_maintenance {
-            Kind::Maintenance
-        } else {
-            Kind::Check
-        };
-        report
-            .add((severity, kind), subject, text, remedy)
-            .of_service(check.service.as_str())
-            .on_node(check.node.as_str());
-    }
-    facts
-        .catalog
-        .checks
-        .iter()
-        .for_each(|checks| report.note("checks", checks));
-}
-
-/// The remedy for a check whose heartbeats are missing, which says nothing about the application.
-#[must_use]
-pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
-    check.output.starts_with(TTL_EXPIRED).then_some(
-        "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its \
-         agent, or has a token that was deleted; its log says which",
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use callboard_proto::api::health::ServiceEntry;
@@ -372,6 +257,7 @@ mod tests {
 
     use super::*;
     use crate::problems::CatalogHealth;
+    use crate::problems::catalog::InstanceHealth;
 
     fn seen<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
         ReadResult::Seen {
@@ -398,6 +284,7 @@ mod tests {
                 services: seen(json!(2)),
                 suspects: [].into(),
             },
+            served_elsewhere: [].into(),
             traffic: None,
             datacenters: None,
             snapshots: None,
@@ -436,6 +323,7 @@ mod tests {
             "{report:?}"
         );
         let report = judge(&facts([1, 1, 4], "10.0.0.1:0"));
+        assert!(!report.is_critical(), "{report:?}");
         let texts = texts(&report);
         assert_eq!(texts[0], "server n2: down, no response at 10.0.0.1:1");
         assert!(
@@ -455,7 +343,7 @@ mod tests {
             "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""},
             "Checks": [check],
         });
-        let statuses = seen::<ServiceEntry>(entry).map(|entry| vec![entry.status()]);
+        let statuses = seen::<ServiceEntry>(entry).map(|entry| vec![InstanceHealth::of(&entry)]);
         facts.catalog.suspects.insert("web".into(), statuses);
         let report = judge(&facts);
         assert_eq!(
@@ -466,6 +354,30 @@ mod tests {
             ]
         );
         assert_eq!((report.services.critical, report.services.passing), (1, 1));
+        assert!(report.is_critical());
+
+        facts.served_elsewhere.insert("web".into());
+        assert!(!judge(&facts).is_critical(), "its failover is used");
+
+        facts.served_elsewhere.clear();
+        if let Some(ReadResult::Seen { is_filtered, .. }) = facts.catalog.suspects.get_mut("web") {
+            *is_filtered = true;
+        }
+        assert!(!judge(&facts).is_critical(), "hidden instances may pass");
+    }
+
+    #[test]
+    fn the_clock_that_differs_from_most_is_named_even_if_it_is_the_leaders() {
+        for (ahead, expect) in [
+            (["0", "0", "-300"], "n2: 5 minutes behind most members"),
+            (["0", "-300", "-301"], "n0: 5 minutes ahead of most members"),
+        ] {
+            let mut facts = facts([1, 1, 1], "10.0.0.1:0");
+            for (member, ahead) in facts.members.value_mut().unwrap().iter_mut().zip(ahead) {
+                member.tags.insert("clock_ahead".into(), ahead.into());
+            }
+            assert_eq!(texts(&judge(&facts)), [format!("clock of {expect}")]);
+        }
     }
 
     #[test]

@@ -8,22 +8,27 @@
 mod cache;
 mod calls;
 mod catalog;
+mod clocks;
 mod cut_off;
 mod datacenters;
 mod facts;
+mod instance_state;
 mod judge;
 mod metrics;
 mod problem;
 mod read_result;
 mod releases;
 mod report;
+mod services;
 mod upkeep;
 
 pub use cache::ProblemCache;
 pub use catalog::CatalogHealth;
 pub use facts::{Facts, Member, gather};
-pub use judge::{judge, missing_heartbeats};
+pub use instance_state::InstanceState;
+pub use judge::judge;
 pub use metrics::series;
 pub use problem::{Area, Kind, Problem, Severity};
 pub use read_result::{ReadResult, Source};
 pub use report::{Calls, Hidden, Report};
+pub use services::missing_heartbeats;

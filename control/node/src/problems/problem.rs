@@ -7,9 +7,9 @@ use serde::Serialize;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Something does not work.
+    /// Callers suffer, or soon will.
     Critical,
-    /// Something will not work for long, or not as well as it should.
+    /// Something has failed or will fail, but callers are served.
     Warning,
 }
 
@@ -58,6 +58,8 @@ pub enum Kind {
     Replication,
     /// A certificate of a node or the CA of the mesh expires.
     Certificate,
+    /// The clock of a host is wrong.
+    Clock,
     /// No instance of a service can be called.
     ServiceDown,
     /// Calls to a service fail, or callers avoid an instance.
@@ -78,7 +80,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 20] = [
+    pub const ALL: [Kind; 21] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -91,6 +93,7 @@ impl Kind {
         Kind::Link,
         Kind::Replication,
         Kind::Certificate,
+        Kind::Clock,
         Kind::ServiceDown,
         Kind::Calls,
         Kind::Unreported,

@@ -175,7 +175,7 @@ impl Report {
             ReadResult::Seen {
                 is_filtered: false, ..
             } => {}
-            ReadResult::Seen { .. } => self.hide(what, "the token may read only a part".to_owned()),
+            ReadResult::Seen { .. } => self.hide(what, partly_hidden(what).to_owned()),
             // The first sentence names the permission.
             ReadResult::Denied(reason) => self.hide(
                 what,
@@ -207,5 +207,16 @@ impl Report {
         if self.hidden.iter().all(|hidden| hidden.what != what) {
             self.hidden.push(Hidden { what, reason });
         }
+    }
+}
+
+/// Says what a token lacks that sees only some rows of a part.
+fn partly_hidden(what: &str) -> &'static str {
+    match what {
+        "members" => "the token may read only a part: it lacks node:read",
+        "services" | "checks" | "calls" => {
+            "the token may read only a part: it lacks service:read or node:read"
+        }
+        _ => "the token may read only a part",
     }
 }

@@ -88,7 +88,11 @@ fn certificate<'a>(
     let (severity, text, remedy) = match certificate.validity(now) {
         Validity::Valid => return None,
         Validity::EndsSoon => (
-            Severity::Warning,
+            if is_about_to_end(certificate, now) {
+                Severity::Critical
+            } else {
+                Severity::Warning
+            },
             format!("expires {}", certificate.end(now)),
             remedy,
         ),
@@ -100,10 +104,17 @@ fn certificate<'a>(
         Validity::NotYet => (
             Severity::Critical,
             "is not valid yet".to_owned(),
-            "compare the clocks",
+            "synchronize the clocks of this host and of the one that made it",
         ),
     };
     Some(report.add((severity, Kind::Certificate), subject, text, remedy))
+}
+
+/// Whether its last day has begun. One that is renewed by itself never gets as near to its end.
+fn is_about_to_end(certificate: &Certificate, now: i64) -> bool {
+    const DAY_S: i64 = 86_400;
+    let lifetime_s = certificate.not_after - certificate.not_before;
+    certificate.not_after - now < DAY_S.min(lifetime_s / 40)
 }
 
 /// Only the quota of the leader applies.

@@ -4,6 +4,7 @@
 //! samples of failed and slow calls. Only its verdicts on instances go through the log: a new
 //! leader knows the present after one round of summaries.
 
+mod clocks;
 mod collector;
 #[cfg(test)]
 mod collector_tests;
@@ -25,6 +26,7 @@ mod validate;
 mod verdict;
 mod verdict_checks;
 
+pub use clocks::ReportedClock;
 pub use collector::Traffic;
 pub use problem::{CallProblem, cause_words};
 pub use refusals::RefusedReporter;

@@ -29,7 +29,8 @@ const NAMES_MAX: usize = 3;
 pub struct CallProblem {
     /// The called service.
     pub service: String,
-    /// Whether at least 5 calls and 5 % of the calls failed; otherwise it is a warning.
+    /// Whether at least 5 calls and 5 % of the calls failed, other than by a connection that was
+    /// then opened to another instance; otherwise it is a warning.
     pub critical: bool,
     /// A readable description of the problem.
     pub(crate) text: String,
@@ -42,6 +43,9 @@ pub struct CallProblem {
     /// The failed calls by cause and route, the most frequent first; at most 12 rows.
     #[serde(default)]
     pub causes: Vec<FailureCount>,
+    /// Whether an instance has served all its calls.
+    #[serde(skip)]
+    has_healthy_instance: bool,
 }
 
 /// An instance that fails or is ejected.
@@ -67,6 +71,18 @@ pub(super) struct InstanceCalls<'a> {
 }
 
 impl CallProblem {
+    /// Adds the causes. An attempt that gets no connection is repeated at another instance, so no
+    /// caller suffers from it while one is healthy.
+    pub(super) fn with_causes(self, causes: Vec<FailureCount>) -> Self {
+        let is_unsent = |row: &FailureCount| row.cause == FailureCount::NO_CONNECTION;
+        let is_retried = !causes.is_empty() && causes.iter().all(is_unsent);
+        Self {
+            critical: self.critical && !(is_retried && self.has_healthy_instance),
+            causes,
+            ..self
+        }
+    }
+
     /// The problem, its worst instances and its main causes as one sentence.
     pub fn sentence(&self) -> String {
         let causes = self
@@ -166,6 +182,7 @@ pub(super) fn judge(
         instances,
         omitted,
         causes: Vec::new(),
+        has_healthy_instance: called.iter().any(|counts| counts.failed == 0),
     })
 }
 

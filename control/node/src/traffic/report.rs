@@ -11,6 +11,7 @@ use callboard_proto::api::traffic::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::clocks::{ReportedClock, wrong_clocks};
 use super::counts::{Counts, LastCalls, SAMPLE};
 use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
 use super::refusals::RefusedReporter;
@@ -51,6 +52,9 @@ pub struct TrafficReport {
     /// does not judge calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<CallProblem>>,
+    /// The hosts of SDKs and sidecars whose clocks are wrong; at most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clocks: Vec<ReportedClock>,
     /// Whether calls are missing, because a summary, the leader's table or this report was full.
     pub incomplete: bool,
 }
@@ -192,6 +196,7 @@ pub fn report(
     let mut report = TrafficReport {
         incomplete: table.full.is_some(),
         routes: selection.service.map(|_| Vec::new()),
+        clocks: wrong_clocks(table, |caller| may_read(Resource::Service, caller)),
         ..TrafficReport::default()
     };
     report.incomplete |= table
@@ -345,10 +350,7 @@ fn add_services(
             }
         });
         let problem = judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node);
-        problems.extend(problem.map(|problem| CallProblem {
-            causes: service.causes(),
-            ..problem
-        }));
+        problems.extend(problem.map(|problem| problem.with_causes(service.causes())));
     }
 
     problems.sort_by_key(|problem| !problem.critical);

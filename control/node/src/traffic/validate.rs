@@ -21,6 +21,12 @@ pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
     if !(1..=PROCESS_MAX).contains(&summary.process.len()) {
         return Err(format!("Invalid Process: it has 1 to {PROCESS_MAX} bytes"));
     }
+    let host = summary.clock.as_ref().map_or("", |clock| &clock.host);
+    if host.len() > FAILURE_TEXT_MAX || !host.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!(
+            "Invalid Host: at most {FAILURE_TEXT_MAX} printable ASCII characters"
+        ));
+    }
     if summary.period_ms == 0 {
         return Err("Invalid PeriodMs: it is at least 1".to_owned());
     }

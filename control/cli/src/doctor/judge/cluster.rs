@@ -53,6 +53,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
     }
     for problem in &report.problems {
         match problem.area {
+            _ if problem.kind == Kind::Clock => add(findings, Part::Clock, problem),
             Area::Cluster => add(findings, Part::Cluster, problem),
             // The connection has a finding for the certificate that it meets.
             Area::Tls if problem.node.is_empty() => {}

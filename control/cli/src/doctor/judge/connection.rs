@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use callboard::http::Address;
+use callboard_proto::clock::TOLERANCE;
 
 use crate::certificate::Validity;
 use crate::doctor::facts::Facts;
@@ -10,9 +11,8 @@ use crate::doctor::finding::{Findings, Part};
 use crate::doctor::server::{ServerFacts, reason};
 use crate::error::Failure;
 
-/// The clock skews, in seconds, above which to warn, and above which certificates and tokens break.
+/// The difference of clocks, in seconds, from which to warn.
 const CLOCK_WARNING: i64 = 5;
-const CLOCK_FAILED: i64 = 60;
 
 pub(super) fn judge(findings: &mut Findings, facts: &Facts, now: i64) {
     if let Err(failure) = &facts.settings {
@@ -181,7 +181,7 @@ fn clock(findings: &mut Findings, authority: &str, ahead: Option<i64>) {
     let text =
         format!("the clock of {authority} is {seconds} s {direction} the one of this machine");
     let remedy = "synchronize both with a time server (chrony, systemd-timesyncd)";
-    if seconds < CLOCK_FAILED {
+    if ahead.unsigned_abs() < TOLERANCE.as_secs() {
         findings.warning(Part::Clock, text, remedy);
     } else {
         findings.failed(Part::Clock, text, remedy);

@@ -36,7 +36,7 @@ pub(super) fn judge(facts: &Facts) -> Findings {
         node::judge(&mut findings, node);
     }
     if let Some(service) = &facts.service {
-        service::judge(&mut findings, service);
+        service::judge(&mut findings, service, now);
     }
     findings.0.sort_by_key(|finding| finding.part);
     findings

@@ -4,23 +4,22 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
-use callboard_node::problems::missing_heartbeats;
+use callboard_node::problems::{InstanceState, missing_heartbeats};
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::{AggregatedStatus, LISTENS_ELSEWHERE};
 
 use crate::check_output::first_line;
 use crate::doctor::dns::Reply;
-use crate::doctor::finding::{Findings, Part};
+use crate::doctor::finding::{Findings, Outcome, Part};
 use crate::doctor::server::reason;
-use crate::doctor::service::{Instance, ServiceFacts};
-use crate::report_source::ReadResult;
+use crate::doctor::service::{Instance, ServiceFacts, is_remote};
 
-pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
+pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts, now: i64) {
     let name = &service.name;
     let instances = match &service.instances {
-        ReadResult::Seen { value, .. } => value,
-        ReadResult::Denied(reason) | ReadResult::Failed(reason) => {
+        Ok(instances) => instances,
+        Err(reason) => {
             return findings.failed(
                 Part::Service,
                 format!("the instances of {name} cannot be read: {reason}"),
@@ -28,21 +27,18 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
             );
         }
     };
-    if instances.is_empty() {
-        let remedy = match &service.near {
-            Some(near) => format!("did you mean {near}?"),
-            None => format!("register one: callboard services register -name {name} -port PORT"),
-        };
-        return findings.failed(Part::Service, format!("{name} has no instance"), remedy);
-    }
-    if let Err(reason) = &service.rules {
-        findings.failed(
+    rules(findings, service);
+    if let Some(permission) = &service.hidden_by {
+        findings.warning(
             Part::Service,
-            format!("the rules of {name} cannot be followed: {reason}"),
-            "clients keep the last valid rules; correct the config entry: callboard config write \
-             FILE",
+            format!("access control hides instances of {name}: the token lacks {permission}"),
+            format!("add {permission} to a policy of the token; its callers need it too"),
         );
     }
+    if instances.is_empty() {
+        return no_instance(findings, service);
+    }
+
     let open = instances
         .iter()
         .filter(|instance| matches!(instance.connected, Some(Ok(()))))
@@ -56,19 +52,84 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
             ),
         );
     }
-    for found in instances {
-        instance(findings, found);
-    }
-    duplicates(findings, instances);
-    let usable = instances
+
+    // The fault of an instance fails the examination only if callers have no other.
+    let state = |instance: &Instance| InstanceState::of_entry(&instance.entry, now);
+    let is_served = instances
         .iter()
-        .any(|instance| is_usable(instance.entry.status()));
-    if usable
-        && matches!(
-            service.dns,
-            Some(Ok(Reply::Refused(_) | Reply::Addresses(0)))
-        )
+        .any(|it| state(it).is_usable() && !matches!(it.connected, Some(Err(_))));
+    let fault = if is_served || service.hidden_by.is_some() {
+        Outcome::Warning
+    } else {
+        Outcome::Failed
+    };
+    for found in instances {
+        instance(findings, found, state(found), fault);
+    }
+    if !is_served
+        && instances
+            .iter()
+            .any(|it| state(it) == InstanceState::Starting)
     {
+        findings.warning(
+            Part::Service,
+            format!("no instance of {name} can be called yet"),
+            "wait; if this lasts, start the application, or correct the registered port",
+        );
+    }
+
+    duplicates(findings, instances);
+    dns(findings, service, instances);
+}
+
+fn rules(findings: &mut Findings, service: &ServiceFacts) {
+    let name = &service.name;
+    if let Err(reason) = &service.rules {
+        findings.failed(
+            Part::Service,
+            format!("the rules of {name} cannot be followed: {reason}"),
+            "clients keep the last valid rules; correct the config entry: callboard config write \
+             FILE",
+        );
+    }
+
+    let targets = Vec::from_iter(service.targets.iter().map(String::as_str));
+    if !targets.iter().all(|it| it.eq_ignore_ascii_case(name)) {
+        let text = format!("the rules of {name} lead to {}", targets.join(", "));
+        findings.ok(Part::Service, text);
+    }
+    for target in targets.into_iter().filter(|target| is_remote(target)) {
+        let text = format!("{target} is in another datacenter: run doctor there");
+        findings.skipped(Part::Service, text);
+    }
+}
+
+fn no_instance(findings: &mut Findings, service: &ServiceFacts) {
+    let ServiceFacts { name, targets, .. } = service;
+    // Neither hidden instances nor those of another datacenter are missing.
+    if service.hidden_by.is_some() || targets.iter().any(|target| is_remote(target)) {
+        return;
+    }
+
+    let wanted = targets.get(name).or(targets.first()).unwrap_or(name);
+    let remedy = match &service.near {
+        Some(near) if wanted == name => format!("did you mean {near}?"),
+        _ => format!("register one: callboard services register -name {wanted} -port PORT"),
+    };
+    findings.failed(Part::Service, format!("{wanted} has no instance"), remedy);
+}
+
+/// DNS follows no rules, so only the service's own instances count.
+fn dns(findings: &mut Findings, service: &ServiceFacts, instances: &[Instance]) {
+    let name = &service.name;
+    let has_address = instances.iter().any(|Instance { entry, .. }| {
+        entry.service.service.as_str().eq_ignore_ascii_case(name) && is_usable(entry.status())
+    });
+    let is_unknown = matches!(
+        service.dns,
+        Some(Ok(Reply::Refused(_) | Reply::Addresses(0)))
+    );
+    if has_address && is_unknown {
         findings.failed(
             Part::Service,
             format!("DNS has no address for {name}, although an instance is healthy"),
@@ -84,12 +145,9 @@ fn is_usable(status: AggregatedStatus) -> bool {
     )
 }
 
-fn instance(findings: &mut Findings, instance: &Instance) {
-    let Instance {
-        entry,
-        address,
-        connected,
-    } = instance;
+/// Judges an instance. `fault` is the outcome if it has failed.
+fn instance(findings: &mut Findings, instance: &Instance, state: InstanceState, fault: Outcome) {
+    let Instance { entry, address, .. } = instance;
     let label = format!("{} on {} at {address}", entry.service.id, entry.node.node);
     let is_loopback =
         |text: &str| text == "localhost" || text.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
@@ -100,14 +158,37 @@ fn instance(findings: &mut Findings, instance: &Instance) {
             "register the address that callers can use (Address)",
         );
     }
-    match connected {
+
+    // The port of an instance that gets no calls on purpose may well be closed.
+    match state {
+        InstanceState::Starting => findings.skipped(Part::Service, format!("{label}: starting")),
+        InstanceState::Draining => findings.skipped(Part::Service, format!("{label}: draining")),
+        InstanceState::HeldBack => {
+            findings.skipped(Part::Service, format!("{label}: held back by a release"));
+        }
+        InstanceState::Maintenance => findings.warning(
+            Part::Service,
+            format!("{label}: in maintenance, so it is not called"),
+            format!(
+                "callboard maint -disable -service {}, at {}",
+                entry.service.id, entry.node.node
+            ),
+        ),
+        InstanceState::Warning if entry.service.weights.warning == 0 => {
+            let text = format!("{label}: its weight is 0, so it is not called");
+            findings.skipped(Part::Service, text);
+        }
+        _ => port_and_checks(findings, instance, &label, fault),
+    }
+}
+
+fn port_and_checks(findings: &mut Findings, instance: &Instance, label: &str, fault: Outcome) {
+    let entry = &instance.entry;
+    match &instance.connected {
         // Its checks fail for the same reason.
         Some(Err(error)) => {
-            return findings.failed(
-                Part::Service,
-                format!("{label}: {}", reason(error)),
-                remedy(error, entry),
-            );
+            let text = format!("{label}: {}", reason(error));
+            return findings.add(Part::Service, fault, text, remedy(error, entry));
         }
         None if entry.service.port == 0 => {
             findings.skipped(Part::Service, format!("{label}: it has no port"));
@@ -118,17 +199,7 @@ fn instance(findings: &mut Findings, instance: &Instance) {
         ),
         Some(Ok(())) => {}
     }
-    if entry.status() == AggregatedStatus::Maintenance {
-        let remedy = format!(
-            "callboard maint -disable -service {}, at {}",
-            entry.service.id, entry.node.node
-        );
-        return findings.warning(
-            Part::Service,
-            format!("{label}: in maintenance, so it is not called"),
-            remedy,
-        );
-    }
+
     for check in entry
         .checks
         .iter()
@@ -141,7 +212,7 @@ fn instance(findings: &mut Findings, instance: &Instance) {
         );
         let remedy = missing_heartbeats(check)
             .unwrap_or("look at the log of the application, or correct the check");
-        findings.failed(Part::Service, text, remedy);
+        findings.add(Part::Service, fault, text, remedy);
     }
 }
 
@@ -176,17 +247,17 @@ fn remedy<'a>(error: &io::Error, entry: &'a ServiceEntry) -> &'a str {
 
 /// Instances that share an address: one of them was probably registered again under another id.
 fn duplicates(findings: &mut Findings, instances: &[Instance]) {
-    let mut by_address: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut by_address: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for instance in instances
         .iter()
         .filter(|instance| instance.entry.service.port > 0)
     {
         by_address
-            .entry(&instance.address)
+            .entry((instance.entry.service.service.as_str(), &instance.address))
             .or_default()
             .push(instance.entry.service.id.as_str());
     }
-    for (address, ids) in by_address.iter().filter(|(_, ids)| ids.len() > 1) {
+    for ((_, address), ids) in by_address.iter().filter(|(_, ids)| ids.len() > 1) {
         let text = format!(
             "{} have the same address {address}, which gets the calls of all",
             ids.join(", ")

@@ -1,0 +1,161 @@
+//! Judges services by their instances, and the checks that do not pass. Pure.
+
+use std::collections::HashSet;
+
+use callboard_proto::api::health::HealthCheck;
+use callboard_proto::check::{SERF_HEALTH, TTL_EXPIRED};
+
+use super::catalog::InstanceHealth;
+use super::facts::{FAILED, Facts};
+use super::instance_state::{InstanceState, is_maintenance};
+use super::problem::{Kind, Severity};
+use super::read_result::ReadResult;
+use super::report::{Report, Service, Services};
+use crate::catalog::explain::first_line;
+
+/// Counts the services by health, and adds a problem for each that has no usable instance.
+pub(super) fn judge(report: &mut Report, facts: &Facts) {
+    for (name, seen) in &facts.catalog.suspects {
+        report.note("services", seen);
+        let ReadResult::Seen { value, is_filtered } = seen else {
+            continue;
+        };
+        count(&mut report.services, name, value);
+
+        // The instances that the token may not see may be usable.
+        if !is_filtered {
+            judge_outage(report, name, value, facts.served_elsewhere.contains(name));
+        }
+    }
+
+    let all = facts.catalog.services.value().copied().unwrap_or(0);
+    let services = &mut report.services;
+    services.passing =
+        all.saturating_sub(services.warning + services.critical + services.maintenance);
+    report.note("services", &facts.catalog.services);
+}
+
+/// Counts a service by its worst instance. Maintenance is deliberate, so it does not hide the state
+/// of the other instances.
+fn count(services: &mut Services, name: &str, instances: &[InstanceHealth]) {
+    let has = |state| instances.iter().any(|instance| instance.state == state);
+    let (counter, status) = if has(InstanceState::Failed) {
+        (&mut services.critical, "critical")
+    } else if has(InstanceState::Warning) {
+        (&mut services.warning, "warning")
+    } else if has(InstanceState::Maintenance) {
+        (&mut services.maintenance, "maintenance")
+    } else {
+        return;
+    };
+    *counter += 1;
+
+    let usable = instances.iter().filter(|it| it.state.is_usable());
+    services.unhealthy.push(Service {
+        name: name.to_owned(),
+        status,
+        instances: instances.len(),
+        usable: usable.count(),
+    });
+}
+
+/// Adds a problem if no instance is usable, unless all only come or go. If calls fail meanwhile, that
+/// is a problem of the calls.
+fn judge_outage(
+    report: &mut Report,
+    name: &str,
+    instances: &[InstanceHealth],
+    is_served_elsewhere: bool,
+) {
+    let states = || instances.iter().map(|instance| instance.state);
+    if states().any(InstanceState::is_usable) || states().all(InstanceState::is_transient) {
+        return;
+    }
+
+    let mut text = format!("none of its {} instances can be called", instances.len());
+    let severity = if is_served_elsewhere {
+        text.push_str("; its rules lead the calls to another service");
+        Severity::Warning
+    } else if states().any(|state| state == InstanceState::Failed) {
+        Severity::Critical
+    } else {
+        Severity::Warning
+    };
+    report
+        .add(
+            (severity, Kind::ServiceDown),
+            format!("service {name}"),
+            text,
+            format!("callboard doctor {name}"),
+        )
+        .of_service(name);
+}
+
+/// Adds a warning for each check that does not pass, unless its instance only comes or goes.
+pub(super) fn judge_checks(report: &mut Report, facts: &Facts) {
+    let members = facts.members.value().into_iter().flatten();
+    let failed = members.filter(|member| member.status == FAILED);
+    let down: HashSet<&str> = failed.map(|member| member.name.as_str()).collect();
+
+    // A command reads the instances a moment after the checks, so one may have passed or left.
+    let instances = facts.catalog.suspects.values();
+    let troubled: HashSet<(&str, &str)> = instances
+        .filter_map(ReadResult::value)
+        .flatten()
+        .filter(|it| it.state != InstanceState::Passing && !it.state.is_transient())
+        .map(|instance| (instance.node.as_str(), instance.id.as_str()))
+        .collect();
+
+    for seen in &facts.catalog.checks {
+        report.note("checks", seen);
+        for check in seen.value().into_iter().flatten() {
+            let node = check.node.as_str();
+            let is_news = match check.instance.as_str() {
+                // The failed member is already reported.
+                "" => check.id.as_str() != SERF_HEALTH || !down.contains(node),
+                instance => !check.is_hold() && troubled.contains(&(node, instance)),
+            };
+            if is_news {
+                judge_check(report, check);
+            }
+        }
+    }
+}
+
+fn judge_check(report: &mut Report, check: &HealthCheck) {
+    let instance = check.instance.as_str();
+    let subject = match instance {
+        "" => format!("node {}", check.node),
+        _ => format!("{instance} on {}", check.node),
+    };
+
+    let (kind, text, remedy) = if is_maintenance(check.id.as_str()) {
+        let remedy = match instance {
+            "" => "callboard maint -disable, at that node".to_owned(),
+            _ => format!("callboard maint -disable -service {instance}, at that node"),
+        };
+        let text = format!("in maintenance: {}", first_line(&check.notes));
+        (Kind::Maintenance, text, remedy)
+    } else {
+        let remedy = match missing_heartbeats(check) {
+            _ if instance.is_empty() => "look at the node".to_owned(),
+            Some(remedy) => remedy.to_owned(),
+            None => format!("callboard doctor {}", check.service),
+        };
+        let text = format!("{}: {}", check.name, first_line(&check.output));
+        (Kind::Check, text, remedy)
+    };
+    report
+        .add((Severity::Warning, kind), subject, text, remedy)
+        .of_service(check.service.as_str())
+        .on_node(check.node.as_str());
+}
+
+/// The remedy for a check whose heartbeats are missing, which says nothing about the application.
+#[must_use]
+pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
+    check.output.starts_with(TTL_EXPIRED).then_some(
+        "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its \
+         agent, or has a token that was deleted; its log says which",
+    )
+}
