@@ -132,3 +132,18 @@ fn long_the_workers_of_actix_web_follow_the_primary() {
     stop(&mut program, Signal::TERM);
     assert_eq!(node.http.get("/v1/health/service/shop").json(), json!([]));
 }
+
+#[test]
+#[ignore = "needs the examples: cargo verify long libraries"]
+fn long_the_current_exporter_for_prometheus_has_the_metrics_of_the_sdk() {
+    let node = Node::dev();
+    let program = example("prometheus", &node);
+    let users = Http::new(program.line(LIMIT).parse().unwrap());
+
+    for line in [
+        r#"callboard_server_requests_total{service="users",route="GET /users/{name}",class="2xx"} 1"#,
+        r#"callboard_client_picks_total{service="users"} 1"#,
+    ] {
+        wait::until_true(line, LIMIT, || users.get("/metrics").text().contains(line));
+    }
+}

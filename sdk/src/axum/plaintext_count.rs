@@ -31,14 +31,14 @@ impl PlaintextCount {
         };
         // A counter that stands at zero says more than a missing one.
         #[cfg(feature = "metrics")]
-        count.counter().increment(0);
+        count.increment(0);
         count
     }
 
     /// Counts one request.
     pub(super) fn add(&self, caller: SocketAddr) {
         #[cfg(feature = "metrics")]
-        self.counter().increment(1);
+        self.increment(1);
 
         let mut state = self.state.lock();
         state.total += 1;
@@ -58,7 +58,10 @@ impl PlaintextCount {
     }
 
     #[cfg(feature = "metrics")]
-    fn counter(&self) -> metrics::Counter {
-        metrics::counter!(crate::metrics::PLAINTEXT, "service" => Arc::clone(&self.service))
+    fn increment(&self, by: u64) {
+        use crate::metrics::PLAINTEXT;
+        use crate::recorder::record;
+
+        record!(counter!(PLAINTEXT, "service" => Arc::clone(&self.service)).increment(by));
     }
 }

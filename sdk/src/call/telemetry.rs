@@ -3,12 +3,12 @@
 //!
 //! Other events are counted in [`crate::endpoint::EndpointStats`] and read from there.
 
-#[cfg(feature = "metrics")]
-use metrics::{counter, histogram};
 use tokio::time::Instant;
 
 use crate::balance::Balancer;
 use crate::error::Attempt;
+#[cfg(feature = "metrics")]
+use crate::recorder::record;
 
 /// Counter by `service`, `policy` and `reason`: attempts that ended without a response.
 #[cfg(feature = "metrics")]
@@ -30,9 +30,13 @@ pub const CALL_DURATION: &str = "callboard_client_call_duration_seconds";
 pub(super) fn call_ended(balancer: &Balancer, begun: Instant) {
     #[cfg(feature = "metrics")]
     {
-        let service = balancer.snapshot().service().clone();
+        let snapshot = balancer.snapshot();
+        let service = snapshot.service();
         let policy = balancer.policy().name();
-        histogram!(CALL_DURATION, "service" => service, "policy" => policy).record(begun.elapsed());
+        record!(
+            histogram!(CALL_DURATION, "service" => service.clone(), "policy" => policy)
+                .record(begun.elapsed())
+        );
     }
 }
 
@@ -53,8 +57,10 @@ pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
         "attempt failed"
     );
     #[cfg(feature = "metrics")]
-    counter!(TRIES_FAILED, "service" => service.clone(), "policy" => policy, "reason" => reason)
-        .increment(1);
+    record!(
+        counter!(TRIES_FAILED, "service" => service.clone(), "policy" => policy, "reason" => reason)
+            .increment(1)
+    );
 }
 
 /// Reports a retry that the budget granted or refused.
@@ -72,9 +78,11 @@ pub(super) fn retry(balancer: &Balancer, granted: bool) {
     }
     #[cfg(feature = "metrics")]
     {
-        let service = snapshot.service().clone();
+        let service = || snapshot.service().clone();
         let granted = if granted { "true" } else { "false" };
-        counter!(RETRIES, "service" => service, "policy" => policy, "granted" => granted)
-            .increment(1);
+        record!(
+            counter!(RETRIES, "service" => service(), "policy" => policy, "granted" => granted)
+                .increment(1)
+        );
     }
 }

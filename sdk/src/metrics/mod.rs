@@ -1,4 +1,4 @@
-//! Metrics for the `metrics` facade, with any recorder that the program installs.
+//! Metrics for the `metrics` facade, 0.24 or 0.25, with any recorder that the program installs.
 //!
 //! Failed attempts, retries and durations are recorded at once. Everything else is read at
 //! intervals by a [`Reporter`] from the statistics that balancing keeps anyway, so a pick costs

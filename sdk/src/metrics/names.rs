@@ -1,8 +1,7 @@
 //! The names and descriptions of the metrics that a [`super::Reporter`] records.
 
-use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
-
 use crate::call::{CALL_DURATION, RETRIES, TRIES_FAILED};
+use crate::recorder;
 
 /// Counter by `service`: endpoints picked, one for each attempt.
 pub const PICKS: &str = "callboard_client_picks_total";
@@ -56,55 +55,76 @@ pub fn describe() {
     // - a refused connection counts in `OUTCOMES_FAILED` and `TRIES_FAILED`;
     // - a cancellation counts in `ABANDONED`, and usually in `UNANSWERED` if no response had begun;
     // - a response with status 500 counts in `OUTCOMES_FAILED`, but not in `TRIES_FAILED`.
-    describe_counter!(PICKS, "endpoints picked, one per attempt");
-    describe_counter!(ABANDONED, "attempts dropped without an outcome");
-    describe_counter!(OUTCOMES_FAILED, "failures recorded for endpoints");
-    describe_counter!(
+    recorder::describe!(describe_counter!(
+        PICKS,
+        "endpoints picked, one per attempt"
+    ));
+    recorder::describe!(describe_counter!(
+        ABANDONED,
+        "attempts dropped without an outcome"
+    ));
+    recorder::describe!(describe_counter!(
+        OUTCOMES_FAILED,
+        "failures recorded for endpoints"
+    ));
+    recorder::describe!(describe_counter!(
         UNANSWERED,
         "attempts that timed out or were cancelled before their response"
-    );
-    describe_counter!(TRIES_FAILED, "attempts without a response");
+    ));
+    recorder::describe!(describe_counter!(
+        TRIES_FAILED,
+        "attempts without a response"
+    ));
 
     // A call counts once in `CALLS`, however many attempts it has. `CALLS_FAILED` and `RESPONSES`
     // are disjoint, because even a 5xx is a response. `HEDGES_WON` is a subset of `HEDGES`.
-    describe_counter!(CALLS, "calls started");
-    describe_counter!(CALLS_FAILED, "calls without a response");
-    describe_counter!(
+    recorder::describe!(describe_counter!(CALLS, "calls started"));
+    recorder::describe!(describe_counter!(CALLS_FAILED, "calls without a response"));
+    recorder::describe!(describe_counter!(
         HEDGES,
         "requests sent to a second endpoint because the first took long"
-    );
-    describe_counter!(HEDGES_WON, "hedges that responded first");
-    describe_counter!(EJECTIONS, "ejections of endpoints");
-    describe_counter!(RETRIES, "retries that the retry budget granted or refused");
-    describe_counter!(RESPONSES, "calls with an HTTP response, by status class");
-    describe_histogram!(
+    ));
+    recorder::describe!(describe_counter!(HEDGES_WON, "hedges that responded first"));
+    recorder::describe!(describe_counter!(EJECTIONS, "ejections of endpoints"));
+    recorder::describe!(describe_counter!(
+        RETRIES,
+        "retries that the retry budget granted or refused"
+    ));
+    recorder::describe!(describe_counter!(
+        RESPONSES,
+        "calls with an HTTP response, by status class"
+    ));
+    recorder::describe!(describe_histogram!(
         CALL_DURATION,
-        Unit::Seconds,
+        Seconds,
         "time until a call had its response headers or failed"
-    );
+    ));
 
-    describe_counter!(
+    recorder::describe!(describe_counter!(
         PLAINTEXT,
         "requests without a certificate that only permissive mode has admitted"
-    );
+    ));
 
-    describe_counter!(
+    recorder::describe!(describe_counter!(
         SERVER_REQUESTS,
         "requests served, by route and status class"
-    );
-    describe_histogram!(
+    ));
+    recorder::describe!(describe_histogram!(
         SERVER_DURATION,
-        Unit::Seconds,
+        Seconds,
         "time until a served request had its response headers"
-    );
+    ));
 
-    describe_gauge!(IN_FLIGHT, "calls in flight");
+    recorder::describe!(describe_gauge!(IN_FLIGHT, "calls in flight"));
     // The states `healthy` and `unhealthy` are disjoint. `aside` (ejected) is a part of `healthy`.
-    describe_gauge!(ENDPOINTS, "endpoints of a service by state");
+    recorder::describe!(describe_gauge!(
+        ENDPOINTS,
+        "endpoints of a service by state"
+    ));
     // The snapshot is the client's copy of the instances of a service.
-    describe_gauge!(
+    recorder::describe!(describe_gauge!(
         SNAPSHOT_AGE,
-        Unit::Seconds,
+        Seconds,
         "time since the registry confirmed the snapshot"
-    );
+    ));
 }

@@ -8,8 +8,6 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use metrics::{Counter, counter, gauge};
-
 use super::names::{
     ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, HEDGES_WON, IN_FLIGHT,
     OUTCOMES_FAILED, PICKS, RESPONSES, SNAPSHOT_AGE, UNANSWERED,
@@ -19,6 +17,7 @@ use crate::call::{CallCounts, ServiceCallStats};
 use crate::client::Client;
 use crate::endpoint::{EjectionState, EndpointKey, EndpointStats};
 use crate::error::Reason;
+use crate::recorder::record;
 use crate::snapshot::Snapshot;
 
 /// Reports on balancers: called by [`Client::report_metrics`], or by the program.
@@ -80,8 +79,10 @@ impl Reporter {
             let snapshot = balancer.snapshot();
             let service = Arc::clone(snapshot.service());
             let policy = balancer.policy().name();
-            gauge!(SNAPSHOT_AGE, "service" => Arc::clone(&service), "policy" => policy)
-                .set(balancer.age().as_secs_f64());
+            record!(
+                gauge!(SNAPSHOT_AGE, "service" => Arc::clone(&service), "policy" => policy)
+                    .set(balancer.age().as_secs_f64())
+            );
 
             // Balancers of one watch share its endpoints, which must be counted once.
             let watch = Arc::as_ptr(snapshot.ejections()).addr();
@@ -93,7 +94,7 @@ impl Reporter {
 
         // Set last, because the two watches of a service in the mesh share this gauge.
         for (service, calls) in in_flight {
-            gauge!(IN_FLIGHT, "service" => service).set(calls);
+            record!(gauge!(IN_FLIGHT, "service" => Arc::clone(&service)).set(calls));
         }
     }
 
@@ -107,14 +108,16 @@ impl Reporter {
             ("aside", snapshot.ejected_len()),
         ];
         for (state, count) in states {
-            gauge!(ENDPOINTS, "service" => Arc::clone(name), "state" => state).set(count as f64);
+            record!(
+                gauge!(ENDPOINTS, "service" => Arc::clone(name), "state" => state)
+                    .set(count as f64)
+            );
         }
 
         let service = self.services.entry(watch).or_default();
         service.state = Arc::downgrade(snapshot.ejections());
-        let ejections = counter!(EJECTIONS, "service" => Arc::clone(name));
-        let ejections_total = snapshot.ejections().ejections();
-        report_delta(&ejections, &mut service.ejections, ejections_total);
+        let ejections = growth(&mut service.ejections, snapshot.ejections().ejections());
+        record!(counter!(EJECTIONS, "service" => Arc::clone(name)).increment(ejections));
 
         service.report_endpoints(snapshot)
     }
@@ -153,20 +156,24 @@ fn add_call_counts(source: &ServiceCallStats, before: &CallCounts, now: &CallCou
         (HEDGES, now.hedges - before.hedges),
         (HEDGES_WON, now.hedges_won - before.hedges_won),
     ] {
-        counter!(name, "service" => service(), "policy" => policy).increment(growth);
+        record!(counter!(name, "service" => service(), "policy" => policy).increment(growth));
     }
 
     for reason in Reason::ALL {
         let growth = now.failed(reason) - before.failed(reason);
         let reason = reason.as_str();
-        counter!(CALLS_FAILED, "service" => service(), "policy" => policy, "reason" => reason)
-            .increment(growth);
+        record!(
+            counter!(CALLS_FAILED, "service" => service(), "policy" => policy, "reason" => reason)
+                .increment(growth)
+        );
     }
 
     for (position, class) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().enumerate() {
         let growth = now.responses()[position] - before.responses()[position];
-        counter!(RESPONSES, "service" => service(), "policy" => policy, "class" => class)
-            .increment(growth);
+        record!(
+            counter!(RESPONSES, "service" => service(), "policy" => policy, "class" => class)
+                .increment(growth)
+        );
     }
 }
 
@@ -187,12 +194,10 @@ impl Service {
                 .or_insert_with(|| Reported::new(member.stats()));
         }
 
-        let name = snapshot.service();
-        let picks = counter!(PICKS, "service" => Arc::clone(name));
-        let abandoned = counter!(ABANDONED, "service" => Arc::clone(name));
-        let failures = counter!(OUTCOMES_FAILED, "service" => Arc::clone(name));
-        let unanswered = counter!(UNANSWERED, "service" => Arc::clone(name));
-
+        let mut picks = 0;
+        let mut abandoned = 0;
+        let mut failures = 0;
+        let mut unanswered = 0;
         let mut total_in_flight = 0;
         self.endpoints.retain(|key, reported| {
             // Read `in_flight` before the counters. If a call ends in between, the endpoint is then
@@ -201,14 +206,24 @@ impl Service {
             let in_flight = stats.in_flight();
             total_in_flight += in_flight;
 
-            report_delta(&picks, &mut reported.picks, stats.calls());
-            report_delta(&abandoned, &mut reported.abandoned, stats.abandoned());
-            report_delta(&failures, &mut reported.failures, stats.failures());
-            report_delta(&unanswered, &mut reported.unanswered, stats.unanswered());
+            picks += growth(&mut reported.picks, stats.calls());
+            abandoned += growth(&mut reported.abandoned, stats.abandoned());
+            failures += growth(&mut reported.failures, stats.failures());
+            unanswered += growth(&mut reported.unanswered, stats.unanswered());
 
             // An endpoint that the registry has removed is kept until its last call has ended.
             in_flight > 0 || listed.contains(key)
         });
+
+        let service = snapshot.service();
+        for (name, growth) in [
+            (PICKS, picks),
+            (ABANDONED, abandoned),
+            (OUTCOMES_FAILED, failures),
+            (UNANSWERED, unanswered),
+        ] {
+            record!(counter!(name, "service" => Arc::clone(service)).increment(growth));
+        }
         total_in_flight as f64
     }
 }
@@ -225,11 +240,9 @@ impl Reported {
     }
 }
 
-/// Increases `counter` by the growth of a cumulative `total` since `baseline`, and makes `total`
-/// the new baseline.
-fn report_delta(counter: &Counter, baseline: &mut u64, total: u64) {
-    counter.increment(total.saturating_sub(*baseline));
-    *baseline = total;
+/// Returns the growth of a cumulative `total` since `baseline`, and makes `total` the new baseline.
+fn growth(baseline: &mut u64, total: u64) -> u64 {
+    total.saturating_sub(std::mem::replace(baseline, total))
 }
 
 impl Client {

@@ -1,4 +1,4 @@
-//! Metrics as a recorder receives them.
+//! Metrics as a recorder receives them. It is one of `metrics` 0.24, as earlier programs have it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,9 @@ use callboard::tower::HttpService;
 use http::Request;
 use http_body::Frame;
 use http_body_util::{Empty, StreamBody};
-use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use metrics_0_24::{
+    Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
+};
 use parking_lot::Mutex;
 
 use crate::adapters::backend::{catalog, closed_port, echo, endpoints, until};
@@ -74,7 +76,7 @@ impl Recorder for Recorded {
 /// Counts the samples of a histogram.
 struct Samples(Arc<AtomicU64>);
 
-impl metrics::HistogramFn for Samples {
+impl metrics_0_24::HistogramFn for Samples {
     fn record(&self, seconds: f64) {
         assert!((0.0..600.0).contains(&seconds));
         self.0.fetch_add(1, SeqCst);
@@ -85,7 +87,7 @@ impl metrics::HistogramFn for Samples {
 async fn calls_through_an_adapter_have_a_duration_and_a_status_class() {
     let recorded = Recorded::default();
     let registry = Registry::start();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     registry.add("users", "users-1", echo().await.0.port());
     let client = registry.client().unwrap();
     let balance = callboard::reqwest::Balance::new(&client);
@@ -108,7 +110,7 @@ async fn calls_through_an_adapter_have_a_duration_and_a_status_class() {
 #[tokio::test]
 async fn each_event_is_reported_once() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let (address, _) = echo().await;
     let catalog = catalog(&[closed_port().await, address]);
     let balancer = catalog.balancer("users", Policy::RoundRobin);
@@ -171,7 +173,7 @@ async fn each_event_is_reported_once() {
 #[tokio::test]
 async fn an_abandoned_call_is_reported_after_its_endpoint_was_removed() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let catalog = catalog(&["127.0.0.1:1".parse().unwrap()]);
     let balancer = catalog.balancer("users", Policy::default());
     let mut reporter = Reporter::new();
@@ -194,7 +196,7 @@ async fn an_abandoned_call_is_reported_after_its_endpoint_was_removed() {
 #[tokio::test(start_paused = true)]
 async fn a_client_reports_until_it_is_shut_down() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let registry = Registry::start();
     registry.add("web", "web-1", 80);
     let client = registry.client().unwrap();
@@ -228,7 +230,7 @@ async fn a_client_reports_until_it_is_shut_down() {
 #[tokio::test(start_paused = true)]
 async fn calls_are_counted_by_result_after_their_service_was_dropped() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let get = || Request::get("/").body(Empty::<Bytes>::new()).unwrap();
@@ -276,7 +278,7 @@ async fn calls_are_counted_by_result_after_their_service_was_dropped() {
 #[tokio::test]
 async fn a_server_counts_the_requests_that_strict_mode_would_refuse() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let registry = Registry::start();
     let _web = web(&registry, "permissive", &["/metrics"]).await;
     let counter = format!("{PLAINTEXT}{{service=web}}");
@@ -324,7 +326,7 @@ fn grpc_statuses() -> tonic::service::Routes {
 #[tokio::test]
 async fn grpc_counts_by_its_status_in_the_metrics_and_spans_of_both_ends() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let log = Log::record();
     let registry = Registry::start();
     let client = registry.client().unwrap();
@@ -370,7 +372,7 @@ async fn grpc_counts_by_its_status_in_the_metrics_and_spans_of_both_ends() {
 #[tokio::test]
 async fn a_server_counts_by_the_patterns_of_its_router_and_leaves_out_probes() {
     let recorded = Recorded::default();
-    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let log = Log::record();
     let registry = Registry::start();
     let client = registry.client().unwrap();

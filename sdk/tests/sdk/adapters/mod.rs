@@ -15,6 +15,8 @@ mod into_the_mesh;
 mod maintenance;
 #[cfg(feature = "metrics")]
 mod metrics_facade;
+#[cfg(feature = "metrics")]
+mod metrics_versions;
 mod refused_streams;
 #[cfg(feature = "reqwest")]
 mod reqwest_client;
