@@ -114,7 +114,7 @@ const LINES: &[(&str, &str)] = &[
     ("", "config rollback -kind service-defaults -name web"),
     ("", "config purge -yes -kind service-defaults -name web"),
     ("", "release prepare nothing -version 2"),
-    ("", "release start nothing -version 2"),
+    ("", "release start nothing -version 2 -detach"),
     ("", "release status"),
     ("", "release pause nothing"),
     ("", "release resume nothing"),

@@ -39,7 +39,10 @@ await drive(async (page, { expect }) => {
   await dialog.getByLabel("Minimum time").fill("1h");
   await fits(page, "release-form");
   await confirm("Start");
-  await card.getByText(/1 of 1 usable; 0 of [1-9]\d* calls failed/).waitFor();
+  const table = card.getByRole("table", { name: "Old and new version" });
+  await table.getByRole("row", { name: "Usable instances 1 of 1 2 of 2" }).waitFor();
+  await table.getByRole("row", { name: /^Calls [1-9]\d* [1-9]/ }).waitFor();
+  await card.getByText(/^Running for \d+ s; .*deadline in/).waitFor();
   await accessible(page);
   await fits(page, "release-running");
 
@@ -49,7 +52,19 @@ await drive(async (page, { expect }) => {
   await card.getByText("Decisions, and what it cannot see").click();
   await card.getByText(/aborted: at 20 %, the new version fails more often \(new: \d+ of/).waitFor();
   await page.getByRole("region", { name: "Last hour" }).getByText("Release of version <b>2 aborted").waitFor();
+  await table.getByRole("row", { name: /^Failed [1-9]\d* \(/ }).waitFor();
+  await page.getByRole("row", { name: /checkout-3.*Held back/ }).waitFor();
   await fits(page, "release-aborted");
+
+  await page.goto(`${agent}/ui/dc1/services`);
+  await page.getByRole("row", { name: /checkout.*Aborted/ }).waitFor();
+  await fits(page, "release-services");
+  await page.goto(`${agent}/ui/dc1/overview`);
+  const releases = page.getByRole("region", { name: "Releases" });
+  await releases.getByText(/the new version fails more often/).waitFor();
+  await accessible(page);
+  await fits(page, "release-overview");
+  await releases.getByRole("link", { name: "checkout" }).click();
 
   await deploy(4, "3", 5);
   await page.getByText("4 instances").first().waitFor();

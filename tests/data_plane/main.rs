@@ -13,6 +13,7 @@
 //! | `matrix` | each way to call with each feature |
 //! | `mesh_calls` | how SDK, sidecar, Envoy, Traefik and Consul's proxy find and call each other in the mesh |
 //! | `release` | guarded releases under calls |
+//! | `release_course` | how releases end with bad versions, few calls or no reports; the manual's scripts |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
@@ -35,6 +36,7 @@ mod one_command;
 mod presence;
 mod rate_limits;
 mod release;
+mod release_course;
 mod release_nomad;
 mod release_steering;
 mod replacement;

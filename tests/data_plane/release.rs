@@ -191,7 +191,7 @@ fn a_good_release_is_promoted_without_a_failed_call_and_leaves_no_rule() {
         assert_ends(
             &mut start(),
             0,
-            "web version 2 is promoted: passed 50 % (new: 0 of",
+            "web version 2 is promoted: passed 100 % (new: 0 of",
         );
         until_all_reach(site.upstream, "2");
         succeed(&mut site.release("abort web"));

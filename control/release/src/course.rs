@@ -2,11 +2,17 @@
 
 use std::time::Instant;
 
-use crate::evidence::Evidence;
+use callboard_proto::duration::GoDuration;
+use callboard_registry::{Figures, Tally};
+
+use crate::crashes::Crashes;
+use crate::evidence::{Both, Calls, Evidence};
 use crate::fleet::Fleet;
-use crate::judge::{Judgment, judge};
-use crate::release::Release;
+use crate::judge::{Fault, Judgment, judge};
+use crate::pace::{CALLS_MIN, Pace, least_time, pace, seconds_more, skip};
+use crate::plan::{deadline, last_comparison};
 use crate::release::ReleaseState::{Aborted, Held, Paused, Promoted};
+use crate::release::{Cause, Release};
 
 /// What a guarded release does now.
 pub(crate) enum Next {
@@ -15,37 +21,178 @@ pub(crate) enum Next {
     Wait(String),
 }
 
+/// A release with all that is known about it.
+struct Course<'a> {
+    release: &'a Release,
+    fleet: &'a Fleet,
+    evidence: &'a Evidence,
+    now: Instant,
+}
+
 pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: Instant) -> Next {
-    let change = |state, reason| Next::Become(release.becoming(state, reason).into());
-    let step = |reason| match release.plan.step_after(release.percent) {
-        100.. => change(Promoted, reason),
-        percent => Next::Become(
-            Release {
-                percent,
-                reason,
-                ..release.clone()
-            }
-            .into(),
-        ),
+    let course = Course {
+        release,
+        fleet,
+        evidence,
+        now,
     };
-    match judge(&release.plan, release.percent, evidence, now) {
-        Judgment::Fail(reason) if release.plan.hold => change(Held, reason),
-        Judgment::Fail(reason) if fleet.old.usable == 0 => {
-            change(Held, reason + ", but no old instance is usable")
+    let judgment = judge(&release.plan, evidence, now);
+    let may_skip = matches!(judgment, Judgment::Sound | Judgment::Suspected(_));
+    let doubt = match judgment {
+        Judgment::WorseThanBefore(fault) if !evidence.has_retreated && fleet.old.usable > 0 => {
+            return course.compare_again(&format!("at 100 %, the new version {}", fault.text));
         }
-        Judgment::Fail(reason) => change(Aborted, reason),
-        _ if release.state == Paused => Next::Wait("a request to resume".to_owned()),
-        _ if fleet.new.usable == 0 => {
-            Next::Wait(format!("a usable instance with {}", release.plan.label()))
+        Judgment::WorseThanBefore(fault) | Judgment::Worse(fault) => {
+            return course.fail_for(&fault);
         }
-        _ if release.percent == 0 => step(format!(
-            "usable instances: {} new, {} old",
-            fleet.new.usable, fleet.old.usable
-        )),
-        _ if fleet.old.usable == 0 => {
-            Next::Wait("a usable old instance to compare with, or a request to promote".to_owned())
+        Judgment::Doubt(what) | Judgment::Suspected(what) => Some(what),
+        Judgment::Sound => None,
+    };
+    if release.state == Paused {
+        return Next::Wait("a request to resume".to_owned());
+    }
+
+    let deadline = deadline(&release.plan);
+    match course.advance(doubt, may_skip) {
+        Next::Wait(what) if now.saturating_duration_since(evidence.started) >= deadline => {
+            let reason = format!(
+                "at {} %, the deadline of {} passed while it waited for {what}",
+                release.percent,
+                GoDuration::from(deadline)
+            );
+            course.fail(Cause::Deadline, reason)
         }
-        Judgment::Wait(reason) => Next::Wait(reason),
-        Judgment::Pass(reason) => step(reason),
+        next => next,
+    }
+}
+
+/// The calls of the present step, and the crashes of all steps.
+pub(crate) fn figures(evidence: &Evidence) -> Figures {
+    let Both { mut old, new } = evidence.step.calls;
+    // At 100 % the new version is compared with the earlier calls of the old one.
+    if evidence.step.percent == 100 {
+        old = evidence.total().old;
+    }
+    Figures {
+        old: tally(old, &evidence.old_crashes),
+        new: tally(new, &evidence.new_crashes),
+    }
+}
+
+fn tally(calls: Calls, crashes: &Crashes) -> Tally {
+    Tally {
+        calls: calls.all as u64,
+        failed: calls.failed as u64,
+        latency_us: calls.times.typical_ms().map(|ms| (ms * 1000.0) as u32),
+        crashes: crashes.total() as u32,
+    }
+}
+
+impl Course<'_> {
+    fn advance(&self, doubt: Option<String>, may_skip: bool) -> Next {
+        let Release { plan, percent, .. } = self.release;
+        let Fleet { old, new, .. } = self.fleet;
+        if new.usable == 0 {
+            let state = match new.registered {
+                0 => "none is registered".to_owned(),
+                critical => format!("{critical} registered, all critical"),
+            };
+            let instance = format!("a usable instance with {} ({state})", plan.label());
+            return Next::Wait(doubt.unwrap_or(instance));
+        }
+        if old.usable == 0 {
+            return self.advance_alone(doubt);
+        }
+        if *percent == 0 {
+            let reason = format!("usable instances: {} new, {} old", new.usable, old.usable);
+            return self.step_to(plan.step_after(0), reason);
+        }
+        if *percent == 100 && !self.evidence.has_baseline() {
+            return self.compare_again("this leader has seen no calls to the old version");
+        }
+        if may_skip && let Some((percent, reason)) = skip(plan, &self.evidence.step, self.now) {
+            return self.step_to(percent, reason);
+        }
+
+        match doubt.map_or_else(|| pace(plan, self.evidence, self.now), Pace::Wait) {
+            Pace::Advance(_, reason) if *percent == 100 => self.promote(reason),
+            Pace::Advance(percent, reason) => self.step_to(percent, reason),
+            Pace::Wait(what) => Next::Wait(what),
+        }
+    }
+
+    /// Without a usable old instance, the new version gets all calls anyway: in a first deployment,
+    /// or as the fix of an outage. It only has to stay up for a step, also without calls.
+    fn advance_alone(&self, doubt: Option<String>) -> Next {
+        let Release { plan, percent, .. } = self.release;
+        let step = &self.evidence.step;
+        let elapsed = self.now.saturating_duration_since(step.began);
+        let left = least_time(plan, *percent).saturating_sub(elapsed);
+
+        if (1..100).contains(percent) && !left.is_zero() {
+            return Next::Wait("a usable old instance to compare with".to_owned());
+        }
+        if *percent < 100 {
+            return self.step_to(100, "no old instance is usable to compare with".to_owned());
+        }
+
+        let calls = step.calls.new;
+        if let Some(what) = doubt {
+            Next::Wait(what)
+        } else if !left.is_zero() {
+            Next::Wait(seconds_more(left))
+        } else if calls.is_down() && calls.all >= CALLS_MIN {
+            self.fail_for(&Fault {
+                cause: Cause::Errors,
+                text: format!("fails most calls ({calls})"),
+            })
+        } else {
+            self.promote(format!(
+                "stayed up at 100 %, without an old version to compare with (new: {calls})"
+            ))
+        }
+    }
+
+    /// Goes back from 100 % to where both versions get calls. That relieves the callers, and shows
+    /// whether the old version has the fault too.
+    fn compare_again(&self, why: &str) -> Next {
+        let percent = last_comparison(&self.release.plan);
+        self.step_to(percent, format!("comparing again, because {why}"))
+    }
+
+    fn step_to(&self, percent: u8, reason: String) -> Next {
+        self.decide(Release {
+            percent,
+            ..self.release.becoming(self.release.state, reason)
+        })
+    }
+
+    fn promote(&self, reason: String) -> Next {
+        self.decide(self.release.becoming(Promoted, reason))
+    }
+
+    fn fail_for(&self, Fault { cause, text }: &Fault) -> Next {
+        let percent = self.release.percent;
+        self.fail(*cause, format!("at {percent} %, the new version {text}"))
+    }
+
+    fn fail(&self, cause: Cause, reason: String) -> Next {
+        let failed = if self.release.plan.hold {
+            self.release.becoming(Held, reason)
+        } else if self.fleet.old.usable == 0 {
+            self.release
+                .becoming(Held, reason + ", but no old instance is usable")
+        } else {
+            self.release.becoming(Aborted, reason)
+        };
+        self.decide(Release {
+            cause: Some(cause),
+            ..failed
+        })
+    }
+
+    fn decide(&self, mut release: Release) -> Next {
+        release.figures = Some(figures(self.evidence));
+        Next::Become(release.into())
     }
 }

@@ -1,49 +1,269 @@
-//! The calls to both versions, in windows of time. Only calls of one window are compared with each
-//! other.
+//! What the leader knows about both versions: their calls in windows of time, and their crashes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use callboard_proto::api::traffic::{EndpointCalls, INTERVAL_MS};
+use callboard_proto::api::traffic::INTERVAL_MS;
+
+use crate::crashes::Crashes;
 
 /// A window ends after this time, once the old version has enough calls to be a baseline.
-const WINDOW: Duration = Duration::from_millis(INTERVAL_MS as u64);
-const BASELINE_CALLS: f64 = 20.0;
+pub(crate) const WINDOW: Duration = Duration::from_millis(INTERVAL_MS as u64);
+pub(crate) const BASELINE_CALLS: f64 = 20.0;
 /// The number of windows that are kept.
 const KEPT: usize = 720;
+/// The number of rows of bad calls that a version has in a window. Further ones lose their names.
+const KEPT_ROWS: usize = 48;
+/// The number of routes whose calls and times are kept.
+const KEPT_ROUTES: usize = 256;
 
-/// The calls to one version.
+#[derive(Debug)]
+pub(crate) struct Evidence {
+    /// What callers report, newest first.
+    pub(crate) of_callers: VecDeque<Window>,
+    /// What the instances report about their other callers. Those get other shares of the versions,
+    /// so they are compared apart.
+    pub(crate) of_servers: VecDeque<Window>,
+    /// Both versions together, because callers report no times by instance and route.
+    pub(crate) routes: BTreeMap<String, RouteHistory>,
+    pub(crate) old_crashes: Crashes,
+    pub(crate) new_crashes: Crashes,
+    /// When the release was started or resumed.
+    pub(crate) started: Instant,
+    pub(crate) step: Step,
+    /// Whether the release has already gone back from 100 % because of a fault.
+    pub(crate) has_retreated: bool,
+    /// The services that have calls to report, but lack the permission.
+    pub(crate) refused_reporters: Vec<String>,
+}
+
+/// The present step.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Step {
+    /// Counts the steps that this leader has seen.
+    pub(crate) number: u32,
+    pub(crate) percent: u8,
+    pub(crate) began: Instant,
+    pub(crate) first_report: Option<Instant>,
+    pub(crate) calls: Both,
+}
+
+/// Who has reported calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Callers,
+    Servers,
+}
+
+/// The calls to both versions in the same time.
+#[derive(Debug, Clone)]
+pub(crate) struct Window {
+    pub(crate) began: Instant,
+    /// The number and the share of its step.
+    pub(crate) step: u32,
+    pub(crate) percent: u8,
+    pub(crate) old: Side,
+    pub(crate) new: Side,
+}
+
+/// The calls to one version, with the names of the bad ones.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Side {
+    pub(crate) calls: Calls,
+    pub(crate) bad: Vec<BadCalls>,
+}
+
+/// The calls that ended badly in one way.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct BadCalls {
+    /// Both are empty if they are not known.
+    pub(crate) route: String,
+    pub(crate) cause: String,
+    /// Whether the response may be the right one, such as status 404.
+    pub(crate) is_doubtful: bool,
+    pub(crate) calls: f64,
+}
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Calls {
     pub(crate) all: f64,
     pub(crate) failed: f64,
-    /// The good calls with a latency, and the sum of the logarithms of their milliseconds.
-    pub(crate) timed: f64,
+    /// Those of the good calls.
+    pub(crate) times: Times,
+}
+
+/// A number of durations, and the sum of the logarithms of their milliseconds.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Times {
+    pub(crate) count: f64,
     pub(crate) logarithms: f64,
 }
 
-impl Calls {
-    pub(crate) fn of(row: &EndpointCalls) -> Self {
-        let failed = row.errors.saturating_add(row.unanswered) as f64;
-        // A call may begin in one summary and fail in the next.
-        let mut calls = Self {
-            all: (row.calls as f64).max(failed),
-            failed,
-            ..Self::default()
-        };
-        if let Some(micros) = row.typical_us {
-            calls.timed = calls.good();
-            calls.logarithms = calls.timed * (f64::from(micros.max(1)) / 1000.0).ln();
+/// The totals of both versions.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Both {
+    pub(crate) old: Calls,
+    pub(crate) new: Calls,
+}
+
+/// The calls to a route in one summary. A histogram gives only bounds of their times.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RouteSample {
+    pub(crate) calls: f64,
+    pub(crate) at_least: Times,
+    pub(crate) at_most: Times,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RouteHistory {
+    pub(crate) calls: f64,
+    /// The upper bounds of the times below 100 %.
+    pub(crate) before: Times,
+    /// The lower bounds of the times in the present step, if that is at 100 %.
+    pub(crate) at_full_load: Times,
+}
+
+impl Evidence {
+    pub(crate) fn new(percent: u8, now: Instant) -> Self {
+        Self {
+            of_callers: VecDeque::new(),
+            of_servers: VecDeque::new(),
+            routes: BTreeMap::new(),
+            old_crashes: Crashes::default(),
+            new_crashes: Crashes::default(),
+            started: now,
+            step: Step::new(0, percent, now),
+            has_retreated: false,
+            refused_reporters: Vec::new(),
         }
-        calls
     }
 
+    pub(crate) fn begin_step(&mut self, percent: u8, now: Instant) {
+        // Without a baseline it goes back only to get one, which says nothing about the version.
+        self.has_retreated |= percent < self.step.percent && self.has_baseline();
+        self.step = Step::new(self.step.number + 1, percent, now);
+        for route in self.routes.values_mut() {
+            route.at_full_load = Times::default();
+        }
+    }
+
+    /// Adds the calls of one summary.
+    pub(crate) fn add(&mut self, source: Source, old: Side, new: Side, now: Instant) {
+        let step = &mut self.step;
+        step.calls.old.add(old.calls);
+        step.calls.new.add(new.calls);
+        step.first_report.get_or_insert(now);
+
+        let windows = match source {
+            Source::Callers => &mut self.of_callers,
+            Source::Servers => &mut self.of_servers,
+        };
+        if !windows.front().is_some_and(|last| last.is_open(step, now)) {
+            windows.push_front(Window {
+                began: now,
+                step: step.number,
+                percent: step.percent,
+                old: Side::default(),
+                new: Side::default(),
+            });
+            windows.truncate(KEPT);
+        }
+        windows[0].old.add(old);
+        windows[0].new.add(new);
+    }
+
+    pub(crate) fn add_route(&mut self, route: &str, sample: RouteSample) {
+        if self.routes.len() >= KEPT_ROUTES && !self.routes.contains_key(route) {
+            return;
+        }
+        let history = self.routes.entry(route.to_owned()).or_default();
+        history.calls += sample.calls;
+        if self.step.percent == 100 {
+            history.at_full_load.add(sample.at_least);
+        } else {
+            history.before.add(sample.at_most);
+        }
+    }
+
+    pub(crate) fn windows(&self, source: Source) -> &VecDeque<Window> {
+        match source {
+            Source::Callers => &self.of_callers,
+            Source::Servers => &self.of_servers,
+        }
+    }
+
+    pub(crate) fn all_windows(&self) -> impl Iterator<Item = &Window> {
+        self.of_callers.iter().chain(&self.of_servers)
+    }
+
+    /// The calls of all steps.
+    pub(crate) fn total(&self) -> Both {
+        Both::of(self.all_windows())
+    }
+
+    /// Whether the old version had calls below 100 %, with which the new one can be compared there.
+    pub(crate) fn has_baseline(&self) -> bool {
+        self.all_windows()
+            .any(|window| window.percent < 100 && window.old.calls.all > 0.0)
+    }
+}
+
+impl Step {
+    fn new(number: u32, percent: u8, began: Instant) -> Self {
+        Self {
+            number,
+            percent,
+            began,
+            first_report: None,
+            calls: Both::default(),
+        }
+    }
+
+    /// The calls per second to both versions, once there is a report.
+    pub(crate) fn rate(&self, now: Instant) -> Option<f64> {
+        // The first report covers the time before it.
+        let time = now.saturating_duration_since(self.first_report?) + WINDOW;
+        Some((self.calls.old.all + self.calls.new.all) / time.as_secs_f64())
+    }
+}
+
+impl Window {
+    fn is_open(&self, step: &Step, now: Instant) -> bool {
+        let lacks_baseline = step.percent < 100 && self.old.calls.all < BASELINE_CALLS;
+        self.step == step.number && (now < self.began + WINDOW || lacks_baseline)
+    }
+}
+
+impl Side {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.calls.add(other.calls);
+        for mut row in other.bad {
+            if self.bad.len() >= KEPT_ROWS && self.position_of(&row).is_none() {
+                row.route.clear();
+                row.cause.clear();
+            }
+            match self.position_of(&row) {
+                Some(index) => self.bad[index].calls += row.calls,
+                None => self.bad.push(row),
+            }
+        }
+    }
+
+    fn position_of(&self, row: &BadCalls) -> Option<usize> {
+        self.bad.iter().position(|known| {
+            known.route == row.route
+                && known.cause == row.cause
+                && known.is_doubtful == row.is_doubtful
+        })
+    }
+}
+
+impl Calls {
     pub(crate) fn add(&mut self, other: Self) {
         self.all += other.all;
         self.failed += other.failed;
-        self.timed += other.timed;
-        self.logarithms += other.logarithms;
+        self.times.add(other.times);
     }
 
     pub(crate) fn good(self) -> f64 {
@@ -53,74 +273,49 @@ impl Calls {
     pub(crate) fn is_down(self) -> bool {
         self.failed > self.good()
     }
-
-    /// The geometric mean, which a few slow calls do not distort.
-    pub(crate) fn latency_ms(self) -> Option<f64> {
-        (self.timed > 0.0).then(|| (self.logarithms / self.timed).exp())
-    }
 }
 
 impl fmt::Display for Calls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} calls failed", self.failed, self.all)?;
-        self.latency_ms()
+        self.times
+            .typical_ms()
             .map_or(Ok(()), |latency| write!(f, ", {latency:.1} ms"))
     }
 }
 
-/// The calls to both versions in the same time.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Window {
-    pub(crate) old: Calls,
-    pub(crate) new: Calls,
-}
+impl Times {
+    pub(crate) fn new(count: f64, typical_ms: f64) -> Self {
+        Self {
+            count,
+            logarithms: count * typical_ms.ln(),
+        }
+    }
 
-impl Window {
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.old.add(other.old);
-        self.new.add(other.new);
+    pub(crate) fn add(&mut self, other: Self) {
+        self.count += other.count;
+        self.logarithms += other.logarithms;
+    }
+
+    /// The geometric mean, which a few slow calls do not distort.
+    pub(crate) fn typical_ms(self) -> Option<f64> {
+        (self.count > 0.0).then(|| (self.logarithms / self.count).exp())
     }
 }
 
-impl fmt::Display for Window {
+impl Both {
+    pub(crate) fn of<'a>(windows: impl IntoIterator<Item = &'a Window>) -> Self {
+        let mut sum = Self::default();
+        for window in windows {
+            sum.old.add(window.old.calls);
+            sum.new.add(window.new.calls);
+        }
+        sum
+    }
+}
+
+impl fmt::Display for Both {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "new: {}; old: {}", self.new, self.old)
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Evidence {
-    /// Newest first, and never empty.
-    pub(crate) windows: VecDeque<Window>,
-    window_began: Instant,
-    /// The calls of the present step.
-    pub(crate) step: Window,
-    pub(crate) step_began: Instant,
-}
-
-impl Evidence {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            windows: [Window::default()].into(),
-            window_began: now,
-            step: Window::default(),
-            step_began: now,
-        }
-    }
-
-    /// Adds the calls of one summary.
-    pub(crate) fn add(&mut self, calls: &Window, now: Instant) {
-        if now >= self.window_began + WINDOW && self.windows[0].old.all >= BASELINE_CALLS {
-            self.windows.push_front(Window::default());
-            self.windows.truncate(KEPT);
-            self.window_began = now;
-        }
-        self.windows[0].add(calls);
-        self.step.add(calls);
-    }
-
-    pub(crate) fn begin_step(&mut self, now: Instant) {
-        self.step = Window::default();
-        self.step_began = now;
     }
 }

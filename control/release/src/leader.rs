@@ -1,27 +1,23 @@
 //! Runs the releases at the leader, which gets the traffic summaries.
-//!
-//! The evidence is only in memory. A new leader collects it again, so the present step starts over.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::Cluster;
+use callboard_node::traffic::RefusedReporter;
 use callboard_proto::api::query::Consistency;
-use callboard_proto::api::traffic::ServiceCalls;
-use callboard_proto::ports;
+use callboard_proto::api::traffic::TrafficSummary;
 use callboard_registry::{Author, Command, Registry, ReleaseCommand};
-use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::course::{Next, next};
 use crate::error::Error;
-use crate::evidence::{Calls, Evidence, Window};
-use crate::fleet::Fleet;
 use crate::release::{Release, ReleaseState, following};
 use crate::report::ReleaseReport;
 use crate::request::{Action, act, completed};
 use crate::upgrade;
+use crate::watch::{Watches, now_ms};
 
 /// How long a request waits to learn that all servers can store releases.
 const STATEMENTS_PATIENCE: Duration = Duration::from_secs(2);
@@ -31,17 +27,9 @@ const RECORD_KEPT_MS: u64 = 24 * 3600 * 1000;
 /// The releases of a cluster.
 pub struct Releases {
     cluster: Cluster,
-    /// By the lower-case name of the service.
-    watched: Mutex<HashMap<String, Watched>>,
+    watches: Watches,
     /// Held from reading a release until it is written.
     turn: tokio::sync::Mutex<()>,
-}
-
-/// A release as the leader saw it last.
-struct Watched {
-    release: Release,
-    fleet: Fleet,
-    evidence: Evidence,
 }
 
 impl Releases {
@@ -50,7 +38,7 @@ impl Releases {
     pub fn new(cluster: Cluster) -> Self {
         Self {
             cluster,
-            watched: Mutex::default(),
+            watches: Watches::default(),
             turn: tokio::sync::Mutex::default(),
         }
     }
@@ -65,26 +53,15 @@ impl Releases {
         names.iter().map(ToString::to_string).collect()
     }
 
-    /// Counts the calls of a traffic summary.
-    pub fn observe(&self, calls: &ServiceCalls) {
-        let mut watched = self.watched.lock();
-        let found = watched.get_mut(ports::split(&calls.service.to_ascii_lowercase()).0);
-        let Some(Watched {
-            fleet, evidence, ..
-        }) = found.filter(|it| it.is_measured())
-        else {
-            return;
-        };
-        let mut window = Window::default();
-        for row in &calls.endpoints {
-            let place = (row.node.clone(), row.id.clone());
-            if fleet.new.places.contains(&place) {
-                window.new.add(Calls::of(row));
-            } else if fleet.old.places.contains(&place) {
-                window.old.add(Calls::of(row));
-            }
-        }
-        evidence.add(&window, Instant::now());
+    /// Counts the calls of a traffic summary: all that its process has served, and those to the
+    /// services that it may read.
+    pub fn observe(&self, summary: &TrafficSummary, may_read: impl Fn(&str) -> bool) {
+        self.watches.observe(summary, may_read, Instant::now());
+    }
+
+    /// Takes the reporters whose summaries are refused at present.
+    pub fn set_refused(&self, refused: &[RefusedReporter]) {
+        self.watches.set_refused(refused);
     }
 
     /// Describes the release of a service with this id, or else its last one.
@@ -98,18 +75,9 @@ impl Releases {
             .chain(stored)
             .rfind(|release| id.is_none_or(|id| release.id == id))?;
 
-        let now = Instant::now();
-        let watched = self.watched.lock();
-        let evidence = watched
-            .get(&service.to_ascii_lowercase())
-            .filter(|it| it.release.id == release.id)
-            .map(|it| &it.evidence);
-        Some(ReleaseReport::new(
-            &registry,
-            release,
-            evidence.unwrap_or(&Evidence::new(now)),
-            now,
-        ))
+        Some(self.watches.with(service, |watched| {
+            ReleaseReport::new(&registry, release, watched, Instant::now())
+        }))
     }
 
     /// Carries out a request. With an `id`, it is meant for that release only. Returns the id of
@@ -153,7 +121,7 @@ impl Releases {
             return Ok(None);
         };
 
-        self.follow(&registry, release);
+        self.watches.follow(&registry, release, Instant::now());
         let Some(decided) = self.decide(service) else {
             return Ok(None);
         };
@@ -192,24 +160,21 @@ impl Releases {
 
     /// Drops the evidence of all services but these.
     pub fn retain(&self, services: &[String]) {
-        self.watched.lock().retain(|name, _| {
-            services
-                .iter()
-                .any(|service| service.eq_ignore_ascii_case(name))
-        });
+        self.watches.retain(services);
     }
 
     /// What the release of a service becomes without a request; none if it stays.
     fn decide(&self, service: &str) -> Option<Release> {
-        let watched = self.watched.lock();
-        let it = watched.get(&service.to_ascii_lowercase())?;
-        if !it.release.state.is_guarded() {
-            return completed(&it.release, &it.fleet);
-        }
-        match next(&it.release, &it.fleet, &it.evidence, Instant::now()) {
-            Next::Become(release) => Some(*release),
-            Next::Wait(_) => None,
-        }
+        self.watches.with(service, |watched| {
+            let it = watched?;
+            if !it.release.state.is_guarded() {
+                return completed(&it.release, &it.fleet);
+            }
+            match next(&it.release, &it.fleet, &it.evidence, Instant::now()) {
+                Next::Become(release) => Some(*release),
+                Next::Wait(_) => None,
+            }
+        })
     }
 
     /// Returns the leader's registry, in which the resolver of the service holds no release.
@@ -250,49 +215,10 @@ impl Releases {
                 "the release of {service} has changed meanwhile; try again"
             )));
         }
-        self.follow(&after, &release);
+        self.watches.follow(&after, &release, Instant::now());
         log(&release);
         Ok(())
     }
-
-    /// Brings the memory up to date with the release and the instances.
-    fn follow(&self, registry: &Registry, release: &Release) {
-        let release = release.clone();
-        let fleet = Fleet::read(registry, &release);
-        let key = release.service.folded().to_string();
-        let now = Instant::now();
-        let mut watched = self.watched.lock();
-        let continues = |last: &Watched| {
-            last.release.id == release.id
-                && last.release.state.is_guarded() == release.state.is_guarded()
-        };
-        let mut evidence = Evidence::new(now);
-        if let Some(last) = watched.remove(&key).filter(continues) {
-            evidence = last.evidence;
-            if last.release.percent != release.percent {
-                evidence.begin_step(now);
-            }
-        }
-        watched.insert(
-            key,
-            Watched {
-                release,
-                fleet,
-                evidence,
-            },
-        );
-    }
-}
-
-impl Watched {
-    fn is_measured(&self) -> bool {
-        self.release.percent > 0
-            && (self.release.state.is_guarded() || self.release.state == ReleaseState::Held)
-    }
-}
-
-fn now_ms() -> u64 {
-    u64::try_from(callboard_cluster::acl::now().as_millis()).unwrap_or(u64::MAX)
 }
 
 fn log(release: &Release) {

@@ -2,18 +2,21 @@
 //! while it is as good as the old.
 //!
 //! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it.
-//! `evidence` collects the calls to both versions of the `fleet`, and `judge` compares them. `begin`,
-//! `request` and `course` have the transitions. All of these are pure; `leader` runs them and writes
-//! the results, and `report` shows them.
+//! `watch` collects the `evidence` about both versions of the `fleet`: the calls in each `summary`,
+//! and `crashes`. `judge` compares the versions, and `pace` says when a step is over. `begin`,
+//! `request` and `course` have the transitions, which are pure. `leader` runs them and writes the
+//! results, and `report` shows them.
 
 mod begin;
 mod course;
+mod crashes;
 mod error;
 mod evidence;
 mod fleet;
 mod judge;
 mod leader;
 mod notes;
+mod pace;
 mod plan;
 #[cfg(test)]
 mod property_tests;
@@ -24,15 +27,17 @@ mod request;
 mod simulation_tests;
 #[cfg(test)]
 mod steering_tests;
+mod summary;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
 mod upgrade;
+mod watch;
 
 pub use error::Error;
 pub use leader::Releases;
 pub use plan::ReleasePlan;
 pub use release::{Cause, ReleaseState};
-pub use report::{ReleaseDecision, ReleaseReport, VersionFigures};
+pub use report::{ReleaseClock, ReleaseDecision, ReleaseReport, VersionFigures};
 pub use request::Action;

@@ -1,4 +1,7 @@
-//! Checks what a user asks of a release: the body of `PUT /v1/release/:service`.
+//! Checks what a user asks of a release, the body of `PUT /v1/release/:service`, and derives what
+//! follows from it.
+
+use std::time::Duration;
 
 pub use callboard_proto::api::release::ReleasePlan;
 use callboard_proto::config_entry::Subset;
@@ -9,6 +12,23 @@ use crate::error::Error;
 const STEPS_MAX: usize = 20;
 /// The maximum length of a version, tag or filter, in bytes.
 const SELECTOR_MAX: usize = 200;
+/// What the default deadline adds to the time of the steps.
+const SPARE_TIME: Duration = Duration::from_secs(30 * 60);
+
+/// The last step at which both versions get calls.
+pub(crate) fn last_comparison(plan: &ReleasePlan) -> u8 {
+    let below_all = plan.steps.iter().copied().filter(|step| *step < 100);
+    below_all.max().unwrap_or(50)
+}
+
+/// The time after its start at which an undecided release fails.
+pub(crate) fn deadline(plan: &ReleasePlan) -> Duration {
+    if plan.deadline.0 > 0 {
+        return plan.deadline.to_std();
+    }
+    let comparisons = plan.steps.iter().filter(|step| **step < 100).count() as u32;
+    plan.step_time.to_std() * (comparisons + 1) + SPARE_TIME
+}
 
 pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
     let require = |holds: bool, rule: &str| {
@@ -46,6 +66,10 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
     require(
         plan.step_time.0 >= 0,
         "the time of a step must not be negative",
+    )?;
+    require(
+        plan.warm_up.0 >= 0 && plan.deadline.0 >= 0,
+        "the warm-up and the deadline must not be negative",
     )?;
     require(
         (0.01..=100.0).contains(&plan.max_errors),

@@ -1,21 +1,23 @@
 //! A release as the API, the command line and the console show it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use callboard_node::text::timestamp::rfc3339;
 use callboard_proto::text::Text;
-use callboard_registry::{Decision, Registry};
+use callboard_registry::{Decision, Figures, Registry, Tally};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::course::{Next, next};
-use crate::evidence::{Calls, Evidence};
-use crate::fleet::{Fleet, Group};
+use crate::course::{Next, figures, next};
+use crate::fleet::Group;
+use crate::judge::{Judgment, judge};
 use crate::notes::notes;
-use crate::plan::ReleasePlan;
-use crate::release::{Release, ReleaseState};
+use crate::pace::estimate;
+use crate::plan::{ReleasePlan, deadline};
+use crate::release::{Cause, Release, ReleaseState};
+use crate::watch::Watched;
 
-/// The last release of a service.
+/// A release of a service.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReleaseReport {
@@ -25,12 +27,15 @@ pub struct ReleaseReport {
     pub plan: ReleasePlan,
     /// The decision that is in effect.
     pub current: ReleaseDecision,
-    /// Those before it that the history has, oldest first; also of earlier releases.
+    /// Those before it, oldest first; also of earlier releases.
     pub earlier: Vec<ReleaseDecision>,
-    /// Whether the release is still part of the service's rules.
+    /// Whether the release still steers calls.
     pub in_rules: bool,
     /// What it waits for.
     pub waiting: Option<String>,
+    /// Its times; null unless it is running.
+    #[serde(default)]
+    pub clock: Option<ReleaseClock>,
     /// The old version.
     pub old: VersionFigures,
     /// The new version.
@@ -43,7 +48,7 @@ pub struct ReleaseReport {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReleaseDecision {
-    /// Tells the releases of a service apart.
+    /// The id of the release, which tells the releases of a service apart.
     pub release: u64,
     /// The new instances in words, such as `version 2`.
     pub label: String,
@@ -53,39 +58,83 @@ pub struct ReleaseDecision {
     pub percent: u8,
     /// Why, with the numbers.
     pub reason: String,
-    /// The time in RFC 3339; null without the history.
+    /// What made the release fail; null in other decisions.
+    #[serde(default)]
+    pub cause: Option<Cause>,
+    /// The time in RFC 3339; null if it is not known.
     pub time: Option<Text>,
 }
 
-/// The instances of a version, and their calls in the present step.
+/// The times of a running release.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ReleaseClock {
+    /// The seconds since it was started or resumed.
+    pub elapsed_seconds: u64,
+    /// The seconds until its promotion, if the calls go on as they are; null while no call of this
+    /// step is reported, or something speaks against the new version.
+    pub estimate_seconds: Option<u64>,
+    /// The seconds until its deadline.
+    pub deadline_seconds: u64,
+}
+
+/// The instances of a version, and their calls in the present step or else in the last one. At
+/// 100 %, the calls of the old version are those of all steps.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct VersionFigures {
     /// The registered instances.
     pub instances: usize,
-    /// Those that are not critical.
+    /// Those that are not critical, apart from being held back.
     pub usable: usize,
-    /// The attempts that callers have reported.
+    /// The attempts that callers and instances have reported.
     pub calls: u64,
     /// Those that failed or got no response.
     pub failed: u64,
     /// The geometric mean of the time to a good response.
     pub latency_ms: Option<f64>,
+    /// How often an instance has crashed or failed a check during the release.
+    #[serde(default)]
+    pub crashes: u32,
 }
 
-impl VersionFigures {
-    fn new(group: &Group, calls: Calls) -> Self {
-        let Group {
-            registered: instances,
-            usable,
-            ..
-        } = *group;
+impl ReleaseReport {
+    /// `watched` is what the leader has seen of the last release of the service.
+    pub(crate) fn new(
+        registry: &Registry,
+        release: &Release,
+        watched: Option<&Watched>,
+        now: Instant,
+    ) -> Self {
+        let present = Watched::new(registry, release, now);
+        let seen = watched
+            .filter(|it| it.release.id == release.id)
+            .unwrap_or(&present);
+        let fleet = &present.fleet;
+
+        let next = release
+            .state
+            .is_guarded()
+            .then(|| next(release, fleet, &seen.evidence, now));
+        let waiting = match next {
+            Some(Next::Wait(what)) => Some(what),
+            Some(Next::Become(_)) | None => None,
+        };
+        let Figures { old, new } = shown_figures(release, seen);
+        let mut notes = notes(registry, release, fleet);
+        notes.extend(notes_on_callers(release, seen));
+
         Self {
-            instances,
-            usable,
-            calls: calls.all as u64,
-            failed: calls.failed as u64,
-            latency_ms: calls.latency_ms(),
+            service: release.service.to_string(),
+            plan: release.plan.clone(),
+            current: ReleaseDecision::new(release, release.decision()),
+            earlier: earlier(registry, release),
+            in_rules: release.in_effect,
+            waiting,
+            clock: (release.state == ReleaseState::Running).then(|| ReleaseClock::new(seen, now)),
+            old: VersionFigures::new(&fleet.old, old),
+            new: VersionFigures::new(&fleet.new, new),
+            notes,
         }
     }
 }
@@ -98,41 +147,83 @@ impl ReleaseDecision {
             state: decision.state,
             percent: decision.percent,
             reason: decision.reason,
+            cause: decision.cause,
             time: (decision.time_ms > 0).then(|| rfc3339((decision.time_ms / 1000).cast_signed())),
         }
     }
 }
 
-impl ReleaseReport {
-    pub(crate) fn new(
-        registry: &Registry,
-        release: &Release,
-        evidence: &Evidence,
-        now: Instant,
-    ) -> Self {
-        let mut earlier = Vec::new();
-        let rows = registry.releases_of(release.service.as_str());
-        for row in rows.iter().filter(|row| row.id <= release.id) {
-            let last = (row.id < release.id).then(|| row.decision());
-            let decisions = row.earlier.iter().cloned().chain(last);
-            earlier.extend(decisions.map(|decision| ReleaseDecision::new(row, decision)));
-        }
-
-        let fleet = Fleet::read(registry, release);
-        let waiting = match next(release, &fleet, evidence, now) {
-            Next::Wait(what) if release.state.is_guarded() => Some(what),
-            _ => None,
-        };
+impl ReleaseClock {
+    fn new(watched: &Watched, now: Instant) -> Self {
+        let plan = &watched.release.plan;
+        let elapsed = now.saturating_duration_since(watched.evidence.started);
+        let is_sound = judge(plan, &watched.evidence, now) == Judgment::Sound;
+        let left = estimate(plan, &watched.evidence, now).filter(|_| is_sound);
         Self {
-            service: release.service.to_string(),
-            plan: release.plan.clone(),
-            earlier,
-            in_rules: release.in_effect,
-            waiting,
-            old: VersionFigures::new(&fleet.old, evidence.step.old),
-            new: VersionFigures::new(&fleet.new, evidence.step.new),
-            notes: notes(registry, release, &fleet),
-            current: ReleaseDecision::new(release, release.decision()),
+            elapsed_seconds: elapsed.as_secs(),
+            estimate_seconds: left.as_ref().map(Duration::as_secs),
+            deadline_seconds: deadline(plan).saturating_sub(elapsed).as_secs(),
         }
     }
+}
+
+impl VersionFigures {
+    fn new(group: &Group, tally: Tally) -> Self {
+        Self {
+            instances: group.registered,
+            usable: group.usable,
+            calls: tally.calls,
+            failed: tally.failed,
+            latency_ms: tally.latency_us.map(|micros| f64::from(micros) / 1000.0),
+            crashes: tally.crashes,
+        }
+    }
+}
+
+fn earlier(registry: &Registry, release: &Release) -> Vec<ReleaseDecision> {
+    let mut earlier = Vec::new();
+    let rows = registry.releases_of(release.service.as_str());
+    for row in rows.iter().filter(|row| row.id <= release.id) {
+        let last = (row.id < release.id).then(|| row.decision());
+        let decisions = row.earlier.iter().cloned().chain(last);
+        earlier.extend(decisions.map(|decision| ReleaseDecision::new(row, decision)));
+    }
+    earlier
+}
+
+/// The figures of a guarded release are live. Any other keeps those by which it was last judged.
+fn shown_figures(release: &Release, watched: &Watched) -> Figures {
+    if release.state.is_guarded() {
+        return figures(&watched.evidence);
+    }
+    let mut stored = release.earlier.iter().rev().filter_map(|it| it.figures);
+    release
+        .figures
+        .or_else(|| stored.next())
+        .unwrap_or_default()
+}
+
+fn notes_on_callers(release: &Release, watched: &Watched) -> Vec<String> {
+    let mut notes = Vec::new();
+    if !release.in_effect {
+        return notes;
+    }
+
+    let earlier: Vec<_> = watched.earlier_callers.iter().cloned().collect();
+    if !earlier.is_empty() {
+        notes.push(format!(
+            "These callers have an earlier SDK or sidecar, which respects holding back and aborts, \
+             but not the percentages: {}.",
+            earlier.join(", ")
+        ));
+    }
+    let refused = &watched.evidence.refused_reporters;
+    if !refused.is_empty() && release.state.is_guarded() {
+        notes.push(format!(
+            "The reports of these services are refused, because their tokens lack service:write on \
+             their own names: {}.",
+            refused.join(", ")
+        ));
+    }
+    notes
 }

@@ -7,7 +7,7 @@ import { link } from "../lib/router.js";
 import { story } from "../lib/story.js";
 import { html } from "../lib/ui.js";
 import { Icon } from "../parts/icon.js";
-import { isMaintenance, StatusBadge } from "../parts/status.js";
+import { isHold, isMaintenance, StatusBadge } from "../parts/status.js";
 
 const LINES_MAX = 15;
 
@@ -48,7 +48,7 @@ function Line({ line: { turn, Kind, Action, Node, Service, ServiceID, Name, Outp
     const reason = ["failed", "warning"].includes(turn) && (Output?.trim().split("\n")[0].slice(0, 80) || Name);
     return html`<span><${StatusBadge} status=${status}>${words}<//> ${instance} on ${node}${reason && html`<span class="soft">: ${reason}</span>`}</span>`;
   }
-  if (CheckID.startsWith("_service_maintenance:_release:"))
+  if (isHold({ CheckID }))
     return html`<span><${Icon} name="services" /> ${instance} ${Action === "removed" ? "is no longer" : "is"} held back by a release</span>`;
   if (Kind === "check" && isMaintenance({ CheckID })) {
     return html`<span><${StatusBadge} status="maintenance">Maintenance<//> of ${instance ?? node} ${Action === "removed" ? "ended" : "started"}</span>`;

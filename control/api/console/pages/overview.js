@@ -11,6 +11,7 @@ import { StatusBadge, StatusCounts } from "../parts/status.js";
 import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 import { LastChanges } from "./last-changes.js";
+import { Releases } from "./releases.js";
 
 /** @typedef {import("../parts/traffic.js").Problem} Problem */
 /** @typedef {import("../parts/traffic.js").Traffic} Traffic */
@@ -27,6 +28,7 @@ export default function Overview() {
   return html`<${Heading} title="Overview" />
     <div class="stack">
       <${Show} data=${totals} what="the catalog">${(/** @type {Totals} */ all) => all.Services.length > 0 && html`<${Figures} all=${all} traffic=${traffic} />`}<//>
+      <${Releases} />
       ${
         isNew
           ? html`<${FirstService} />`

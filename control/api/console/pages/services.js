@@ -8,14 +8,15 @@ import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
 import { Empty, Filter, Heading, Show } from "../parts/page.js";
-import { StatusBadge } from "../parts/status.js";
+import { isHold, StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
 import { figure, successColumn, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
+import { ReleaseBadge, useReleases } from "./releases.js";
 
 /** @typedef {{ Name: string, Tags: string[], Nodes: string[], Kind?: string, InstanceCount: number }} Summary */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Health instances by status */
-/** @typedef {Summary & Health & { urgency: number, calls?: import("../parts/traffic.js").Edge }} Service */
+/** @typedef {Summary & Health & { urgency: number, calls?: import("../parts/traffic.js").Edge, release?: import("./releases.js").Report }} Service */
 
 const STATUS = [
   { status: "critical", word: "Down" },
@@ -30,11 +31,12 @@ const STATUS = [
 /**
  * The place in `STATUS`. Callers use instances that pass or warn; a service without any is down.
  * @param {Health} service
- * @param {number} maintained how many of the critical instances are in maintenance
+ * @param {number} maintained how many of the critical instances are in maintenance or held back
+ * @param {boolean} isMaintained whether one of them is in maintenance
  * @param {import("../parts/traffic.js").Problem} [problem] of its calls
  */
-function urgency({ Total, Warning, Critical }, maintained, problem) {
-  return [Critical === Total, problem?.Critical, Critical > maintained, problem, Warning, Critical, true].findIndex(Boolean);
+function urgency({ Total, Warning, Critical }, maintained, isMaintained, problem) {
+  return [Critical === Total, problem?.Critical, Critical > maintained, problem, Warning, isMaintained, true].findIndex(Boolean);
 }
 
 /** The checks that stand for maintenance of an instance. */
@@ -84,12 +86,23 @@ const COLUMNS = [
   },
 ];
 
+/** Only while there are releases. @type {import("../parts/table.js").Column<Service>} */
+const RELEASE = {
+  key: "release",
+  label: "Release",
+  kind: "medium",
+  width: "10.5rem",
+  cell: ({ release }) => release && html`<${ReleaseBadge} release=${release} />`,
+};
+
 export default function Services() {
   // They are read again in this order, and health changes most often.
   const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
   const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
   const maintenance = useData(MAINTENANCE, [["service"]]);
   const { traffic, error } = useTraffic();
+  const { releases } = useReleases();
+  const columns = useMemo(() => (releases?.length ? COLUMNS.toSpliced(3, 0, RELEASE) : COLUMNS), [releases?.length]);
   const [text, setText] = useQuery("filter");
   const terms = useMemo(() => parseFilter(text), [text]);
   const expression = metaExpression(terms, "ServiceMeta");
@@ -102,16 +115,20 @@ export default function Services() {
     /** @type {Map<string, number>} */
     const maintained = new Map();
     for (const { ServiceName } of maintenance.value ?? []) maintained.set(ServiceName, (maintained.get(ServiceName) ?? 0) + 1);
+    const inMaintenance = new Set(
+      maintenance.value?.flatMap((/** @type {import("../parts/status.js").Check} */ check) => (isHold(check) ? [] : check.ServiceName)),
+    );
+    const released = new Map(releases?.map((row) => [row.Service.toLowerCase(), row]));
     // Callers may spell a name in another case.
     const calls = new Map(traffic?.Services.map((row) => [row.Service.toLowerCase(), row]));
     const problems = new Map(traffic?.Problems?.map((row) => [row.Service.toLowerCase(), row]));
     return summaries.value.flatMap((/** @type {Summary} */ row) => {
       const [counts, folded] = [byService.get(row.Name), row.Name.toLowerCase()];
-      return counts
-        ? [{ ...row, ...counts, calls: calls.get(folded), urgency: urgency(counts, maintained.get(row.Name) ?? 0, problems.get(folded)) }]
-        : [];
+      if (!counts) return [];
+      const place = urgency(counts, maintained.get(row.Name) ?? 0, inMaintenance.has(row.Name), problems.get(folded));
+      return [{ ...row, ...counts, calls: calls.get(folded), release: released.get(folded), urgency: place }];
     });
-  }, [summaries.value, health.value, maintenance.value, traffic]);
+  }, [summaries.value, health.value, maintenance.value, traffic, releases]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {
@@ -142,7 +159,7 @@ export default function Services() {
         </div>
         ${
           rows.length > 0
-            ? html`<${Table} label="Services" rows=${rows} columns=${COLUMNS} rowKey=${nameOf} href=${hrefOf} sort="status" />`
+            ? html`<${Table} label="Services" rows=${rows} columns=${columns} rowKey=${nameOf} href=${hrefOf} sort="status" />`
             : html`<${Empty} icon="search" title="No service matches">
               <p><button type="button" class="button" onClick=${() => setText("")}>Clear the filter</button></p>
             <//>`

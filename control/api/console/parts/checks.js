@@ -2,7 +2,7 @@
 // A list of checks with their last output.
 
 import { html } from "../lib/ui.js";
-import { isMaintenance, rank, StatusBadge } from "./status.js";
+import { isHold, isMaintenance, rank, StatusBadge } from "./status.js";
 
 /** @typedef {import("./status.js").Check} Check */
 
@@ -21,7 +21,7 @@ export function Checks({ checks, instance, history }) {
       const kind = [Type && Type !== "maintenance" ? Type : "", Interval ? `every ${Interval}` : ""].filter(Boolean).join(", ");
       return html`<li key=${`${Node} ${CheckID}`} class="card ${quiet ? "quiet" : ""}">
         <div class="check-head">
-          <${StatusBadge} status=${isMaintenance(check) ? "maintenance" : Status} />
+          <${StatusBadge} status=${isMaintenance(check) ? "maintenance" : Status} children=${isHold(check) ? "Held back" : undefined} />
           <strong>${Name || CheckID}</strong>
           ${kind && html`<span class="soft">${kind}</span>`}
           ${quiet && output && html`<${Folded} output=${output} />`}

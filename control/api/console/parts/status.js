@@ -31,6 +31,9 @@ export function isMaintenance({ CheckID }) {
   return CheckID === "_node_maintenance" || CheckID.startsWith("_service_maintenance:");
 }
 
+/** Whether it is the maintenance by which a release keeps calls away from an instance. @param {{ CheckID: string }} check */
+export const isHold = ({ CheckID }) => CheckID.startsWith("_service_maintenance:_release:");
+
 const WORDS = { passing: "Passing", warning: "Warning", critical: "Critical", maintenance: "Maintenance", none: "No checks" };
 
 /**

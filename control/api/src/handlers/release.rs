@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
@@ -177,6 +177,10 @@ pub async fn advance_releases(api: Arc<Api>) {
             Vec::new()
         };
         api.releases.retain(&services);
+        if !services.is_empty() {
+            let refused = api.traffic.lock().refused_reporters(Instant::now());
+            api.releases.set_refused(&refused);
+        }
         if is_in_charge
             && let Some(Err(error)) = api
                 .stop

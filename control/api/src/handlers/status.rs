@@ -142,11 +142,14 @@ async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     };
     let found = super::problems::for_metrics(call.api.shared()?).await;
     let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);
-    let body = call.api.telemetry.render(
-        &call.api.cluster,
-        &datacenters,
-        &problems::series(found.as_deref(), expiry),
-    );
+    let mut series = problems::series(found.as_deref(), expiry);
+    if call.api.cluster.is_leader() {
+        callboard_node::telemetry::add_releases(&mut series, &call.api.cluster.registry());
+    }
+    let body = call
+        .api
+        .telemetry
+        .render(&call.api.cluster, &datacenters, &series);
     let mut response = reply::text(http::StatusCode::OK, body);
     response.headers_mut().insert(
         CONTENT_TYPE,

@@ -210,11 +210,7 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     let term = call.api.cluster.leadership().borrow().term;
     let access = call.access()?;
     let may_read = |service: &str| access.allows(Resource::Service, service, Level::Read);
-    summary
-        .services
-        .iter()
-        .filter(|calls| may_read(&calls.service))
-        .for_each(|calls| call.api.releases.observe(calls));
+    call.api.releases.observe(&summary, may_read);
     let receipt = call
         .api
         .traffic

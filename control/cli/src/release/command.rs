@@ -1,22 +1,16 @@
-//! The subcommands of `release`, and the wait for the end of one.
-
-use std::time::{Duration, Instant};
+//! The subcommands of `release`.
 
 use callboard_proto::duration::GoDuration;
-use callboard_release::{ReleasePlan, ReleaseReport, ReleaseState};
+use callboard_release::{ReleasePlan, ReleaseReport};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use super::follow::{READING, ROUTE, follow};
 use super::screen::{self, Progress};
 use crate::client::{Api, ClientFlags, Target, decode};
-use crate::error::{CommandResult, Failure, Kind, PROBLEMS_FOUND};
+use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ShapeFlag, time};
-use crate::output::{print_line, print_note};
-
-const ROUTE: &str = "/v1/release/";
-const READING: &str = "reading the release";
-/// The pause between two looks at a release.
-const PAUSE: Duration = Duration::from_millis(500);
+use crate::output::print_line;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Release {
@@ -28,15 +22,15 @@ pub(crate) enum Release {
     /// Show the release of a service with its decisions, or list all releases
     Status(Status),
     /// Stay at the present step; a worse version is still aborted
-    Pause(OfService),
+    Pause(OfRelease),
     /// Continue a release that is paused or held
-    Resume(OfService),
+    Resume(OfRelease),
     /// Give all calls to the new version now
-    Promote(OfService),
+    Promote(OfRelease),
     /// Give all calls to the old version now, also after a promotion
-    Abort(OfService),
-    /// Remove a release from the rules, so that every version gets calls
-    Clear(OfService),
+    Abort(OfRelease),
+    /// End the effect of a release, so that every version gets calls
+    Clear(OfRelease),
 }
 
 #[derive(Debug, Args)]
@@ -45,6 +39,32 @@ pub(crate) struct OfService {
     service: String,
     #[command(flatten)]
     client: ClientFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OfRelease {
+    #[command(flatten)]
+    only: Only,
+    #[command(flatten)]
+    of: OfService,
+}
+
+/// Keeps a script from changing the release of another.
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+struct Only {
+    /// Exit with 5 unless the last release is of this version
+    #[arg(long)]
+    version: Option<String>,
+    /// Exit with 5 unless the last release is of this tag
+    #[arg(long)]
+    tag: Option<String>,
+    /// Exit with 5 unless the last release is of this filter
+    #[arg(long)]
+    filter: Option<String>,
+    /// Exit with 5 unless the last release has this id
+    #[arg(long)]
+    id: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -89,8 +109,8 @@ pub(crate) struct Start {
         default_value_t = ReleasePlan::default().step_time
     )]
     step_time: GoDuration,
-    /// Calls to the service in a step; the new version must serve its share of them, and at least
-    /// 10
+    /// Calls to the service in a step; the new version must serve its share of them, or 10 after
+    /// five minutes
     #[arg(long, value_name = "NUMBER", default_value_t = ReleasePlan::default().step_calls)]
     step_calls: u32,
     /// Percentage of its calls that the new version may fail, beyond what the old one explains
@@ -99,6 +119,17 @@ pub(crate) struct Start {
     /// How many times slower the new version may be
     #[arg(long, value_name = "FACTOR", default_value_t = ReleasePlan::default().max_slowdown)]
     max_slowdown: f64,
+    /// How long the new version may be slower, while its caches fill
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = GoDuration::parse,
+        default_value_t = ReleasePlan::default().warm_up
+    )]
+    warm_up: GoDuration,
+    /// Fail a release that is undecided after this time; by default 30m more than its steps take
+    #[arg(long, value_name = "TIME", value_parser = GoDuration::parse)]
+    deadline: Option<GoDuration>,
     /// Keep a worse version at its share instead of going back
     #[arg(long)]
     hold: bool,
@@ -116,6 +147,9 @@ pub(crate) struct Start {
 pub(crate) struct Status {
     /// Name of the service
     service: Option<String>,
+    /// Show the release with this id instead of the last one
+    #[arg(long, requires = "service")]
+    id: Option<u64>,
     #[command(flatten)]
     shape: ShapeFlag,
     #[command(flatten)]
@@ -135,37 +169,82 @@ impl NewInstances {
     }
 }
 
+impl Only {
+    /// The id of the release that is meant; none if any is.
+    async fn id(self, api: &Api, service: &str) -> Result<Option<String>, Failure> {
+        let Self {
+            version,
+            tag,
+            filter,
+            id,
+        } = self;
+        if version.is_none() && tag.is_none() && filter.is_none() {
+            return Ok(id.map(|id| id.to_string()));
+        }
+
+        let meant = NewInstances {
+            version,
+            tag,
+            filter,
+        }
+        .plan();
+        let reports: Vec<ReleaseReport> = api.json(READING, Target::of(ROUTE, service)).await?;
+        let last = reports.last().ok_or_else(|| no_release(service))?;
+        if last.plan.selector() != meant.selector() {
+            let text = format!(
+                "the last release of {service} is not of {}, but of {}; nothing was changed",
+                meant.label(),
+                last.current.label
+            );
+            return Err(Failure::new(Kind::Conflict, text));
+        }
+        Ok(Some(last.current.release.to_string()))
+    }
+}
+
 /// Runs a subcommand of `release`.
 pub(crate) async fn run(release: Release) -> CommandResult {
-    let (of, action, body) = match release {
-        Release::Start(flags) => return start(*flags).await,
-        Release::Status(flags) => return status(flags).await,
-        Release::Clear(OfService { service, client }) => {
-            client
-                .api()?
-                .delete("clearing the release", Target::of(ROUTE, &service))
-                .await?;
-            return print_line(format!("The rules of {service} have no release")).map(|()| 0);
-        }
-        Release::Prepare(Prepare { new, of }) => (of, "prepare", json!(new.plan()).to_string()),
-        Release::Pause(of) => (of, "pause", String::new()),
-        Release::Resume(of) => (of, "resume", String::new()),
-        Release::Promote(of) => (of, "promote", String::new()),
-        Release::Abort(of) => (of, "abort", String::new()),
-    };
+    match release {
+        Release::Prepare(flags) => prepare(flags).await,
+        Release::Start(flags) => start(*flags).await,
+        Release::Status(flags) => status(flags).await,
+        Release::Pause(flags) => change(flags, "pause").await,
+        Release::Resume(flags) => change(flags, "resume").await,
+        Release::Promote(flags) => change(flags, "promote").await,
+        Release::Abort(flags) => change(flags, "abort").await,
+        Release::Clear(flags) => clear(flags).await,
+    }
+}
+
+async fn prepare(Prepare { new, of }: Prepare) -> CommandResult {
+    let doing = "preparing the release";
+    let target = Target::of(ROUTE, &of.service).flag("prepare", true);
+    let api = of.client.api()?;
+    let response = api.put_json(doing, target, &json!(new.plan())).await?;
+    Progress::default().show(&decode(doing, &response)?)?;
+    Ok(0)
+}
+
+async fn change(OfRelease { only, of }: OfRelease, action: &str) -> CommandResult {
     let doing = "changing the release";
-    let response = of
-        .client
-        .api()?
-        .put(
-            doing,
-            Target::of(ROUTE, &of.service).flag(action, true),
-            body,
-        )
-        .await?;
-    Progress::default()
-        .show(&decode(doing, &response)?)
-        .map(|()| 0)
+    let api = of.client.api()?;
+    let id = only.id(&api, &of.service).await?;
+    let target = Target::of(ROUTE, &of.service)
+        .flag(action, true)
+        .maybe("id", id.as_deref());
+    let response = api.put(doing, target, String::new()).await?;
+    Progress::default().show(&decode(doing, &response)?)?;
+    Ok(0)
+}
+
+async fn clear(OfRelease { only, of }: OfRelease) -> CommandResult {
+    let OfService { service, client } = of;
+    let api = client.api()?;
+    let id = only.id(&api, &service).await?;
+    let target = Target::of(ROUTE, &service).maybe("id", id.as_deref());
+    api.delete("clearing the release", target).await?;
+    print_line(format!("No release steers the calls to {service}"))?;
+    Ok(0)
 }
 
 async fn start(flags: Start) -> CommandResult {
@@ -176,6 +255,8 @@ async fn start(flags: Start) -> CommandResult {
         step_calls,
         max_errors,
         max_slowdown,
+        warm_up,
+        deadline,
         hold,
         detach,
         timeout,
@@ -188,6 +269,8 @@ async fn start(flags: Start) -> CommandResult {
         max_errors,
         max_slowdown,
         hold,
+        warm_up,
+        deadline: deadline.unwrap_or_default(),
         ..new.plan()
     };
     let timeout = timeout.map(|text| time("-timeout", &text)).transpose()?;
@@ -204,80 +287,27 @@ async fn start(flags: Start) -> CommandResult {
     follow(&api, report, timeout).await
 }
 
-/// Waits for the end of a release, also through elections and restarts of the agent.
-async fn follow(api: &Api, mut report: ReleaseReport, timeout: Option<Duration>) -> CommandResult {
-    let id = report.current.release;
-    let began = Instant::now();
-    let mut progress = Progress::default();
-    let mut is_away = false;
-    loop {
-        if !is_away {
-            progress.show(&report)?;
-        }
-        match report.current.state {
-            ReleaseState::Promoted => return Ok(0),
-            state if !state.is_guarded() => return Ok(PROBLEMS_FOUND),
-            _ if timeout.is_some_and(|timeout| began.elapsed() >= timeout) => {
-                let failure = Failure::new(
-                    Kind::TimedOut,
-                    "the release has not ended in time, and goes on",
-                );
-                return Err(failure.hint(format!(
-                    "`callboard release abort {}` ends it",
-                    report.service
-                )));
-            }
-            _ => tokio::time::sleep(PAUSE).await,
-        }
-        match api
-            .json::<Vec<ReleaseReport>>(READING, Target::of(ROUTE, &report.service))
-            .await
-        {
-            Ok(mut reports) => {
-                let replaced = || {
-                    Failure::new(
-                        Kind::Conflict,
-                        "the release was removed, or replaced by another",
-                    )
-                };
-                report = reports
-                    .pop()
-                    .filter(|report| report.current.release == id)
-                    .ok_or_else(replaced)?;
-                is_away = false;
-            }
-            Err(failure) if matches!(failure.kind, Kind::Denied | Kind::NotFound) => {
-                return Err(failure);
-            }
-            Err(failure) => {
-                if !std::mem::replace(&mut is_away, true) {
-                    print_note(format!("{}; retrying", failure.line()));
-                }
-            }
-        }
-    }
-}
-
-async fn status(
-    Status {
+async fn status(flags: Status) -> CommandResult {
+    let Status {
         service,
+        id,
         shape,
         client,
-    }: Status,
-) -> CommandResult {
-    let target = Target::of(ROUTE, service.as_deref().unwrap_or_default());
+    } = flags;
+    let id = id.map(|id| id.to_string());
+    let target =
+        Target::of(ROUTE, service.as_deref().unwrap_or_default()).maybe("id", id.as_deref());
     let reports: Vec<ReleaseReport> = client.api()?.json(READING, target).await?;
     match (service, reports.first()) {
-        (Some(service), None) => {
-            return Err(Failure::new(
-                Kind::NotFound,
-                format!("{service} has no release"),
-            ));
-        }
+        (Some(service), None) => return Err(no_release(&service)),
         (Some(_), Some(report)) if shape.is_data() => shape.print(report)?,
         (Some(_), Some(report)) => screen::details(report)?,
         (None, _) if shape.is_data() => shape.print(&reports)?,
         (None, _) => screen::list(&reports)?,
     }
     Ok(0)
+}
+
+fn no_release(service: &str) -> Failure {
+    Failure::new(Kind::NotFound, format!("{service} has no release"))
 }

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use callboard_release::{ReleaseDecision, ReleaseReport, VersionFigures};
+use callboard_release::{
+    ReleaseClock, ReleaseDecision, ReleaseReport, ReleaseState, VersionFigures,
+};
 
 use crate::error::Failure;
 use crate::output::{cells, print_line, print_note, table, write};
@@ -15,6 +17,8 @@ const REMINDER: Duration = Duration::from_secs(15);
 pub(super) struct Progress {
     decision: Option<ReleaseDecision>,
     notes: Vec<String>,
+    /// What the release waited for in the last line about that, without its numbers.
+    awaited: String,
     reminded: Option<Instant>,
 }
 
@@ -32,16 +36,41 @@ impl Progress {
             print_note(format!("  note: {note}"));
         }
         self.notes.clone_from(&report.notes);
-        if let Some(what) = report
-            .waiting
-            .as_ref()
-            .filter(|_| self.reminded.is_none_or(|at| at.elapsed() >= REMINDER))
-        {
-            print_line(format!("  waiting for {what}"))?;
+
+        let Some(what) = &report.waiting else {
+            return Ok(());
+        };
+        let awaited = what.replace(|it: char| it.is_ascii_digit(), "");
+        if awaited != self.awaited || self.reminded.is_none_or(|at| at.elapsed() >= REMINDER) {
+            print_line(waiting(report, what))?;
+            self.awaited = awaited;
             self.reminded = Some(Instant::now());
         }
         Ok(())
     }
+}
+
+fn waiting(report: &ReleaseReport, what: &str) -> String {
+    let Some(ReleaseClock {
+        elapsed_seconds,
+        estimate_seconds,
+        deadline_seconds,
+    }) = report.clock
+    else {
+        return format!("  waiting for {what}");
+    };
+    let outlook = match estimate_seconds {
+        Some(left) if (1..deadline_seconds).contains(&left) => {
+            format!("about {} left", minutes(left))
+        }
+        _ => format!("deadline in {}", minutes(deadline_seconds)),
+    };
+    let elapsed = minutes(elapsed_seconds);
+    format!("  [{elapsed}, {outlook}] waiting for {what}")
+}
+
+fn minutes(seconds: u64) -> String {
+    format!("{}:{:02}", seconds / 60, seconds % 60)
 }
 
 fn headline(
@@ -49,7 +78,7 @@ fn headline(
         service, current, ..
     }: &ReleaseReport,
 ) -> String {
-    let share = if (1..100).contains(&current.percent) {
+    let share = if current.percent > 0 && current.state != ReleaseState::Promoted {
         format!(" at {} %", current.percent)
     } else {
         String::new()
@@ -58,37 +87,30 @@ fn headline(
 }
 
 pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
-    print_line(headline(report))?;
+    let id = report.current.release;
+    print_line(format!("{} (id {id})", headline(report)))?;
     if let Some(what) = &report.waiting {
-        print_line(format!("  waiting for {what}"))?;
+        print_line(waiting(report, what))?;
     }
-    let version = |name: &str,
-                   VersionFigures {
-                       instances,
-                       usable,
-                       calls,
-                       failed,
-                       latency_ms,
-                   }: &VersionFigures| {
-        let latency = latency_ms.map_or_else(|| "-".to_owned(), |time| format!("{time:.1} ms"));
-        vec![
-            name.to_owned(),
-            format!("{usable} of {instances}"),
-            calls.to_string(),
-            failed.to_string(),
-            latency,
-        ]
-    };
+
     let mut versions = [
-        cells(["VERSION", "USABLE", "CALLS IN STEP", "FAILED", "LATENCY"]),
-        version("new", &report.new),
-        version("old", &report.old),
+        cells([
+            "VERSION",
+            "USABLE",
+            "CRASHES",
+            "CALLS IN STEP",
+            "FAILED",
+            "LATENCY",
+        ]),
+        version_row("new", &report.new),
+        version_row("old", &report.old),
     ];
     if report.old.calls + report.new.calls == 0 {
         for line in &mut versions {
-            line.truncate(2);
+            line.truncate(3);
         }
     }
+
     let mut decisions = vec![cells(["TIME", "STATE", "SHARE", "REASON"])];
     for one in report
         .earlier
@@ -105,6 +127,20 @@ pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
     }
     write(format!("\n{}\n{}\n", table(&versions), table(&decisions)).as_bytes())?;
     report.notes.iter().try_for_each(print_line)
+}
+
+fn version_row(name: &str, figures: &VersionFigures) -> Vec<String> {
+    let latency = figures
+        .latency_ms
+        .map_or_else(|| "-".to_owned(), |time| format!("{time:.1} ms"));
+    vec![
+        name.to_owned(),
+        format!("{} of {}", figures.usable, figures.instances),
+        figures.crashes.to_string(),
+        figures.calls.to_string(),
+        figures.failed.to_string(),
+        latency,
+    ]
 }
 
 pub(super) fn list(reports: &[ReleaseReport]) -> Result<(), Failure> {

@@ -14,8 +14,8 @@ use crate::output::write;
 /// Show the health of the cluster on one screen
 ///
 /// Shows the leader, the servers and how far each is behind, the services that are not healthy or
-/// whose calls fail, and everything that needs attention. Any node can be asked, also while there
-/// is no leader.
+/// whose calls fail, the releases, and everything that needs attention. Any node can be asked, also
+/// while there is no leader.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit codes:

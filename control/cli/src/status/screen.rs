@@ -1,6 +1,7 @@
 //! Prints the report as text.
 
 use callboard_node::problems::{Report, Severity};
+use callboard_release::ReleaseState;
 
 use crate::datacenter;
 use crate::terminal::{Cell, Terminal, Tone};
@@ -75,6 +76,8 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
         &["SERVICE", "STATUS", "USABLE"],
         services.collect(),
     );
+    let head = ["SERVICE", "NEW", "STATE", "SHARE", "WHY"];
+    section(&mut out, terminal, "Releases", &head, release_rows(report));
     let hidden = report
         .hidden
         .iter()
@@ -87,6 +90,25 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
         hidden.collect(),
     );
     out
+}
+
+fn release_rows(report: &Report) -> Vec<Vec<Cell>> {
+    let mut rows = Vec::new();
+    for release in &report.releases {
+        let tone = match release.state {
+            ReleaseState::Held => Tone::Bad,
+            ReleaseState::Aborted | ReleaseState::Paused => Tone::Warning,
+            ReleaseState::Prepared | ReleaseState::Running | ReleaseState::Promoted => Tone::Plain,
+        };
+        rows.push(vec![
+            release.service.clone().into(),
+            release.label.clone().into(),
+            Cell::new(tone, release.state.to_string()),
+            format!("{} %", release.percent).into(),
+            release.reason.clone().into(),
+        ]);
+    }
+    rows
 }
 
 fn server_rows(report: &Report) -> Vec<Vec<Cell>> {

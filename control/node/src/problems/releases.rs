@@ -1,11 +1,11 @@
-//! Finds the versions that get calls although their release would hold them back.
+//! Lists the releases, and finds the versions that get calls although their release would hold them back.
 
 use callboard_proto::api::release::ReleaseState;
 use serde::Deserialize;
 
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
-use super::report::Report;
+use super::report::{ReleaseLine, Report};
 use crate::api_target::Target;
 use crate::datacenter_report::DatacenterReport;
 
@@ -15,6 +15,7 @@ use crate::datacenter_report::DatacenterReport;
 pub(super) struct Release {
     service: String,
     current: Decision,
+    waiting: Option<String>,
     old: Version,
     new: Version,
 }
@@ -24,12 +25,29 @@ pub(super) struct Release {
 struct Decision {
     label: String,
     state: ReleaseState,
+    percent: u8,
+    reason: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Version {
     usable: usize,
+}
+
+impl Release {
+    fn line(&self) -> ReleaseLine {
+        ReleaseLine {
+            service: self.service.clone(),
+            label: self.current.label.clone(),
+            state: self.current.state,
+            percent: self.current.percent,
+            reason: match &self.waiting {
+                Some(what) => format!("waiting for {what}"),
+                None => self.current.reason.clone(),
+            },
+        }
+    }
 }
 
 /// Reads the releases. Returns none in a secondary datacenter, which would have to wait for the
@@ -50,7 +68,9 @@ pub(super) fn judge(report: &mut Report, releases: &ReadResult<Vec<Release>>) {
     report.note("releases", releases);
     for release in releases.value().into_iter().flatten() {
         let service = &release.service;
-        let Decision { label, state } = &release.current;
+        let Decision { label, state, .. } = &release.current;
+        report.releases.push(release.line());
+
         let is_meant_to_be_held = matches!(state, ReleaseState::Prepared | ReleaseState::Aborted);
         if !is_meant_to_be_held || release.old.usable > 0 || release.new.usable == 0 {
             continue;

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "the plain counts and names need none")]
 
+use callboard_proto::api::release::ReleaseState;
 use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity};
@@ -30,6 +31,9 @@ pub struct Report {
     /// The state of scheduled snapshots in words; none if there are none, or they cannot be read.
     #[serde(skip)]
     pub snapshots: Option<String>,
+    /// Those that steer calls; empty in a secondary datacenter.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub releases: Vec<ReleaseLine>,
     /// The problems, critical ones first.
     pub problems: Vec<Problem>,
     /// The parts of the report that the token may not read.
@@ -91,6 +95,22 @@ pub struct Service {
     pub instances: usize,
     /// How many instances callers use.
     pub usable: usize,
+}
+
+/// A release that steers calls.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ReleaseLine {
+    /// The service.
+    pub service: String,
+    /// The new instances in words, such as `version 2`.
+    pub label: String,
+    /// How far it has come.
+    pub state: ReleaseState,
+    /// The share of the new instances.
+    pub percent: u8,
+    /// What it waits for, or else why it has this state.
+    pub reason: String,
 }
 
 /// The calls that SDKs and sidecars report, to all services together.

@@ -4,7 +4,7 @@
 import { html, useState } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Code } from "../../parts/page.js";
-import { isMaintenance } from "../../parts/status.js";
+import { isHold, isMaintenance } from "../../parts/status.js";
 import { endMaintenance, startMaintenance } from "./decisions.js";
 import { deregister } from "./deregister.js";
 import { Drain } from "./drain.js";
@@ -31,8 +31,10 @@ const quote = (text) => (/^[\w.:@/-]+$/.test(text) ? text : `'${text.replaceAll(
 
 /** @param {Props} props */
 export function Actions({ entry, keeper }) {
-  const inMaintenance = entry.Checks.some(({ CheckID }) => CheckID.startsWith("_service_maintenance:"));
-  const ofNode = !inMaintenance && entry.Checks.some(isMaintenance);
+  // Only its release ends a hold.
+  const checks = entry.Checks.filter((check) => !isHold(check));
+  const inMaintenance = checks.some(({ CheckID }) => CheckID.startsWith("_service_maintenance:"));
+  const ofNode = !inMaintenance && checks.some(isMaintenance);
   return html`
     ${
       inMaintenance

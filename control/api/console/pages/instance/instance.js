@@ -7,7 +7,7 @@ import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, IfReadable, Properties, Show } from "../../parts/page.js";
-import { isMaintenance, StatusBadge, worst } from "../../parts/status.js";
+import { isHold, isMaintenance, StatusBadge, worst } from "../../parts/status.js";
 import { addressOf, versionOf } from "../service/instances.js";
 import { Timeline } from "../service/timeline.js";
 import { Actions } from "./actions.js";
@@ -61,7 +61,7 @@ function Details({ entry, keeper }) {
     ${
       maintenance &&
       html`<div class="card maintenance-note">
-      <${StatusBadge} status="maintenance" /><span class="text">${maintenance.Notes}</span><${History} check=${maintenance} />
+      <${StatusBadge} status="maintenance" children=${isHold(maintenance) ? "Held back" : undefined} /><span class="text">${maintenance.Notes}</span><${History} check=${maintenance} />
     </div>`
     }
     <${Timeline} name=${Service.Service} instance=${{ id: Service.ID, node: entry.Node.Node }} />

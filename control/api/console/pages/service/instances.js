@@ -6,7 +6,7 @@ import { address, byName, count } from "../../lib/format.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
 import { Empty, Filter, IfReadable } from "../../parts/page.js";
-import { isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
+import { isHold, isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
 import { successColumn } from "../../parts/traffic.js";
 import { isDrained } from "../instance/decisions.js";
@@ -43,7 +43,7 @@ const COLUMNS = [
     cell: (row) =>
       isEjected(row)
         ? html`<${StatusBadge} status="warning">Ejected<//>`
-        : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : undefined} />`,
+        : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : row.Checks.some(isHold) ? "Held back" : undefined} />`,
     order: (a, b) =>
       rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
   },

@@ -57,8 +57,7 @@ export function useMarks(name, since) {
   const rules = Object.keys(ENTRY_TITLES).map((kind) => useData(configHistory(kind, name), [["config", kind]]));
   const { release } = useRelease(name);
   const decisions = release ? [...release.Earlier, release.Current] : [];
-  // One decision writes several entries.
-  const edits = rules.flatMap(({ value }) => value ?? []).filter(({ Time }) => !decisions.some((decision) => decision.Time === Time));
+  const edits = rules.flatMap(({ value }) => value ?? []);
   /** @type {Mark[]} */
   const marks = [
     ...deployments((changes.value ?? []).filter((/** @type {Change} */ { Time }) => Date.parse(Time) >= since)),

@@ -37,7 +37,7 @@ export function StartRelease(props) {
     reset=${() => setForm({ ...EMPTY, ...propose(props) })}
     run=${() => write(url`/v1/release/${props.name}` + (form.prepare ? "?prepare" : ""), plan)}
   >
-    <p>The new instances get a growing share of the calls. If they fail more often or are slower than the old ones, they get none.</p>
+    <p>The new instances get a growing share of the calls. If they fail more often, crash or are slower than the old ones, they get none.</p>
     <div class="form-row">
       <label class="field">
         <span>New instances by</span>
@@ -53,6 +53,6 @@ export function StartRelease(props) {
     </div>
     ${option("hold", "Hold a worse version at its share instead of going back")}
     ${option("prepare", "Only keep calls away from the new instances for now")}
-    <p class="soft">A service without a protocol is declared as HTTP. Callers by DNS follow no rules.</p>
+    <p class="soft">A service without a protocol is treated as HTTP. Callers by DNS follow no percentages.</p>
   <//>`;
 }

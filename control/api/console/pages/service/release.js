@@ -2,24 +2,25 @@
 // The release of a service: its steps, the figures of both versions, its decisions, and the ways to end it.
 
 import { url, write } from "../../lib/api.js";
-import { time } from "../../lib/format.js";
+import { duration, time } from "../../lib/format.js";
 import { usePolled } from "../../lib/poll.js";
 import { html } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { StatusBadge } from "../../parts/status.js";
-import { latency } from "../../parts/traffic.js";
+import { Errors, latency } from "../../parts/traffic.js";
 
 /** @typedef {{ Release: number, Label: string, State: string, Percent: number, Reason: string, Time: string | null }} Decision */
-/** @typedef {{ Instances: number, Usable: number, Calls: number, Failed: number, LatencyMs: number | null }} Figures */
+/** @typedef {{ Instances: number, Usable: number, Calls: number, Failed: number, LatencyMs: number | null, Crashes?: number }} Figures */
+/** @typedef {{ ElapsedSeconds: number, EstimateSeconds: number | null, DeadlineSeconds: number }} Clock */
 /**
  * @typedef {{
  *   Service: string, Plan: { Version: string, Tag: string, Filter: string, Steps: number[] }, Current: Decision, Earlier: Decision[],
- *   InRules: boolean, Waiting: string | null, Old: Figures, New: Figures, Notes: string[]
+ *   InRules: boolean, Waiting: string | null, Clock?: Clock | null, Old: Figures, New: Figures, Notes: string[]
  * }} Report
  */
 
 /** The states in which no other release can start. */
-export const OPEN = ["running", "paused", "held", "stopped"];
+export const OPEN = ["running", "paused", "held"];
 
 const ACTIONS = [
   { label: "Pause", from: ["running"], effect: "The share stays as it is. A worse version is still aborted." },
@@ -28,8 +29,8 @@ const ACTIONS = [
   { label: "Abort", from: [...OPEN, "promoted"], effect: "The new version gets no calls until the next release." },
   {
     label: "Clear",
-    from: ["prepared", "aborted", "stopped"],
-    effect: "The release is removed from the rules, so every version gets calls.",
+    from: ["prepared", "aborted"],
+    effect: "The release ends its effect, so every version gets calls.",
   },
 ];
 
@@ -40,19 +41,22 @@ export function useRelease(name) {
 }
 
 /** @param {Decision} decision */
-export const stateOf = ({ State, Percent }) => (Percent % 100 ? `${State} at ${Percent} %` : State);
+export const stateOf = ({ State, Percent }) => (Percent && State !== "promoted" ? `${State} at ${Percent} %` : State);
+
+/** @param {Decision} decision */
+export const toneOf = ({ State }) => (State === "held" ? "critical" : ["aborted", "paused"].includes(State) ? "warning" : "passing");
 
 /** @param {{ release: Report }} props */
-export function Release({ release: { Service, Plan, Current, Earlier, Waiting, Old, New, Notes } }) {
+export function Release({ release: { Service, Plan, Current, Earlier, Waiting, Clock, Old, New, Notes } }) {
   const { State, Label, Percent, Reason } = Current;
-  const status = ["held", "stopped"].includes(State) ? "critical" : ["aborted", "paused"].includes(State) ? "warning" : "passing";
-  const path = url`/v1/release/${Service}`;
+  // With its id, so that a click cannot change a release that has begun since.
+  const path = url`/v1/release/${Service}?id=${String(Current.Release)}`;
   const run = (/** @type {string} */ label) =>
-    label === "Clear" ? write(path, undefined, "DELETE") : write(`${path}?${label.toLowerCase()}`);
+    label === "Clear" ? write(path, undefined, "DELETE") : write(`${path}&${label.toLowerCase()}`);
   const decisions = [...Earlier.filter((one) => one.Release === Current.Release), Current];
   return html`<section class="card release" aria-label="Release">
     <div class="card-head">
-      <${StatusBadge} status=${status}>The release of ${Label} is ${stateOf(Current)}<//>
+      <${StatusBadge} status=${toneOf(Current)}>The release of ${Label} is ${stateOf(Current)}<//>
       <div class="actions">
         ${ACTIONS.filter(({ from }) => from.includes(State)).map(
           ({ label, effect }) =>
@@ -62,12 +66,13 @@ export function Release({ release: { Service, Plan, Current, Earlier, Waiting, O
     </div>
     <p class="reason">${Waiting ? `Waiting for ${Waiting}` : Reason}.</p>
     ${
-      ["running", "paused", "held"].includes(State) &&
+      OPEN.includes(State) &&
       html`<ol class="release-steps" aria-label="Steps">
         ${[...new Set([...Plan.Steps, 100])].map((step) => html`<li class=${step <= Percent ? "reached" : ""}>${step} %</li>`)}
-      </ol>
-      <${Version} name="New" figures=${New} /><${Version} name="Old" figures=${Old} />`
+      </ol>`
     }
+    ${Clock && html`<p class="soft">${times(Clock)}</p>`}
+    <${Comparison} versions=${{ New, Old }} />
     <details>
       <summary>Decisions, and what it cannot see</summary>
       ${decisions.map((one) => html`<p><span class="soft">${one.Time && time(one.Time)}</span> <strong>${stateOf(one)}</strong>: ${one.Reason}</p>`)}
@@ -76,8 +81,31 @@ export function Release({ release: { Service, Plan, Current, Earlier, Waiting, O
   </section>`;
 }
 
-/** @param {{ name: string, figures: Figures }} props */
-function Version({ name, figures: { Instances, Usable, Calls, Failed, LatencyMs } }) {
-  const timed = LatencyMs === null ? "" : `, ${latency(LatencyMs)}`;
-  return html`<p><strong>${name}:</strong> ${Usable} of ${Instances} usable; ${Failed} of ${Calls} calls failed in this step${timed}</p>`;
+/** @param {Clock} clock */
+function times({ ElapsedSeconds, EstimateSeconds, DeadlineSeconds }) {
+  const estimate = EstimateSeconds ? `about ${duration(EstimateSeconds * 1000)} left, ` : "";
+  return `Running for ${duration(ElapsedSeconds * 1000)}; ${estimate}deadline in ${duration(DeadlineSeconds * 1000)}.`;
+}
+
+/** @type {Record<string, (figures: Figures) => unknown>} */
+const MEASURES = {
+  "Usable instances": ({ Usable, Instances }) => `${Usable} of ${Instances}`,
+  Crashes: ({ Crashes }) => Crashes ?? 0,
+  Calls: ({ Calls }) => Calls.toLocaleString("en"),
+  Failed: ({ Calls, Failed }) => (Failed ? html`${Failed.toLocaleString("en")} (<${Errors} share=${Failed / Calls} />)` : 0),
+  "Typical latency": ({ LatencyMs }) => latency(LatencyMs),
+};
+
+/** @param {{ versions: Record<string, Figures> }} props */
+function Comparison({ versions }) {
+  return html`<table class="plain comparison" aria-label="Old and new version">
+    <thead>
+      <tr><th scope="col">Last step</th>${Object.keys(versions).map((name) => html`<th scope="col">${name}</th>`)}</tr>
+    </thead>
+    <tbody>
+      ${Object.entries(MEASURES).map(
+        ([name, show]) => html`<tr><th scope="row">${name}</th>${Object.values(versions).map((figures) => html`<td>${show(figures)}</td>`)}</tr>`,
+      )}
+    </tbody>
+  </table>`;
 }

@@ -1,0 +1,187 @@
+//! Counts the crashes among the instances of one version.
+//!
+//! Callers avoid a dead instance within a moment, so its crash hardly shows in their calls. A crash
+//! is any sign that an instance which was usable has stopped serving, or was started again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+/// Signs of trouble at one instance within this time are one crash.
+const SAME_CRASH: Duration = Duration::from_secs(10);
+/// The number of crashes whose time is kept.
+const KEPT: usize = 1000;
+
+/// The node and the ID of an instance.
+pub(crate) type Place = (String, String);
+
+/// An instance as the registry has it now.
+#[derive(Debug, Clone)]
+pub(crate) struct Sighting {
+    pub(crate) place: Place,
+    /// The index of its registration, which reveals a restart between two looks.
+    pub(crate) created: u64,
+    pub(crate) health: Health,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Health {
+    /// It serves, or drains.
+    Usable,
+    /// One of its own checks is critical.
+    Failing,
+    /// It is in maintenance, or its node has failed. The version is not at fault.
+    Excused,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Crashes {
+    instances: BTreeMap<Place, Instance>,
+    /// Oldest first.
+    times: VecDeque<Instant>,
+    /// The instance of the last one.
+    pub(crate) last: Option<Place>,
+    /// Since when half of the instances are dead.
+    pub(crate) dead_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Instance {
+    created: u64,
+    life: Life,
+    /// Until when a refused connection belongs to its last start.
+    settling_until: Instant,
+    /// When a refused connection last counted as its crash.
+    refused: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Life {
+    /// It has not been usable yet, or is excused.
+    Idle,
+    Serving,
+    Crashed,
+    /// It was deregistered while it served. That is a crash if it is started again, and otherwise
+    /// the service may have been scaled down.
+    Vanished,
+    /// It was deregistered after its crash.
+    Buried,
+}
+
+impl Crashes {
+    /// Takes the present instances. `is_registered` tells an instance that has gone from one that
+    /// has changed its version.
+    pub(crate) fn observe(
+        &mut self,
+        present: &[Sighting],
+        is_registered: impl Fn(&Place) -> bool,
+        now: Instant,
+    ) {
+        let mut absent = std::mem::take(&mut self.instances);
+        let known: Vec<_> = present
+            .iter()
+            .map(|sighting| absent.remove(&sighting.place))
+            .collect();
+        absent.retain(|place, instance| instance.life != Life::Idle && !is_registered(place));
+        for instance in absent.values_mut() {
+            instance.life = match instance.life {
+                Life::Serving | Life::Vanished => Life::Vanished,
+                _ => Life::Buried,
+            };
+        }
+
+        for (sighting, known) in present.iter().zip(known) {
+            // A scheduler gives the successor of a crashed instance another ID.
+            let before = known.or_else(|| absent.pop_first().map(|(_, gone)| gone));
+            self.follow(sighting, before, now);
+        }
+        self.instances.append(&mut absent);
+
+        let crashed = self.count_of(Life::Crashed) + self.count_of(Life::Buried);
+        let serving = self.count_of(Life::Serving);
+        let is_dead = crashed >= serving.max(1) || self.dead() > serving;
+        self.dead_since = is_dead.then(|| self.dead_since.unwrap_or(now));
+    }
+
+    /// Notes that an instance has refused a connection. A process that is restarted at once shows
+    /// in no other way.
+    pub(crate) fn refused_at(&mut self, place: &Place, now: Instant) {
+        let Some(instance) = self.instances.get_mut(place) else {
+            return;
+        };
+        if instance.life == Life::Serving && now >= instance.settling_until {
+            instance.settling_until = now + SAME_CRASH;
+            instance.refused = Some(now);
+            self.record(place, now);
+        }
+    }
+
+    /// The number of crashes whose age is in a range.
+    pub(crate) fn count(&self, ages: std::ops::Range<Duration>, now: Instant) -> usize {
+        self.times
+            .iter()
+            .filter(|time| ages.contains(&now.saturating_duration_since(**time)))
+            .count()
+    }
+
+    pub(crate) fn total(&self) -> usize {
+        self.times.len()
+    }
+
+    /// The instances that have served and have not come back.
+    pub(crate) fn dead(&self) -> usize {
+        self.started() - self.count_of(Life::Serving)
+    }
+
+    /// The instances that serve or should.
+    pub(crate) fn started(&self) -> usize {
+        self.instances.len() - self.count_of(Life::Idle)
+    }
+
+    fn follow(&mut self, sighting: &Sighting, before: Option<Instance>, now: Instant) {
+        let mut instance = before.unwrap_or(Instance {
+            created: sighting.created,
+            life: Life::Idle,
+            settling_until: now,
+            refused: None,
+        });
+        let has_crashed = match instance.life {
+            Life::Serving => {
+                sighting.health == Health::Failing || sighting.created != instance.created
+            }
+            Life::Vanished => true,
+            Life::Idle | Life::Crashed | Life::Buried => false,
+        };
+        let is_counted = instance.refused.is_some_and(|at| now < at + SAME_CRASH);
+        if has_crashed && !is_counted {
+            self.record(&sighting.place, now);
+        }
+
+        let life = match (sighting.health, instance.life) {
+            (Health::Usable, _) => Life::Serving,
+            (Health::Excused, _) | (Health::Failing, Life::Idle) => Life::Idle,
+            (Health::Failing, _) => Life::Crashed,
+        };
+        // Callers report the refused connections of a restart seconds after its end.
+        if has_crashed || instance.life != Life::Serving {
+            instance.settling_until = now + SAME_CRASH;
+        }
+        instance.life = life;
+        instance.created = sighting.created;
+        self.instances.insert(sighting.place.clone(), instance);
+    }
+
+    fn record(&mut self, place: &Place, now: Instant) {
+        if self.times.len() == KEPT {
+            self.times.pop_front();
+        }
+        self.times.push_back(now);
+        self.last = Some(place.clone());
+    }
+
+    fn count_of(&self, life: Life) -> usize {
+        self.instances
+            .values()
+            .filter(|instance| instance.life == life)
+            .count()
+    }
+}

@@ -1,0 +1,181 @@
+//! When a step has had enough calls and time, which steps are too small for the calls that there
+//! are, and how long the rest will take.
+
+use std::time::{Duration, Instant};
+
+use crate::evidence::{Evidence, Step, WINDOW};
+use crate::plan::{ReleasePlan, last_comparison};
+
+/// The good calls that each version needs in any step.
+pub(crate) const CALLS_MIN: f64 = 10.0;
+/// After this time, or the plan's if that is longer, a step is content with [`CALLS_MIN`].
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5 * 60);
+/// A step is too small if it does not get [`CALLS_MIN`] in this time, or the plan's if that is
+/// longer.
+const SMALL_STEP: Duration = Duration::from_secs(60);
+/// The time after which the reports of a step are about that step, and show its rate of calls.
+const SETTLED: Duration = WINDOW.saturating_mul(2);
+
+/// How far a step is, with its numbers in words.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Pace {
+    /// The release goes on to this share; from 100 % that is the promotion.
+    Advance(u8, String),
+    Wait(String),
+}
+
+/// For a step at which nothing speaks against the new version.
+pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pace {
+    let step = &evidence.step;
+    let Step { percent, calls, .. } = *step;
+    let elapsed = now.saturating_duration_since(step.began);
+
+    let needed = if elapsed >= PATIENCE.max(plan.step_time.to_std()) {
+        CALLS_MIN
+    } else {
+        needed_calls(plan, percent)
+    };
+    let missing = needed - answered(evidence);
+    let left = least_time(plan, percent).saturating_sub(elapsed);
+
+    Pace::Wait(if step.first_report.is_none() && elapsed >= SETTLED {
+        silence(evidence)
+    } else if calls.new.all == 0.0 && is_missed(step) {
+        format!(
+            "a call to the new version: all {} went to the old one, so the callers hash on few \
+             keys or do not follow the split",
+            calls.old.all
+        )
+    } else if missing > 0.0 {
+        format!("{missing} more of {needed} good calls to the new version")
+    } else if percent < 100 && calls.old.all < CALLS_MIN && !evidence.total().old.is_down() {
+        // Callers avoid an old version that is down, and the new one may be its fix.
+        format!(
+            "{} more calls to the old version",
+            CALLS_MIN - calls.old.all
+        )
+    } else if !left.is_zero() {
+        seconds_more(left)
+    } else if percent == 100 {
+        return Pace::Advance(100, format!("passed 100 % (new: {})", calls.new));
+    } else {
+        let reason = format!("passed {percent} % ({calls})");
+        return Pace::Advance(plan.step_after(percent), reason);
+    })
+}
+
+pub(crate) fn seconds_more(left: Duration) -> String {
+    format!("{} s more at this step", left.as_secs_f64().ceil())
+}
+
+/// The time until the promotion, if the calls go on as they are; none without calls.
+pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Option<Duration> {
+    let step = &evidence.step;
+    let rate = step.rate(now).filter(|rate| *rate > 0.0)?;
+    let time_for = |calls: f64, percent: u8| {
+        let seconds = calls.max(0.0) / (rate * f64::from(percent) / 100.0);
+        Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
+    };
+
+    let mut total = Duration::ZERO;
+    let mut percent = step.percent.max(plan.step_after(0));
+    let mut elapsed = now.saturating_duration_since(step.began);
+    let mut had = answered(evidence);
+    loop {
+        if !is_too_small(plan, percent, rate) {
+            let patience = PATIENCE
+                .max(plan.step_time.to_std())
+                .saturating_sub(elapsed);
+            let time = time_for(needed_calls(plan, percent) - had, percent)
+                .min(patience)
+                .max(time_for(CALLS_MIN - had, percent))
+                .max(least_time(plan, percent).saturating_sub(elapsed));
+            total = total.saturating_add(time);
+        }
+        if percent == 100 {
+            return Some(total);
+        }
+        percent = plan.step_after(percent);
+        elapsed = Duration::ZERO;
+        had = 0.0;
+    }
+}
+
+/// The share to go on with, and why, if a step cannot get enough calls. The last one before 100 % is
+/// never skipped.
+pub(crate) fn skip(plan: &ReleasePlan, step: &Step, now: Instant) -> Option<(u8, String)> {
+    let Step { percent, calls, .. } = *step;
+    let has_settled = step.first_report.is_some_and(|at| now >= at + SETTLED);
+    if !has_settled || percent >= last_comparison(plan) || calls.new.all >= CALLS_MIN {
+        return None;
+    }
+
+    let rate = step.rate(now)?;
+    let mut next = plan.step_after(percent);
+    let why = if is_too_small(plan, percent, rate) {
+        while is_too_small(plan, next, rate) {
+            next = plan.step_after(next);
+        }
+        format!("{rate:.1} calls/s are too few for it")
+    } else if calls.new.all == 0.0 && is_missed(step)
+        || now.saturating_duration_since(step.began) >= SMALL_STEP.max(plan.step_time.to_std())
+    {
+        format!(
+            "only {} of {} calls went to the new version",
+            calls.new.all,
+            calls.new.all + calls.old.all
+        )
+    } else {
+        return None;
+    };
+    Some((next, format!("skipped {percent} %: {why}")))
+}
+
+fn is_too_small(plan: &ReleasePlan, percent: u8, rate: f64) -> bool {
+    let seconds = SMALL_STEP.max(plan.step_time.to_std()).as_secs_f64();
+    percent < last_comparison(plan) && rate * seconds * f64::from(percent) / 100.0 < CALLS_MIN
+}
+
+/// Whether chance cannot explain that the new version has no call in a step.
+fn is_missed(step: &Step) -> bool {
+    step.calls.old.all * f64::from(step.percent) / 100.0 >= CALLS_MIN
+}
+
+fn needed_calls(plan: &ReleasePlan, percent: u8) -> f64 {
+    (f64::from(plan.step_calls) * f64::from(percent) / 100.0)
+        .ceil()
+        .max(CALLS_MIN)
+}
+
+pub(crate) fn least_time(plan: &ReleasePlan, percent: u8) -> Duration {
+    if percent == 100 {
+        plan.step_time.to_std().max(SETTLED)
+    } else {
+        plan.step_time.to_std()
+    }
+}
+
+/// The good calls of the new version in this step. A call that hangs has not failed yet, but has no
+/// time either.
+fn answered(evidence: &Evidence) -> f64 {
+    let new = evidence.step.calls.new;
+    if evidence.total().old.times.count > 0.0 {
+        new.times.count
+    } else {
+        new.good()
+    }
+}
+
+/// Says why no calls are reported.
+fn silence(evidence: &Evidence) -> String {
+    if evidence.refused_reporters.is_empty() {
+        return "a report of calls: either there are no calls, or neither the callers nor the \
+                instances use the SDK or a sidecar. Envoy, Traefik and DNS clients report nothing"
+            .to_owned();
+    }
+    format!(
+        "a report of calls: those of {} are refused, because the token lacks service:write on \
+         that name",
+        evidence.refused_reporters.join(", ")
+    )
+}

@@ -1,0 +1,246 @@
+//! Collects the evidence of each release, from traffic summaries and from the checks of its
+//! instances.
+//!
+//! The evidence is only in memory. A new leader collects it again, so the present step starts over.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+
+use callboard_node::traffic::RefusedReporter;
+use callboard_proto::api::traffic::{ServiceCalls, TrafficSummary};
+use callboard_proto::check::{DRAINING, SERVICE_MAINTENANCE};
+use callboard_proto::{CheckStatus, Instance, InstanceId, NodeName, ports};
+use callboard_registry::Registry;
+use parking_lot::Mutex;
+
+use crate::crashes::{Crashes, Health, Place, Sighting};
+use crate::evidence::{Evidence, Side, Source, WINDOW};
+use crate::fleet::{Fleet, Group};
+use crate::release::{Release, ReleaseState};
+use crate::summary;
+
+/// How long the report of a caller that does not mark its requests keeps out those of servers.
+const UNMARKED: Duration = WINDOW.saturating_mul(3);
+/// The number of callers of earlier releases that are named.
+const NAMED_CALLERS: usize = 8;
+
+/// The releases in effect, by the lower-case name of their service.
+#[derive(Default)]
+pub(crate) struct Watches(Mutex<HashMap<String, Watched>>);
+
+/// A release as the leader saw it last.
+pub(crate) struct Watched {
+    pub(crate) release: Release,
+    pub(crate) fleet: Fleet,
+    pub(crate) evidence: Evidence,
+    /// The callers that do not follow the percentages.
+    pub(crate) earlier_callers: BTreeSet<String>,
+    /// The callers whose calls the servers report too, each with the time of its last summary.
+    unmarked: HashMap<String, Instant>,
+}
+
+impl Watches {
+    /// Brings the memory up to date with a release and its instances.
+    pub(crate) fn follow(&self, registry: &Registry, release: &Release, now: Instant) {
+        let mut fresh = Watched::new(registry, release, now);
+        let key = release.service.folded().to_string();
+        let mut watches = self.0.lock();
+
+        if let Some(last) = watches
+            .remove(&key)
+            .filter(|it| it.release.id == release.id)
+        {
+            fresh.earlier_callers = last.earlier_callers;
+            fresh.unmarked = last.unmarked;
+            // A release that is resumed after a failure gets a new chance.
+            if last.release.state.is_guarded() == release.state.is_guarded() {
+                let started = std::mem::replace(&mut fresh.evidence, last.evidence).started;
+                if last.release.started_ms != release.started_ms {
+                    fresh.evidence.started = started;
+                }
+            }
+        }
+
+        let Watched {
+            fleet, evidence, ..
+        } = &mut fresh;
+        if evidence.step.percent != release.percent {
+            evidence.begin_step(release.percent, now);
+        }
+        look_at(registry, &fleet.old, &mut evidence.old_crashes, now);
+        look_at(registry, &fleet.new, &mut evidence.new_crashes, now);
+        watches.insert(key, fresh);
+    }
+
+    /// Counts the calls that a process has served, and its calls to the services that it may read.
+    pub(crate) fn observe(
+        &self,
+        summary: &TrafficSummary,
+        may_read: impl Fn(&str) -> bool,
+        now: Instant,
+    ) {
+        let mut watches = self.0.lock();
+        if watches.is_empty() {
+            return;
+        }
+
+        for calls in &summary.services {
+            if let Some(watched) = watches.get_mut(&key_of(&calls.service))
+                && may_read(&calls.service)
+            {
+                watched.note_caller(summary, calls, now);
+                watched.count(Source::Callers, calls, now);
+            }
+        }
+        for served in &summary.served {
+            if let Some(watched) = watches.get_mut(&key_of(&served.calls.service))
+                && !watched.is_reported_by(served.caller.as_deref(), now)
+            {
+                watched.count(Source::Servers, &served.calls, now);
+            }
+        }
+    }
+
+    /// Takes the reporters whose summaries the leader refuses at present.
+    pub(crate) fn set_refused(&self, refused: &[RefusedReporter]) {
+        for (key, watched) in self.0.lock().iter_mut() {
+            watched.evidence.refused_reporters = refused
+                .iter()
+                .filter(|it| it.services.iter().any(|service| key_of(service) == *key))
+                .map(|it| it.reporter.clone())
+                .collect();
+        }
+    }
+
+    /// Reads what is known about the release of a service.
+    pub(crate) fn with<T>(&self, service: &str, read: impl FnOnce(Option<&Watched>) -> T) -> T {
+        read(self.0.lock().get(&key_of(service)))
+    }
+
+    /// Drops the evidence of all services but these.
+    pub(crate) fn retain(&self, services: &[String]) {
+        self.0.lock().retain(|key, _| {
+            services
+                .iter()
+                .any(|service| service.eq_ignore_ascii_case(key))
+        });
+    }
+}
+
+impl Watched {
+    /// A release without evidence.
+    pub(crate) fn new(registry: &Registry, release: &Release, now: Instant) -> Self {
+        // The start of a release that an earlier server has stored is not known.
+        let age = match release.started_ms {
+            0 => Duration::ZERO,
+            started_ms => Duration::from_millis(now_ms().saturating_sub(started_ms)),
+        };
+        Self {
+            release: release.clone(),
+            fleet: Fleet::read(registry, release),
+            evidence: Evidence {
+                started: now.checked_sub(age).unwrap_or(now),
+                ..Evidence::new(release.percent, now)
+            },
+            earlier_callers: BTreeSet::new(),
+            unmarked: HashMap::new(),
+        }
+    }
+
+    fn note_caller(&mut self, summary: &TrafficSummary, calls: &ServiceCalls, now: Instant) {
+        if !summary.follows_releases && self.earlier_callers.len() < NAMED_CALLERS {
+            self.earlier_callers.insert(summary.caller.clone());
+        }
+        if !calls.marked {
+            self.unmarked.retain(|_, last| now < *last + UNMARKED);
+            self.unmarked.insert(summary.caller.clone(), now);
+        }
+    }
+
+    /// Whether calls that a server has seen may be in the summaries of their caller too. Outside
+    /// the mesh, a server does not know which caller that is.
+    fn is_reported_by(&self, caller: Option<&str>, now: Instant) -> bool {
+        self.unmarked
+            .iter()
+            .any(|(name, last)| now < *last + UNMARKED && caller.is_none_or(|it| it == name))
+    }
+
+    fn count(&mut self, source: Source, calls: &ServiceCalls, now: Instant) {
+        let Release { state, percent, .. } = self.release;
+        if percent == 0 || !state.is_guarded() && state != ReleaseState::Held {
+            return;
+        }
+
+        let mut old = Side::default();
+        let mut new = Side::default();
+        for row in &calls.endpoints {
+            let place = (row.node.clone(), row.id.clone());
+            let (side, crashes) = if self.fleet.new.places.contains(&place) {
+                (&mut new, &mut self.evidence.new_crashes)
+            } else if self.fleet.old.places.contains(&place) {
+                (&mut old, &mut self.evidence.old_crashes)
+            } else {
+                continue;
+            };
+            side.add(summary::side(row));
+            if summary::was_refused(row) {
+                crashes.refused_at(&place, now);
+            }
+        }
+        if old.calls.all + new.calls.all == 0.0 {
+            return;
+        }
+
+        self.evidence.add(source, old, new, now);
+        for row in &calls.routes {
+            self.evidence
+                .add_route(&row.route, summary::route_sample(row));
+        }
+    }
+}
+
+/// Calls to a named port belong to the release of their service.
+fn key_of(service: &str) -> String {
+    ports::split(service).0.to_ascii_lowercase()
+}
+
+/// The time in milliseconds since 1970.
+pub(crate) fn now_ms() -> u64 {
+    u64::try_from(callboard_cluster::acl::now().as_millis()).unwrap_or(u64::MAX)
+}
+
+fn look_at(registry: &Registry, group: &Group, crashes: &mut Crashes, now: Instant) {
+    let row_of = |(node, id): &Place| {
+        let node = NodeName::parse(node).ok()?;
+        Some((registry.instance(&node, id)?, node))
+    };
+    let mut present = Vec::new();
+    for place in &group.instances {
+        present.extend(row_of(place).map(|(instance, node)| Sighting {
+            place: place.clone(),
+            created: instance.created.0,
+            health: health(registry, &node, instance),
+        }));
+    }
+    crashes.observe(&present, |place| row_of(place).is_some(), now);
+}
+
+fn health(registry: &Registry, node: &NodeName, instance: &Instance) -> Health {
+    let critical = registry
+        .checks_of(node, &InstanceId::none())
+        .chain(registry.checks_of(node, &instance.id))
+        .filter(|check| check.status == CheckStatus::Critical && !check.is_hold());
+
+    let mut health = Health::Usable;
+    for check in critical {
+        if check.id.as_str().starts_with(SERVICE_MAINTENANCE) || check.instance.is_none() {
+            return Health::Excused;
+        }
+        // A sidecar also drains when its application has crashed. Only what follows tells that from
+        // a planned stop.
+        if !check.output.starts_with(DRAINING) {
+            health = Health::Failing;
+        }
+    }
+    health
+}
