@@ -143,6 +143,8 @@ fn traefik_calls_no_version_that_a_release_holds_back() {
             "Address": "127.0.0.1",
             "Port": backend.address.port(),
             "Meta": {"version": version},
+            // Traefik notices a further instance only by its check.
+            "Check": {"TTL": "10m", "Status": "passing"},
             "Tags": ["traefik.enable=true", "traefik.http.routers.app.rule=PathPrefix(`/app`)"],
         });
         http.put_json("/v1/agent/service/register", &body);

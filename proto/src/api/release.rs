@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::duration::GoDuration;
+use crate::json::null_as_empty;
 
 /// Which instances are new, and how they get their calls.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,6 +25,7 @@ pub struct ReleasePlan {
     pub filter: String,
     /// The rising percentages of the calls for the new instances. After the last one, or at 100,
     /// they are promoted.
+    #[serde(deserialize_with = "null_as_empty")]
     pub steps: Vec<u8>,
     /// The minimum time of a step.
     pub step_time: GoDuration,

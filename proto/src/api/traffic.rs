@@ -52,6 +52,7 @@ pub struct TrafficSummary {
     /// The time in which the calls were made, in milliseconds.
     pub period_ms: u32,
     /// Whether the process divides its calls as the steps of releases say.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows_releases: bool,
     /// The called services; at most 128.
     #[serde(deserialize_with = "null_as_empty")]

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use callboard_proto::check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use callboard_proto::check::{NODE_MAINTENANCE, RELEASE_HOLD, SERVICE_MAINTENANCE};
 use clap::Args;
 use serde_json::Value;
 
@@ -119,6 +119,15 @@ fn change(row: &Value, terminal: &Terminal) -> String {
     };
     let (kind, action, subject) = match kind.as_str() {
         "check" if check == NODE_MAINTENANCE => ("node", maintenance, node),
+        "check" if check.starts_with(RELEASE_HOLD) => {
+            let action = if action == "removed" {
+                "not held"
+            } else {
+                "held back"
+            };
+            let subject = format!("{} on {node}", text(row, "ServiceID"));
+            ("instance", action, subject)
+        }
         "check" => match check.strip_prefix(SERVICE_MAINTENANCE) {
             Some(id) => ("instance", maintenance, format!("{id} on {node}")),
             None => ("check", &*action, format!("{check} on {node}")),
@@ -153,6 +162,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_hold_is_no_maintenance() {
+        for (action, word) in [("critical", "held back"), ("removed", "not held")] {
+            let row = json!({"Kind": "check", "Action": action, "Node": "n1", "ServiceID": "web-2",
+                "CheckID": format!("{RELEASE_HOLD}web-2")});
+            let line = change(&row, &Terminal::of_stdout());
+            assert!(
+                line.contains(word) && line.ends_with("  web-2 on n1\n"),
+                "{line}"
+            );
+        }
+    }
 
     #[test]
     fn no_row_is_printed_twice_when_the_last_one_has_left_the_log() {

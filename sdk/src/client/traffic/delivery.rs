@@ -50,6 +50,7 @@ impl Delivery {
             return;
         }
 
+        summary.follows_releases &= self.takes_details;
         if self.is_forbidden() {
             keep_totals(&mut summary);
         } else if !self.takes_details {

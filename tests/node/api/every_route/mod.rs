@@ -49,6 +49,8 @@ const DURATIONS: &[(&str, Form)] = &[
     ("DeregisterCriticalServiceAfter", Text),
     ("ForgetAfter", Text),
     ("Plan.StepTime", Text),
+    ("Plan.WarmUp", Text),
+    ("Plan.Deadline", Text),
     ("IdleTimeout", Text),
     ("IntermediateCertTTL", Text),
     ("Interval", Text),
