@@ -8,7 +8,7 @@ import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
 import { Empty, Filter, Heading, Show } from "../parts/page.js";
-import { isHold, StatusBadge } from "../parts/status.js";
+import { isHold, isMaintenance, StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
 import { figure, successColumn, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
@@ -21,7 +21,6 @@ import { ReleaseBadge, useReleases } from "./releases.js";
 const STATUS = [
   { status: "critical", word: "Down" },
   { status: "critical", word: "Failing" },
-  { status: "critical", word: "Critical" },
   { status: "warning", word: "Degraded" },
   { status: "warning", word: "Warning" },
   { status: "maintenance", word: "Maintenance" },
@@ -31,16 +30,16 @@ const STATUS = [
 /**
  * The place in `STATUS`. Callers use instances that pass or warn; a service without any is down.
  * @param {Health} service
- * @param {number} maintained how many of the critical instances are in maintenance or held back
+ * @param {number} excused how many of the critical instances get no calls on purpose
  * @param {boolean} isMaintained whether one of them is in maintenance
  * @param {import("../parts/traffic.js").Problem} [problem] of its calls
  */
-function urgency({ Total, Warning, Critical }, maintained, isMaintained, problem) {
-  return [Critical === Total, problem?.Critical, Critical > maintained, problem, Warning, isMaintained, true].findIndex(Boolean);
+function urgency({ Total, Warning, Critical }, excused, isMaintained, problem) {
+  return [Critical === Total, problem?.Critical, Critical > excused || problem, Warning, isMaintained, true].findIndex(Boolean);
 }
 
-/** The checks that stand for maintenance of an instance. */
-const MAINTENANCE = url`/v1/health/state/critical?stale&filter=${'CheckID matches "^_service_maintenance:"'}`;
+/** The checks of instances that are in maintenance, held back, starting or draining. */
+const ON_PURPOSE = url`/v1/health/state/critical?stale&filter=${'CheckID matches "^_service_maintenance:" or Output matches "^(starting: |draining)"'}`;
 
 /** @type {import("../parts/table.js").Column<Service>[]} */
 const COLUMNS = [
@@ -99,7 +98,7 @@ export default function Services() {
   // They are read again in this order, and health changes most often.
   const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
   const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
-  const maintenance = useData(MAINTENANCE, [["service"]]);
+  const onPurpose = useData(ON_PURPOSE, [["service"]]);
   const { traffic, error } = useTraffic();
   const { releases } = useReleases();
   const columns = useMemo(() => (releases?.length ? COLUMNS.toSpliced(3, 0, RELEASE) : COLUMNS), [releases?.length]);
@@ -112,12 +111,13 @@ export default function Services() {
     if (!summaries.value || !health.value) return undefined;
     /** @type {Map<string, Health>} */
     const byService = new Map(health.value.Services.map((/** @type {Health} */ row) => [row.Name, row]));
-    /** @type {Map<string, number>} */
-    const maintained = new Map();
-    for (const { ServiceName } of maintenance.value ?? []) maintained.set(ServiceName, (maintained.get(ServiceName) ?? 0) + 1);
-    const inMaintenance = new Set(
-      maintenance.value?.flatMap((/** @type {import("../parts/status.js").Check} */ check) => (isHold(check) ? [] : check.ServiceName)),
-    );
+    /** @type {import("../parts/status.js").Check[]} */
+    const checks = onPurpose.value ?? [];
+    /** @type {Map<string, Set<string>>} */
+    const excused = new Map();
+    for (const { ServiceName, Node, ServiceID } of checks)
+      excused.set(ServiceName, (excused.get(ServiceName) ?? new Set()).add(`${Node} ${ServiceID}`));
+    const inMaintenance = new Set(checks.filter((check) => isMaintenance(check) && !isHold(check)).map((check) => check.ServiceName));
     const released = new Map(releases?.map((row) => [row.Service.toLowerCase(), row]));
     // Callers may spell a name in another case.
     const calls = new Map(traffic?.Services.map((row) => [row.Service.toLowerCase(), row]));
@@ -125,10 +125,10 @@ export default function Services() {
     return summaries.value.flatMap((/** @type {Summary} */ row) => {
       const [counts, folded] = [byService.get(row.Name), row.Name.toLowerCase()];
       if (!counts) return [];
-      const place = urgency(counts, maintained.get(row.Name) ?? 0, inMaintenance.has(row.Name), problems.get(folded));
+      const place = urgency(counts, excused.get(row.Name)?.size ?? 0, inMaintenance.has(row.Name), problems.get(folded));
       return [{ ...row, ...counts, calls: calls.get(folded), release: released.get(folded), urgency: place }];
     });
-  }, [summaries.value, health.value, maintenance.value, traffic, releases]);
+  }, [summaries.value, health.value, onPurpose.value, traffic, releases]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {
