@@ -1,20 +1,27 @@
 // From a service to single calls; callers from outside; and the story of instances in the last changes.
 
 import assert from "node:assert/strict";
-import { accessible, api, drive, fits, node } from "./browser.mjs";
+import { accessible, api, drive, fits, node, until } from "./browser.mjs";
 
 const TRACE = "4bf92f3577b34da6a3ce929d0e0e4736";
 const MARKUP = "GET /<img src=x onerror=alert(1)>";
 
+// The change log joins writes that follow each other closely.
+async function logged(path, body) {
+  const newest = async () => JSON.stringify(await api("GET", "/v1/changes?limit=1"));
+  const before = await newest();
+  await api("PUT", path, body);
+  await until("a row of the change log", async () => (await newest()) !== before);
+}
 const register = (ID, Status, Output = "") =>
-  api("PUT", "/v1/catalog/register", {
+  logged("/v1/catalog/register", {
     Node: "edge", Address: "192.0.2.1",
     Service: { Service: "search", ID, Port: 80, Meta: { version: ID === "search-1" ? "1.4.0" : "1.5.0" } },
     Check: { CheckID: `beat:${ID}`, Name: "Service 'search' beat", ServiceID: ID, Status, Output },
   });
 for (const ID of ["search-1", "search-2", "search-3", "search-4"]) for (const status of ["critical", "passing"]) await register(ID, status);
 await register("search-3", "critical", "draining: finishing requests before leaving");
-await api("PUT", "/v1/catalog/deregister", { Node: "edge", ServiceID: "search-3" });
+await logged("/v1/catalog/deregister", { Node: "edge", ServiceID: "search-3" });
 await register("search-4", "critical", "connection refused");
 await register("search-5", "critical");
 await api("PUT", "/v1/catalog/register", { Node: "edge", Address: "192.0.2.1", Service: { Service: "redis", Port: 6379 } });

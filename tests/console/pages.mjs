@@ -21,8 +21,8 @@ await drive(async (page) => {
   await page.goto(`${node}/ui/`);
   await title("Overview");
   assert.match(page.url(), /\/ui\/dc1\/overview$/);
-  await page.getByText("pay-1 on edge-1").waitFor();
-  await page.getByText("connection refused").waitFor();
+  await page.getByRole("link", { name: "pay-1 on edge-1" }).waitFor();
+  await page.getByText("port 80: connection refused").waitFor();
   await accessible(page);
 
   // The list: the most urgent first, few elements for many rows, filters, sorting.

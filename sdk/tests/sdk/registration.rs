@@ -239,7 +239,7 @@ async fn in_process_checks_set_the_status_of_the_heartbeat() {
     });
     let _me = client.register(web().probe(probe)).await.unwrap();
     registry
-        .until(|state| output(state, "web-1") == "db: no database")
+        .until(|state| output(state, "web-1") == "starting: db: no database")
         .await;
     sender.send(Ok(())).unwrap();
     registry
@@ -257,7 +257,7 @@ async fn in_process_checks_set_the_status_of_the_heartbeat() {
         .await
         .unwrap();
     registry
-        .until(|state| output(state, "web-2") == "p: the check panicked")
+        .until(|state| output(state, "web-2") == "starting: p: the check panicked")
         .await;
     client.shutdown().await;
 }

@@ -58,7 +58,8 @@ function turnOf({ Action, Before, Output }, last, isCritical) {
   if (Action === "critical" && Output?.startsWith("draining")) return { turn: "stopping", replaces: last === "starting" };
   if (last === "starting") return isCritical ? undefined : { turn: "started", replaces: true };
   // A new check is critical until its first result.
-  if (!Before) return Action === "critical" ? { turn: "starting", replaces: last === "started" } : undefined;
+  const turn = !Output || Output.startsWith("starting: ") ? "starting" : "failed";
+  if (!Before) return Action === "critical" ? { turn, replaces: last === "started" } : undefined;
   if (isCritical) return last === "failed" ? undefined : { turn: "failed" };
   if (Action === "warning") return { turn: "warning" };
   return Before === "passing" ? undefined : { turn: "healthy" };

@@ -6,6 +6,7 @@ import { useData } from "../lib/live.js";
 import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
 import { html } from "../lib/ui.js";
+import { useExcused } from "../parts/excused.js";
 import { Heading, Show } from "../parts/page.js";
 import { StatusBadge, StatusCounts } from "../parts/status.js";
 import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
@@ -59,12 +60,15 @@ function SuccessFigure({ traffic }) {
 
 /** @param {{ all: Totals, traffic?: Traffic }} props */
 function Figures({ all: { Services, Nodes, Checks }, traffic }) {
-  const byService = Services.map((row) => ({
-    ...row,
-    Critical: Number(row.Critical > 0),
-    Warning: Number(!row.Critical && row.Warning > 0),
-    Passing: Number(!row.Critical && !row.Warning),
-  }));
+  const excused = useExcused();
+  const byInstance = Services.map((row) => ({ ...row, Critical: Math.max(0, row.Critical - excused.of(row.Name)) }));
+  const byService = byInstance.map((row) => {
+    const isDown = row.Critical > 0 && row.Passing + row.Warning === 0;
+    const isDegraded = !isDown && row.Critical + row.Warning > 0;
+    return { ...row, Critical: Number(isDown), Warning: Number(isDegraded), Passing: Number(!isDown && !isDegraded && row.Passing > 0) };
+  });
+  const checks = sum(Checks);
+  checks.critical = Math.max(0, checks.critical - excused.checks.length);
   const figures = [
     { label: "Services", of: "service", href: link`services`, total: Services.length, counts: sum(byService) },
     {
@@ -72,10 +76,10 @@ function Figures({ all: { Services, Nodes, Checks }, traffic }) {
       of: "instance",
       href: link`services`,
       total: Services.reduce((total, { Total }) => total + Total, 0),
-      counts: sum(Services),
+      counts: sum(byInstance),
     },
     { label: "Nodes", of: "node", href: link`nodes`, total: Nodes[0]?.Total ?? 0, counts: sum(Nodes) },
-    { label: "Checks", of: "check", href: link`nodes`, total: Checks.reduce((total, { Total }) => total + Total, 0), counts: sum(Checks) },
+    { label: "Checks", of: "check", href: link`nodes`, total: Checks.reduce((total, { Total }) => total + Total, 0), counts: checks },
   ];
   return html`<ul class="figures">
     <${SuccessFigure} traffic=${traffic} />

@@ -7,6 +7,7 @@ import { byName, count } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
+import { useExcused } from "../parts/excused.js";
 import { Empty, Filter, Heading, Show } from "../parts/page.js";
 import { isHold, isMaintenance, StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
@@ -37,9 +38,6 @@ const STATUS = [
 function urgency({ Total, Warning, Critical }, excused, isMaintained, problem) {
   return [Critical === Total, problem?.Critical, Critical > excused || problem, Warning, isMaintained, true].findIndex(Boolean);
 }
-
-/** The checks of instances that are in maintenance, held back, starting or draining. */
-const ON_PURPOSE = url`/v1/health/state/critical?stale&filter=${'CheckID matches "^_service_maintenance:" or Output matches "^(starting: |draining)"'}`;
 
 /** @type {import("../parts/table.js").Column<Service>[]} */
 const COLUMNS = [
@@ -98,7 +96,7 @@ export default function Services() {
   // They are read again in this order, and health changes most often.
   const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
   const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
-  const onPurpose = useData(ON_PURPOSE, [["service"]]);
+  const excused = useExcused();
   const { traffic, error } = useTraffic();
   const { releases } = useReleases();
   const columns = useMemo(() => (releases?.length ? COLUMNS.toSpliced(3, 0, RELEASE) : COLUMNS), [releases?.length]);
@@ -111,13 +109,9 @@ export default function Services() {
     if (!summaries.value || !health.value) return undefined;
     /** @type {Map<string, Health>} */
     const byService = new Map(health.value.Services.map((/** @type {Health} */ row) => [row.Name, row]));
-    /** @type {import("../parts/status.js").Check[]} */
-    const checks = onPurpose.value ?? [];
-    /** @type {Map<string, Set<string>>} */
-    const excused = new Map();
-    for (const { ServiceName, Node, ServiceID } of checks)
-      excused.set(ServiceName, (excused.get(ServiceName) ?? new Set()).add(`${Node} ${ServiceID}`));
-    const inMaintenance = new Set(checks.filter((check) => isMaintenance(check) && !isHold(check)).map((check) => check.ServiceName));
+    const inMaintenance = new Set(
+      excused.checks.filter((check) => isMaintenance(check) && !isHold(check)).map((check) => check.ServiceName),
+    );
     const released = new Map(releases?.map((row) => [row.Service.toLowerCase(), row]));
     // Callers may spell a name in another case.
     const calls = new Map(traffic?.Services.map((row) => [row.Service.toLowerCase(), row]));
@@ -125,10 +119,10 @@ export default function Services() {
     return summaries.value.flatMap((/** @type {Summary} */ row) => {
       const [counts, folded] = [byService.get(row.Name), row.Name.toLowerCase()];
       if (!counts) return [];
-      const place = urgency(counts, excused.get(row.Name)?.size ?? 0, inMaintenance.has(row.Name), problems.get(folded));
+      const place = urgency(counts, excused.of(row.Name), inMaintenance.has(row.Name), problems.get(folded));
       return [{ ...row, ...counts, calls: calls.get(folded), release: released.get(folded), urgency: place }];
     });
-  }, [summaries.value, health.value, onPurpose.value, traffic, releases]);
+  }, [summaries.value, health.value, excused, traffic, releases]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {

@@ -104,7 +104,8 @@ function Comparison({ versions }) {
     </thead>
     <tbody>
       ${Object.entries(MEASURES).map(
-        ([name, show]) => html`<tr><th scope="row">${name}</th>${Object.values(versions).map((figures) => html`<td>${show(figures)}</td>`)}</tr>`,
+        ([name, show]) =>
+          html`<tr><th scope="row">${name}</th>${Object.values(versions).map((figures) => html`<td>${show(figures)}</td>`)}</tr>`,
       )}
     </tbody>
   </table>`;
