@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use callboard_cluster::acl::{Access, MissingPermission};
+use callboard_cluster::watch::Subscription;
 use callboard_cluster::{Error, View};
 use callboard_proto::Index;
 use callboard_proto::api::query::{Consistency, ReadOptions};
@@ -93,13 +94,12 @@ async fn after_index(
     seen: Index,
 ) -> Result<View, Failure> {
     let api = call.api;
-    let mut subscription = {
-        let mut topics = question.wait_topics(&api.cluster.registry());
-        if api.acl.is_enabled() {
-            topics.extend(Topic::PERMISSIONS);
-        }
-        api.cluster.hub().subscribe(&topics)
-    };
+    let hub = api.cluster.hub();
+    let mut subscription = hub.subscribe(&question.wait_topics(&api.cluster.registry()));
+    let mut permissions = api
+        .acl
+        .is_enabled()
+        .then(|| hub.subscribe(&Topic::PERMISSIONS));
     let mut view = call.view(options).await?;
     // A caller without permission must not wait.
     let access = call.access_in(&view.registry)?;
@@ -123,22 +123,23 @@ async fn after_index(
         // A blocked reader holds no state, so that the registry can be replaced in the meantime.
         drop(view);
         let woken = loop {
-            if !wait.until(subscription.changed()).await || api.cluster.is_cut_off() {
-                break false;
-            }
-            let registry = api.cluster.registry();
-            if registry.restore_generation() != restore_generation {
-                break true;
-            }
             // Other permissions may show other rows at the same index.
-            if call.access_in(&registry)?.fingerprint() != access.fingerprint() {
+            let has_changed = tokio::select! {
+                biased;
+                () = other_permissions(call, &access, permissions.as_mut()) => false,
+                has_changed = wait.until(subscription.changed()) => has_changed,
+            };
+            if !has_changed || api.cluster.is_cut_off() {
                 break false;
             }
 
-            let index = question.index(&registry);
-            if was_absent && question.is_absent(&registry) {
-                past = past.max(index);
-            } else if index.on_wire() > past {
+            let registry = api.cluster.registry();
+            if was_absent
+                && question.is_absent(&registry)
+                && registry.restore_generation() == restore_generation
+            {
+                past = past.max(question.index(&registry));
+            } else {
                 break true;
             }
         };
@@ -170,6 +171,21 @@ async fn after_index(
         known_leader,
         last_contact,
     })
+}
+
+/// Waits until the caller's permissions differ from `before`, or its token is gone. Without access
+/// control there is no subscription, and that never happens.
+async fn other_permissions(call: &Call<'_>, before: &Access, changes: Option<&mut Subscription>) {
+    let Some(changes) = changes else {
+        return std::future::pending().await;
+    };
+    loop {
+        changes.changed().await;
+        let now = call.access_in(&call.api.cluster.registry());
+        if !now.is_ok_and(|now| now.fingerprint() == before.fingerprint()) {
+            return;
+        }
+    }
 }
 
 /// Whether this cluster has never issued an index, which then comes from Consul or from a cluster
