@@ -259,13 +259,9 @@ fn sidecars_connect_services_by_tls() {
     let beside_web = Sidecar::start(&node, &["--config", &write("web.toml", calls.to_owned())]);
     assert_eq!(beside_web.upstream("users").get("/").ok().text(), "users");
 
-    let without_tls = beside_users
-        .address(&beside_users.said["inbound"])
-        .request("GET", "/", b"");
-    assert!(
-        without_tls.is_err(),
-        "a caller without a certificate gets no answer: {without_tls:?}"
-    );
+    let without_tls = beside_users.address(&beside_users.said["inbound"]).get("/");
+    assert_eq!(without_tls.status, 426);
+    assert!(without_tls.text().contains("accepts only mutual TLS"));
 
     node.http.put_json(
         "/v1/connect/intentions/exact?source=web&destination=users",

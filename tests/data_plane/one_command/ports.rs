@@ -72,7 +72,7 @@ fn a_caller_without_a_name_is_told_why_the_mesh_refuses_it() {
     until_passing(&node.http, "users", 1);
 
     let caller = Run::start(node.http.address, "--upstream users");
-    assert_eq!(caller.upstream("USERS").get("/").status, 502);
+    assert_eq!(caller.upstream("USERS").get("/").status, 403);
     caller.until_logged("name it with --service");
 }
 

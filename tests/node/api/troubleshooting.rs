@@ -35,6 +35,7 @@ fn quoted_messages_exist() {
         "control/node",
         "control/registry",
         "control/xds",
+        "proto",
         "sdk",
     ] {
         sources(&workspace().join(package).join("src"), &mut all);
