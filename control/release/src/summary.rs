@@ -4,9 +4,6 @@ use callboard_proto::api::traffic::{BOUNDS_US, EndpointCalls, FailureCount, Rout
 
 use crate::evidence::{BadCalls, Calls, RouteSample, Side, Times};
 
-/// The cause of a call whose connection was refused.
-const NO_CONNECTION: &str = "no connection";
-
 pub(crate) fn side(row: &EndpointCalls) -> Side {
     let failed = row.errors.saturating_add(row.unanswered) as f64;
     let mut bad: Vec<_> = row.bad_calls.iter().map(named).collect();
@@ -53,9 +50,10 @@ pub(crate) fn route_sample(row: &RouteCalls) -> RouteSample {
 
 /// Whether the process of the instance was not listening.
 pub(crate) fn was_refused(row: &EndpointCalls) -> bool {
+    let causes = [FailureCount::NO_CONNECTION, FailureCount::UNREACHABLE];
     row.bad_calls
         .iter()
-        .any(|bad| [NO_CONNECTION, FailureCount::UNREACHABLE].contains(&bad.cause.as_str()))
+        .any(|bad| causes.contains(&bad.cause.as_str()))
 }
 
 fn named(row: &FailureCount) -> BadCalls {
