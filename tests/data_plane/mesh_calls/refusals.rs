@@ -139,6 +139,8 @@ fn instances_that_a_policy_hides_are_forbidden_and_not_absent() {
 
     for (rules, missing) in [([own, web], "node:read"), ([own, nodes], "service:read")] {
         let reason = format!("access control hides instances of web: the token lacks {missing}");
+        // A permission that is taken between two blocking queries ends neither.
+        stage.until_watches_are_open();
         stage.http.put_json(&path, &policy(&rules));
         wait::until_true(&reason, AT_ONCE, || call().contains(&reason));
         shop.logs(&["access control hides instances", missing]);

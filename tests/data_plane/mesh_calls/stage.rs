@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use callboard::balance::Policy;
 use callboard::call::HttpSettings;
@@ -234,6 +235,19 @@ impl Stage {
         });
         assert!(is_shown.is_some(), "{texts:?} in {shown}");
         shown
+    }
+
+    /// Waits until the blocking queries at the agent have neither begun nor ended for a second.
+    pub(super) fn until_watches_are_open(&self) {
+        let agent = self.guarded.as_ref().unwrap();
+        let mut last = (None, Instant::now());
+        wait::until_true("open watches", LIMIT, || {
+            let waiters = agent.metric("callboard_watch_waiters");
+            if waiters != last.0 {
+                last = (waiters, Instant::now());
+            }
+            waiters > Some(0.0) && last.1.elapsed() > Duration::from_secs(1)
+        });
     }
 
     /// Returns the problems of the cluster.
