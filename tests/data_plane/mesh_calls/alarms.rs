@@ -17,7 +17,7 @@ fn instance(stage: &Stage, id: &str, port: u16) -> Sidecar {
     // A drain has to last while `doctor` looks at it.
     let settings = format!(
         "service = {{ name = 'web', id = '{id}', port = {port}, check_http = '/' }}
-        inbound.listen = '127.0.0.1:0'\ntimeouts.settle = '4s'"
+        inbound.listen = '127.0.0.1:0'\ntimeouts.settle = '12s'"
     );
     stage.sidecar("web", &settings)
 }

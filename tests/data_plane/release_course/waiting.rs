@@ -21,6 +21,7 @@ fn a_cold_cache_has_time_to_warm_up() {
         ..100 => (200, 400),
         _ => (200, 20),
     });
+    site.run("release prepare web -version 2");
     let _new = site.deploy("2", new);
     let (_sidecar, upstream) = site.upstream("", "");
     let _callers = [(); 4].map(|()| Caller::start(20, move |_| Some((upstream, "/".to_owned()))));
@@ -74,6 +75,8 @@ fn a_caller_that_may_not_report_is_named_and_ctrl_c_leaves_the_release_running()
 fn a_share_that_all_hashed_tenants_miss_is_skipped() {
     let site = Site::start();
     let _instances = both_versions(&site);
+    // Otherwise the first summary has calls that both versions got before the release.
+    site.run("release prepare web -version 2");
     let (_sidecar, upstream) = site.upstream(",policy=hash:path", "");
     let _caller = Caller::start(10, move |random| {
         Some((upstream, format!("/tenants/{}", random.u8(..20))))
@@ -87,6 +90,7 @@ fn a_share_that_all_hashed_tenants_miss_is_skipped() {
 fn one_call_a_second_skips_the_small_steps_and_has_an_estimate() {
     let site = Site::start();
     let _instances = both_versions(&site);
+    site.run("release prepare web -version 2");
     let _calls = site.calls_to(1000, |_| "/".to_owned());
 
     let release = site.release("-max-slowdown 1000");
