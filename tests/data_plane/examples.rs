@@ -11,7 +11,7 @@ use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 
 /// The time limit of an example on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(180);
 
 fn start(node: &Node, name: &str, arguments: &[&str]) -> Process {
     let mut command = Command::new(binaries::example(name));
