@@ -73,6 +73,11 @@ async fn an_inbound_port_reports_the_calls_that_no_sidecar_reports() {
     let shop = start(&registry, "--service shop --upstream web=127.0.0.1:0").await;
     until(async || get(address(&shop, "admin"), "x", "/ready").await.0 == 200).await;
 
+    // Requests are marked once the process knows that the registry takes summaries. Its first
+    // summary shows that, and a health check gives it one without a call that the server reports.
+    get(shop.port("web"), "web", "/health").await;
+    until(async || !called(&registry).is_empty()).await;
+
     let (_, seen) = get(shop.port("web"), "web", "/orders/7").await;
     assert!(
         seen.starts_with("web\n") && !seen.contains("callboard-reported"),
@@ -86,7 +91,7 @@ async fn an_inbound_port_reports_the_calls_that_no_sidecar_reports() {
         let routes = rows.iter().flat_map(|row| &row.routes);
         routes.map(|route| route.calls).sum::<u64>() >= calls
     };
-    until(async || has_routes(called(&registry), 1) && has_routes(served(&registry), 2)).await;
+    until(async || has_routes(called(&registry), 2) && has_routes(served(&registry), 2)).await;
 
     let called = called(&registry).pop().unwrap();
     assert_eq!(
