@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
@@ -14,6 +15,9 @@ use crate::error::Error;
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
+/// Above the ephemeral range of Linux, so that the kernel gives none of them to another socket while
+/// the application starts.
+const APPLICATION_PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
 
 /// Binds an address once for each worker, or takes the sockets that another process has bound to
 /// it. Returns it with the port that was chosen for port 0.
@@ -39,15 +43,29 @@ pub(crate) fn bind(
 /// Returns a port for the application that is free on all addresses now. It is not held, because
 /// an application without `SO_REUSEADDR` could not bind it then.
 pub(crate) fn free_port() -> Result<u16, Error> {
-    let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    let bound = std::net::TcpListener::bind(any).and_then(|listener| listener.local_addr());
-    bound
-        .map(|address| address.port())
-        .map_err(|source| Error::Listen {
-            what: "the application".to_owned(),
-            address: any.to_string(),
-            source,
-        })
+    // Sidecars that start together have different process ids, and so choose different ports.
+    free_port_from(std::process::id() as usize).map_err(|source| Error::Listen {
+        what: "the application".to_owned(),
+        address: format!(
+            "a port from {} to {}",
+            APPLICATION_PORTS.start(),
+            APPLICATION_PORTS.end()
+        ),
+        source,
+    })
+}
+
+/// Tries each of [`APPLICATION_PORTS`] once, beginning with the one at `offset`.
+fn free_port_from(offset: usize) -> io::Result<u16> {
+    let count = APPLICATION_PORTS.len();
+    for port in APPLICATION_PORTS.cycle().skip(offset % count).take(count) {
+        let socket = socket2::Socket::new(Domain::IPV4, Type::STREAM, None)?;
+        match socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            bound => return bound.map(|()| port),
+        }
+    }
+    Err(io::ErrorKind::AddrInUse.into())
 }
 
 /// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so
@@ -117,6 +135,15 @@ fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundS
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_port_of_an_application_is_not_ephemeral_and_not_in_use() {
+        let first = free_port_from(0).unwrap();
+        let _application = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, first)).unwrap();
+
+        let second = free_port_from(0).unwrap();
+        assert!(60_999 < first && first < second, "{first}, {second}");
+    }
 
     #[test]
     fn a_regular_file_is_not_replaced_by_a_socket() {
