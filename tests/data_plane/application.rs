@@ -12,7 +12,7 @@ use callboard::watch::{MassRemovalSettings, Origin};
 use callboard::{Client, Drain, Service};
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
-use callboard_tests::node::Node;
+use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::wait;
 use serde_json::json;
 
@@ -477,4 +477,41 @@ async fn a_hung_server_is_left() {
     );
     first.process.signal(rustix::process::Signal::CONT);
     client.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_restore_is_doubted_although_access_control_hides_another_instance() {
+    let backend = Backend::start("a");
+    let data = tempfile::tempdir().expect("a directory can be made");
+    let node = Node::guarded(data.path(), json!({"default_policy": "deny"}));
+    let operator = node.http.with_token(MANAGEMENT);
+    let register = |host: &str| {
+        let service = json!({"Service": "web", "Port": backend.address.port()});
+        let row = json!({"Node": host, "Address": "127.0.0.1", "Service": service});
+        operator.put_json("/v1/catalog/register", &row);
+    };
+
+    let rules = r#"service "web" { policy = "read" } node "shown" { policy = "read" }"#;
+    operator.put_json("/v1/acl/policy", &json!({"Name": "shop", "Rules": rules}));
+    let token = json!({"Policies": [{"Name": "shop"}]});
+    let token = operator.put_json("/v1/acl/token", &token).json();
+    register("hidden");
+    let before = operator.get("/v1/snapshot").ok().body;
+    register("shown");
+
+    let client = Client::builder()
+        .server(format!("http://{}", node.http.address))
+        .token(token["SecretID"].as_str().expect("a token has a secret"))
+        .build()
+        .expect("an address makes a client");
+    let watch = client.watch("web").expect("web can be watched");
+    wait::until_true("the instance that is shown", UPDATE_LIMIT, || {
+        watch.snapshot().members().len() == 1
+    });
+
+    let restored = operator.request("PUT", "/v1/snapshot", &before);
+    let _ = restored.expect("the node responds").ok();
+    wait::until_true("the restore to be doubted", UPDATE_LIMIT, || {
+        watch.held().is_some()
+    });
 }

@@ -176,10 +176,10 @@ impl ServiceLoop {
         response: Result<ServiceUpdate, Error>,
     ) {
         // Look for a suspicious mass removal. Only a full list can lose endpoints silently, because
-        // a delta names each one that left. A list that access control has cut says so.
+        // a delta names each one that left.
         let old = self.shared.newest();
         let missing = match &response {
-            Ok(update) if update.is_full_list() && update.hidden_by.is_none() => {
+            Ok(update) if update.is_full_list() && !self.has_lost_permission(update) => {
                 self.missing(&old, update)
             }
             Ok(_) | Err(_) => Vec::new(),
@@ -357,6 +357,12 @@ impl ServiceLoop {
         } else {
             self.shared.confirm(Instant::now());
         }
+    }
+
+    /// Returns whether access control has begun to hide instances, which explains why they are
+    /// missing. That it still hides some explains nothing.
+    fn has_lost_permission(&self, update: &ServiceUpdate) -> bool {
+        update.hidden_by.is_some() && update.hidden_by != self.shared.hidden_by()
     }
 
     /// Records whether access control hides instances, and logs a change of that.
