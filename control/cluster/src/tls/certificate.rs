@@ -66,13 +66,20 @@ impl Certificate {
 
     /// Whether it is valid at `now`.
     pub fn validity(&self, now: i64) -> Validity {
-        let soon = SOON.min((self.not_after - self.not_before) / 3);
-        match self.not_after - now {
-            _ if now < self.not_before => Validity::NotYet,
-            ..=0 => Validity::Ended,
-            left if left < soon => Validity::EndsSoon,
-            _ => Validity::Valid,
+        if now < self.not_before {
+            Validity::NotYet
+        } else if now >= self.not_after {
+            Validity::Ended
+        } else if now > self.due() {
+            Validity::EndsSoon
+        } else {
+            Validity::Valid
         }
+    }
+
+    /// The time after which it [ends soon](Validity::EndsSoon).
+    pub fn due(&self) -> i64 {
+        self.not_after - SOON.min((self.not_after - self.not_before) / 3)
     }
 
     /// Formats the expiry date and its distance from now.

@@ -3,8 +3,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use callboard_cluster::acl::{Acl, Secret};
+use callboard_cluster::tls::Certificate;
 use callboard_cluster::{Agent, AgentCertificate, CertificateIssuer, CertificateRequest, Issuing};
 use callboard_proto::NodeName;
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
@@ -128,13 +130,25 @@ impl AgentIssuer {
             .distinguished_name
             .push(DnType::CommonName, "client agent");
         params.subject_alt_names = names;
-        let renew_after = renewal((params.not_after - now).try_into()?, fastrand::f64());
+        let validity = Certificate {
+            not_before: params.not_before.unix_timestamp(),
+            not_after: params.not_after.unix_timestamp(),
+            ..Certificate::default()
+        };
+        let renew_after = renew_after(&validity, now.unix_timestamp(), fastrand::f64());
         Ok(Some(AgentCertificate {
             chain: sign::chain(root, &params, &key)?,
             root: root.id.to_string(),
             renew_after,
         }))
     }
+}
+
+/// An agent renews its certificate before it is due, so that only a renewal that fails is listed as
+/// a problem.
+fn renew_after(certificate: &Certificate, now: i64, roll: f64) -> Duration {
+    let until_due = u64::try_from(certificate.due() - now).unwrap_or(0);
+    renewal(Duration::from_secs(until_due), roll)
 }
 
 impl CertificateIssuer for AgentIssuer {
@@ -169,5 +183,26 @@ impl CertificateIssuer for AgentIssuer {
         };
         let node = uri.strip_prefix(&self.uri_prefix(&self.authority.shared.cluster.registry()))?;
         Some(percent_decode_str(node).decode_utf8().ok()?.into_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_cluster::tls::Validity;
+    use callboard_proto::clock::TOLERANCE;
+
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_renewed_before_it_becomes_a_problem() {
+        for hours in [1, 72, 8760] {
+            let certificate = Certificate {
+                not_before: -i64::try_from(TOLERANCE.as_secs()).unwrap(),
+                not_after: hours * 3600,
+                ..Certificate::default()
+            };
+            let latest = i64::try_from(renew_after(&certificate, 0, 1.0).as_secs()).unwrap();
+            assert_eq!(certificate.validity(latest), Validity::Valid, "{hours} h");
+        }
     }
 }
