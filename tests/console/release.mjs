@@ -50,7 +50,7 @@ await drive(async (page, { expect }) => {
   canary.failing = 1;
   await card.getByText("is aborted").waitFor();
   await card.getByText("Decisions, and what it cannot see").click();
-  await card.getByText(/aborted: at 20 %, the new version fails more often \(new: \d+ of/).waitFor();
+  await card.getByText(/aborted: at 20 %, the new version fails more often/).waitFor();
   await page.getByRole("region", { name: "Last hour" }).getByText("Release of version <b>2 aborted").waitFor();
   await table.getByRole("row", { name: /^Failed [1-9]\d* \(/ }).waitFor();
   await page.getByRole("row", { name: /checkout-3.*Held back/ }).waitFor();

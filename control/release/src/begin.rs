@@ -6,7 +6,7 @@ use callboard_proto::ServiceName;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, chain};
 use callboard_proto::filter::Filter;
-use callboard_registry::{Registry, Side};
+use callboard_registry::{Registry, ReleaseMember, Side};
 
 use crate::error::Error;
 use crate::fleet::Fleet;
@@ -68,8 +68,20 @@ pub(crate) fn begin(
         release.earlier.clone_from(&prepared.earlier);
     }
 
-    let mut new = registry.release_members(&release);
-    new.retain(|member| member.side == Side::New && !member.is_proxy);
+    let mut members = registry.release_members(&release);
+    members.retain(|member| !member.is_proxy);
+    // The tag of a promoted release is about to name other instances.
+    let is_reused = last.is_some_and(|last| last.plan.selector() == release.plan.selector());
+    if !is_reused && would_revive_others(registry, &members) {
+        return Err(refuse(&format!(
+            "{} gets all calls already, and they would go to instances that are held back; stop \
+             those first",
+            release.plan.label()
+        )));
+    }
+
+    let mut new = members;
+    new.retain(|member| member.side == Side::New);
     if !new.is_empty() && new.iter().all(|member| !member.is_in_scope) {
         return Err(refuse(
             "the DefaultSubset of its resolver excludes the new instances; remove it first",
@@ -97,6 +109,20 @@ fn repeats(registry: &Registry, last: &Release, plan: &ReleasePlan, state: Relea
         }
         Promoted | Aborted => false,
     }
+}
+
+/// Whether only new instances get calls now, while the last release holds back usable ones. A
+/// release begins by holding back its new instances, so those others would get all calls.
+fn would_revive_others(registry: &Registry, members: &[ReleaseMember]) -> bool {
+    let is_held = |member: &&ReleaseMember| {
+        let mut checks = registry.checks_of(&member.node.name, &member.instance.id);
+        checks.any(|check| check.is_hold())
+    };
+    let usable = members.iter().filter(|it| it.is_usable && it.is_in_scope);
+    let (held, serving): (Vec<_>, Vec<_>) = usable.partition(is_held);
+
+    serving.iter().all(|member| member.side == Side::New)
+        && held.iter().any(|member| member.side != Side::New)
 }
 
 /// The filter of the default subset of a service; empty if it has none.

@@ -1,4 +1,5 @@
-//! What the leader knows about both versions: their calls in windows of time, and their crashes.
+//! What the leader knows about both versions: their calls in windows of time, their crashes, and
+//! their ejected instances.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 use callboard_proto::api::traffic::INTERVAL_MS;
 
 use crate::crashes::Crashes;
+use crate::ejections::Ejections;
 
 /// A window ends after this time, once the old version has enough calls to be a baseline.
 pub(crate) const WINDOW: Duration = Duration::from_millis(INTERVAL_MS as u64);
@@ -29,6 +31,8 @@ pub(crate) struct Evidence {
     pub(crate) routes: BTreeMap<String, RouteHistory>,
     pub(crate) old_crashes: Crashes,
     pub(crate) new_crashes: Crashes,
+    pub(crate) old_ejections: Ejections,
+    pub(crate) new_ejections: Ejections,
     /// When the release was started or resumed.
     pub(crate) started: Instant,
     pub(crate) step: Step,
@@ -132,6 +136,8 @@ impl Evidence {
             routes: BTreeMap::new(),
             old_crashes: Crashes::default(),
             new_crashes: Crashes::default(),
+            old_ejections: Ejections::default(),
+            new_ejections: Ejections::default(),
             started: now,
             step: Step::new(0, percent, now),
             has_retreated: false,
@@ -143,6 +149,8 @@ impl Evidence {
         // Without a baseline it goes back only to get one, which says nothing about the version.
         self.has_retreated |= percent < self.step.percent && self.has_baseline();
         self.step = Step::new(self.step.number + 1, percent, now);
+        // Trials at 100 % may have failed for a cause that the old version had no calls to show.
+        self.new_ejections.start_over(now);
         for route in self.routes.values_mut() {
             route.at_full_load = Times::default();
         }
@@ -200,6 +208,22 @@ impl Evidence {
     /// The calls of all steps.
     pub(crate) fn total(&self) -> Both {
         Both::of(self.all_windows())
+    }
+
+    /// The doubtful cause, such as `status 404`, with which most calls to the new version end in
+    /// this step.
+    pub(crate) fn prevailing_doubt(&self) -> Option<&str> {
+        let in_step = self.all_windows().filter(|it| it.step == self.step.number);
+        let mut by_cause = BTreeMap::<&str, f64>::new();
+        for row in in_step.flat_map(|window| &window.new.bad) {
+            if row.is_doubtful && !row.cause.is_empty() {
+                *by_cause.entry(&row.cause).or_default() += row.calls;
+            }
+        }
+
+        let half = self.step.calls.new.all.max(BASELINE_CALLS) / 2.0;
+        let prevailing = by_cause.into_iter().find(|(_, calls)| *calls > half);
+        prevailing.map(|(cause, _)| cause)
     }
 
     /// Whether the old version had calls below 100 %, with which the new one can be compared there.

@@ -40,7 +40,7 @@ pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pac
 
     Pace::Wait(if step.first_report.is_none() && elapsed >= SETTLED {
         silence(evidence)
-    } else if calls.new.all == 0.0 && is_missed(step) {
+    } else if calls.new.all == 0.0 && is_missed(step) && has_settled(step, now) {
         format!(
             "a call to the new version: all {} went to the old one, so the callers hash on few \
              keys or do not follow the split",
@@ -105,8 +105,7 @@ pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) ->
 /// never skipped.
 pub(crate) fn skip(plan: &ReleasePlan, step: &Step, now: Instant) -> Option<(u8, String)> {
     let Step { percent, calls, .. } = *step;
-    let has_settled = step.first_report.is_some_and(|at| now >= at + SETTLED);
-    if !has_settled || percent >= last_comparison(plan) || calls.new.all >= CALLS_MIN {
+    if !has_settled(step, now) || percent >= last_comparison(plan) || calls.new.all >= CALLS_MIN {
         return None;
     }
 
@@ -129,6 +128,11 @@ pub(crate) fn skip(plan: &ReleasePlan, step: &Step, now: Instant) -> Option<(u8,
         return None;
     };
     Some((next, format!("skipped {percent} %: {why}")))
+}
+
+/// The first reports of a step also have calls from before it.
+fn has_settled(step: &Step, now: Instant) -> bool {
+    step.first_report.is_some_and(|at| now >= at + SETTLED)
 }
 
 fn is_too_small(plan: &ReleasePlan, percent: u8, rate: f64) -> bool {

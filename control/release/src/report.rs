@@ -12,7 +12,7 @@ use crate::course::{Next, figures, next};
 use crate::fleet::Group;
 use crate::judge::{Judgment, judge};
 use crate::notes::notes;
-use crate::pace::estimate;
+use crate::pace::{estimate, least_time};
 use crate::plan::{ReleasePlan, deadline};
 use crate::release::{Cause, Release, ReleaseState};
 use crate::watch::Watched;
@@ -158,7 +158,15 @@ impl ReleaseClock {
         let plan = &watched.release.plan;
         let elapsed = now.saturating_duration_since(watched.evidence.started);
         let is_sound = judge(plan, &watched.evidence, now) == Judgment::Sound;
-        let left = estimate(plan, &watched.evidence, now).filter(|_| is_sound);
+        let step = &watched.evidence.step;
+        // Without an old version, the last step needs no calls.
+        let left = if watched.fleet.old.usable == 0 && step.percent == 100 {
+            let at_step = now.saturating_duration_since(step.began);
+            Some(least_time(plan, 100).saturating_sub(at_step))
+        } else {
+            estimate(plan, &watched.evidence, now)
+        };
+        let left = left.filter(|_| is_sound);
         Self {
             elapsed_seconds: elapsed.as_secs(),
             estimate_seconds: left.as_ref().map(Duration::as_secs),
@@ -215,6 +223,14 @@ fn notes_on_callers(release: &Release, watched: &Watched) -> Vec<String> {
             "These callers have an earlier SDK or sidecar, which respects holding back and aborts, \
              but not the percentages: {}.",
             earlier.join(", ")
+        ));
+    }
+    if release.state.is_guarded()
+        && let Some(cause) = watched.evidence.prevailing_doubt()
+    {
+        notes.push(format!(
+            "Most calls to the new version end with {cause}. That counts against it only if the \
+             old version does better."
         ));
     }
     let refused = &watched.evidence.refused_reporters;

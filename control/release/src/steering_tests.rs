@@ -142,6 +142,25 @@ fn a_version_without_calls_gets_none_from_later_releases() {
 }
 
 #[test]
+fn a_release_of_the_serving_version_does_not_revive_an_aborted_one() {
+    let mut web = running();
+    web.act(Action::Abort).unwrap();
+    for action in [
+        Action::Prepare(plan("1")),
+        Action::Start(plan("1")),
+        Action::Start(by_tag("1")),
+    ] {
+        let refusal = web.act(action).unwrap_err();
+        assert!(refusal.contains("1 gets all calls already"), "{refusal}");
+        assert_eq!(web.serving(), ["1"]);
+    }
+
+    web.remove("2");
+    web.act(Action::Prepare(plan("1"))).unwrap();
+    assert_eq!(web.serving(), ["1"]);
+}
+
+#[test]
 fn the_old_version_can_be_released_again() {
     let mut web = running();
     web.act(Action::Promote).unwrap();

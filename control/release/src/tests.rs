@@ -171,6 +171,32 @@ fn each_kind_of_bad_call_aborts_and_is_named() {
 }
 
 #[test]
+fn the_failure_of_the_only_route_is_a_failure_of_the_version() {
+    let first_finding = |calls_of_route: u64| {
+        let mut trial = Trial::start(plan("2"));
+        let routes = json!([
+            {"Route": "GET /a", "Calls": calls_of_route},
+            {"Route": "GET /b", "Calls": 1000 - calls_of_route},
+        ]);
+
+        // So few failures are certain only by the test of their route.
+        while trial.state().0 == Running {
+            let rows = trial.calls(&|_| [good(980), bad(20, 5, "status 500")]);
+            let calls = json!({"Service": "web", "Endpoints": rows, "Routes": routes});
+            trial.observe(json!({"Caller": "shop", "Services": [calls]}));
+            trial.wait(5);
+        }
+        trial.release()
+    };
+
+    let minor = first_finding(100);
+    assert_eq!(minor.cause, Some(Cause::Route), "{}", minor.reason);
+    let only = first_finding(1000);
+    assert_eq!(only.cause, Some(Cause::Errors), "{}", only.reason);
+    assert!(only.reason.contains("fails more often"), "{}", only.reason);
+}
+
+#[test]
 fn redirects_and_hangs_are_not_promoted() {
     let redirects = |calls| json!({"Calls": calls, "Bad": calls, "TypicalUs": 20_000});
     let end = Trial::start(plan("2")).end(&|share| against_good(share, redirects));
@@ -344,6 +370,57 @@ fn instances_that_stay_dead_abort_unless_the_old_ones_fail_too() {
         trial.wait(40);
     }
     assert_eq!(trial.end(&equal).state, Promoted);
+}
+
+/// Lets one of two new instances be ejected, and fail a trial in every fourth summary. Returns the
+/// release after five minutes.
+fn with_an_ejected_instance(recovers_after: u64, old: impl Fn(u64) -> Value) -> Release {
+    let mut web = Web::with(&["1", "2"]);
+    web.deploy("broken", "2");
+    let mut trial = Trial::of(web, plan("2"));
+
+    for summary in 0..60 {
+        let mut broken = if summary < recovers_after {
+            let mut row = bad(u64::from(summary % 4 == 0), 100, "status 500");
+            row["Ejected"] = "failures".into();
+            row
+        } else {
+            good(10)
+        };
+        broken["ID"] = "web".into();
+        broken["Node"] = "broken".into();
+
+        let [old, new] = trial.calls(&|share| [old(1000 - 10 * share), good(10 * share)]);
+        let calls = json!({"Service": "web", "Endpoints": [old, new, broken]});
+        trial.observe(json!({"Caller": "shop", "Services": [calls]}));
+        trial.wait(5);
+    }
+    trial.release()
+}
+
+#[test]
+fn an_instance_that_stays_ejected_aborts_although_its_failures_are_few() {
+    let end = with_an_ejected_instance(u64::MAX, good);
+    assert_eq!(
+        end.reason,
+        "at 10 %, the new version fails more often (web on broken is ejected, and has failed 3 \
+         trials), with status 500 on GET /a"
+    );
+
+    assert_eq!(with_an_ejected_instance(8, good).state, Promoted);
+    let during_an_outage = with_an_ejected_instance(20, |calls| bad(calls, 20, "status 500"));
+    assert_eq!(during_an_outage.state, Promoted);
+}
+
+#[test]
+fn a_first_deployment_names_a_prevailing_status_and_the_time_that_is_left() {
+    let mut trial = Trial::of(Web::with(&["2"]), plan("2"));
+    trial.period(&|_| [good(0), bad(30, 100, "status 404")]);
+
+    let report = trial.report();
+    let notes = report.notes.concat();
+    assert!(notes.contains("new version end with status 404"), "{notes}");
+    assert_eq!(report.clock.unwrap().estimate_seconds, Some(55));
 }
 
 #[test]

@@ -69,6 +69,12 @@ impl Watches {
         }
         look_at(registry, &fleet.old, &mut evidence.old_crashes, now);
         look_at(registry, &fleet.new, &mut evidence.new_crashes, now);
+        for (group, ejections) in [
+            (&fleet.old, &mut evidence.old_ejections),
+            (&fleet.new, &mut evidence.new_ejections),
+        ] {
+            ejections.retain(|place| group.places.contains(place) && is_usable(registry, place));
+        }
         watches.insert(key, fresh);
     }
 
@@ -159,6 +165,9 @@ impl Watched {
 
     /// Whether calls that a server has seen may be in the summaries of their caller too. Outside
     /// the mesh, a server does not know which caller that is.
+    ///
+    /// The figures of `top` subtract such calls instead. That keeps the totals right, but only
+    /// estimates which of the calls were bad, and a release must not be aborted by an estimate.
     fn is_reported_by(&self, caller: Option<&str>, now: Instant) -> bool {
         self.unmarked
             .iter()
@@ -175,14 +184,24 @@ impl Watched {
         let mut new = Side::default();
         for row in &calls.endpoints {
             let place = (row.node.clone(), row.id.clone());
-            let (side, crashes) = if self.fleet.new.places.contains(&place) {
-                (&mut new, &mut self.evidence.new_crashes)
+            let evidence = &mut self.evidence;
+            let (side, crashes, ejections) = if self.fleet.new.places.contains(&place) {
+                (
+                    &mut new,
+                    &mut evidence.new_crashes,
+                    &mut evidence.new_ejections,
+                )
             } else if self.fleet.old.places.contains(&place) {
-                (&mut old, &mut self.evidence.old_crashes)
+                (
+                    &mut old,
+                    &mut evidence.old_crashes,
+                    &mut evidence.old_ejections,
+                )
             } else {
                 continue;
             };
             side.add(summary::side(row));
+            ejections.note(&place, row, now);
             if summary::was_refused(row) {
                 crashes.refused_at(&place, now);
             }
@@ -210,19 +229,28 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 fn look_at(registry: &Registry, group: &Group, crashes: &mut Crashes, now: Instant) {
-    let row_of = |(node, id): &Place| {
-        let node = NodeName::parse(node).ok()?;
-        Some((registry.instance(&node, id)?, node))
-    };
-    let mut present = Vec::new();
-    for place in &group.instances {
-        present.extend(row_of(place).map(|(instance, node)| Sighting {
-            place: place.clone(),
-            created: instance.created.0,
-            health: health(registry, &node, instance),
-        }));
-    }
-    crashes.observe(&present, |place| row_of(place).is_some(), now);
+    let present: Vec<_> = group
+        .instances
+        .iter()
+        .filter_map(|place| sighting(registry, place))
+        .collect();
+    crashes.observe(&present, |place| sighting(registry, place).is_some(), now);
+}
+
+fn is_usable(registry: &Registry, place: &Place) -> bool {
+    sighting(registry, place).is_some_and(|it| it.health == Health::Usable)
+}
+
+/// Returns none for an instance that is not registered.
+fn sighting(registry: &Registry, place: &Place) -> Option<Sighting> {
+    let (node, id) = place;
+    let node = NodeName::parse(node).ok()?;
+    let instance = registry.instance(&node, id)?;
+    Some(Sighting {
+        place: place.clone(),
+        created: instance.created.0,
+        health: health(registry, &node, instance),
+    })
 }
 
 fn health(registry: &Registry, node: &NodeName, instance: &Instance) -> Health {

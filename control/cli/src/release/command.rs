@@ -1,7 +1,7 @@
 //! The subcommands of `release`.
 
 use callboard_proto::duration::GoDuration;
-use callboard_release::{ReleasePlan, ReleaseReport};
+use callboard_release::{ReleasePlan, ReleaseReport, ReleaseState};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use super::screen::{self, Progress};
 use crate::client::{Api, ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ShapeFlag, time};
-use crate::output::print_line;
+use crate::output::{print_line, print_note};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Release {
@@ -276,11 +276,14 @@ async fn start(flags: Start) -> CommandResult {
     let timeout = timeout.map(|text| time("-timeout", &text)).transpose()?;
     let api = of.client.api()?;
     let doing = "starting the release";
-    let report = decode(
-        doing,
-        &api.put_json(doing, Target::of(ROUTE, &of.service), &json!(plan))
-            .await?,
-    )?;
+    let target = Target::of(ROUTE, &of.service);
+    let report: ReleaseReport = decode(doing, &api.put_json(doing, target, &json!(plan)).await?)?;
+    if report.current.state == ReleaseState::Promoted {
+        print_note(
+            "Nothing is judged now: this repeats a release that has ended. Give a changed build \
+             or configuration a version of its own.",
+        );
+    }
     if detach {
         return Progress::default().show(&report).map(|()| 0);
     }

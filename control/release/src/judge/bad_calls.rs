@@ -10,7 +10,7 @@ use crate::release::Cause;
 
 /// The new version may have this multiple of the old one's bad calls, because a common fault does
 /// not hit all alike.
-const COMMON_MARGIN: f64 = 1.3;
+pub(super) const COMMON_MARGIN: f64 = 1.3;
 /// What a route needs beyond [`CERTAIN`], because each of many routes is a chance to be wrong.
 const MANY_ROUTES: f64 = 2.0;
 /// With fewer bad calls, a route is not suspected, and fails no release.
@@ -229,7 +229,7 @@ impl Comparison<'_> {
             new.bad, new.all, old.bad, old.all
         );
 
-        let (cause, text) = if self.scope.route.is_some() {
+        let (cause, text) = if self.scope.is_minor_route() {
             let text = format!("fails on a route{mostly} ({counts})");
             (Cause::Route, text)
         } else if self.scope.with_doubtful || self.against == Against::Earlier {
@@ -262,7 +262,7 @@ impl Comparison<'_> {
             .max_by(|one, other| one.1.total_cmp(&other.1));
         match most {
             Some(((cause, ""), _)) => format!(", mostly with {cause}"),
-            Some(((cause, route), _)) if self.scope.route.is_some() => {
+            Some(((cause, route), _)) if self.scope.is_minor_route() => {
                 format!(", with {cause} on {route}")
             }
             Some(((cause, route), _)) => format!(", mostly with {cause} on {route}"),

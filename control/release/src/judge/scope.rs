@@ -107,6 +107,12 @@ fn worst_routes<'a>(windows: &[&'a Window]) -> Vec<&'a str> {
 }
 
 impl Scope<'_> {
+    /// Whether it is a route with less than half of the calls. The test of a larger one finds much
+    /// the same as that of all routes, and chance decides which of them is certain first.
+    pub(super) fn is_minor_route(self) -> bool {
+        self.route.is_some() && self.share < 0.5
+    }
+
     pub(super) fn contains(self, row: &BadCalls) -> bool {
         (self.with_doubtful || !row.is_doubtful) && self.route.is_none_or(|it| it == row.route)
     }
