@@ -10,6 +10,7 @@ use bytes::Bytes;
 use callboard::call::{ResponseClassifier, ServedCall, awaits_grpc_status, is_grpc};
 use callboard::catalog::Member;
 use callboard::endpoint::Failure as Cause;
+use callboard::error::Rejection;
 use callboard::http::find_header;
 use callboard::load::Serving;
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -220,7 +221,11 @@ impl Report {
             let message = headers
                 .get(GRPC_MESSAGE)
                 .map(|text| Bytes::copy_from_slice(text.as_bytes()));
-            self.failure = Some((failure, message.or(local_text).unwrap_or_default()));
+            let reason = message.or(local_text);
+            self.failure = Some((
+                failure,
+                reason.unwrap_or_else(|| remote_reason(failure, headers)),
+            ));
         }
     }
 
@@ -368,4 +373,15 @@ impl Drop for Report {
 
 fn grpc_status(headers: &HeaderMap) -> Option<u16> {
     headers.get(GRPC_STATUS)?.to_str().ok()?.parse().ok()
+}
+
+/// The reason for an error of the instance's sidecar, whose own text is in the body that passes.
+fn remote_reason(failure: Failure, headers: &HeaderMap) -> Bytes {
+    let (name, plaintext) = Rejection::PLAINTEXT_HEADER;
+    let is_plaintext = headers.get(name).is_some_and(|value| value == plaintext);
+    match failure {
+        Failure::Denied if is_plaintext => Rejection::Plaintext.to_string().into(),
+        Failure::Denied => Rejection::Denied.to_string().into(),
+        _ => Bytes::from_static(b"the sidecar of the instance has sent this error"),
+    }
 }

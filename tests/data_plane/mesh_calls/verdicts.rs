@@ -198,4 +198,5 @@ fn denials_and_rate_limits_are_failures_with_their_cause_and_eject_nothing() {
             &json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}),
         );
     }
+    sidecar.logs(&["error=denied reason=\"denied by intentions"]);
 }
