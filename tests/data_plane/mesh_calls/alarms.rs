@@ -92,7 +92,9 @@ fn a_failed_instance_is_a_warning_until_it_is_the_last() {
         until_passing(&stage, 1 - killed);
         let problems = stage.problems();
         assert_eq!(problems[0]["Severity"], severity, "{problems:?}");
-        assert_eq!(stage.command_as(MANAGEMENT, "status").0, code);
+        let (status, shown) = stage.command_as(MANAGEMENT, "status");
+        assert_eq!(status, code);
+        assert!(shown.contains(&format!("web {severity}")), "{shown}");
 
         let shown = stage.output("doctor web");
         assert_eq!(shown.contains(" fail web-1 on"), code == 8, "{shown}");

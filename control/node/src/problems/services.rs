@@ -35,13 +35,14 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
     report.note("services", &facts.catalog.services);
 }
 
-/// Counts a service by its worst instance. Maintenance is deliberate, so it does not hide the state
-/// of the other instances.
+/// Counts a service by its instances. It is critical only if none is usable. Maintenance is
+/// deliberate, so it does not hide the state of the other instances.
 fn count(services: &mut Services, name: &str, instances: &[InstanceHealth]) {
     let has = |state| instances.iter().any(|instance| instance.state == state);
-    let (counter, status) = if has(InstanceState::Failed) {
+    let usable = instances.iter().filter(|it| it.state.is_usable()).count();
+    let (counter, status) = if has(InstanceState::Failed) && usable == 0 {
         (&mut services.critical, "critical")
-    } else if has(InstanceState::Warning) {
+    } else if has(InstanceState::Failed) || has(InstanceState::Warning) {
         (&mut services.warning, "warning")
     } else if has(InstanceState::Maintenance) {
         (&mut services.maintenance, "maintenance")
@@ -50,12 +51,11 @@ fn count(services: &mut Services, name: &str, instances: &[InstanceHealth]) {
     };
     *counter += 1;
 
-    let usable = instances.iter().filter(|it| it.state.is_usable());
     services.unhealthy.push(Service {
         name: name.to_owned(),
         status,
         instances: instances.len(),
-        usable: usable.count(),
+        usable,
     });
 }
 
