@@ -110,6 +110,27 @@ fn no_success_is_claimed_for_a_service_without_reports() {
 }
 
 #[test]
+fn calls_that_the_token_may_not_read_are_not_called_unreported() {
+    const TOKEN: &str = "0b6f3a1e-52c4-4d0a-9a57-6c1e8f2d7b43";
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
+    let operator = node.http.with_token(MANAGEMENT);
+    let rules = r#"service "db" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    operator.put_json("/v1/acl/policy", &json!({"Name": "db", "Rules": rules}));
+    let token = json!({"SecretID": TOKEN, "Policies": [{"Name": "db"}]});
+    operator.put_json("/v1/acl/token", &token);
+
+    for (line, part) in [
+        ("top db", "No calls are shown"),
+        ("calls db", "Each needs service:read on its caller"),
+    ] {
+        operator.put_json("/v1/traffic", &summary());
+        let shown = words(&run(&node, &format!("{line} -token {TOKEN}")));
+        assert!(shown.contains(part), "{shown}");
+    }
+}
+
+#[test]
 fn a_token_reports_only_what_its_own_service_serves() {
     const TOKEN: &str = "7d3f1c52-96f4-4a54-8d3b-5a1c3f0e9b21";
     let folder = tempfile::tempdir().unwrap();

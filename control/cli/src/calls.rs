@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use callboard_node::traffic::{SampledCall, SampledCalls};
+use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use clap::Args;
 use http::{Method, StatusCode};
 
@@ -50,19 +51,20 @@ pub(crate) struct Calls {
 
 /// Prints the calls.
 pub(crate) async fn run(calls: Calls) -> CommandResult {
-    let mut sample = read(&calls.client.api()?, &calls).await?;
+    let (mut sample, is_filtered) = read(&calls.client.api()?, &calls).await?;
     sample.failed.truncate(calls.limit.into());
     sample.slowest.truncate(calls.limit.into());
 
     if calls.shape.is_data() {
         calls.shape.print(&sample)?;
     } else {
-        write(screen(&sample, &calls).as_bytes())?;
+        write(screen(&sample, is_filtered, &calls).as_bytes())?;
     }
     Ok(0)
 }
 
-async fn read(api: &Api, calls: &Calls) -> Result<SampledCalls, Failure> {
+/// Returns the sample, and whether the token may not read all of it.
+async fn read(api: &Api, calls: &Calls) -> Result<(SampledCalls, bool), Failure> {
     const DOING: &str = "reading the calls";
     let target = Target::new("/v1/traffic/calls")
         .parameter("service", &calls.service)
@@ -80,10 +82,12 @@ async fn read(api: &Api, calls: &Calls) -> Result<SampledCalls, Failure> {
             "Consul and earlier releases of Callboard do not; upgrade the servers and this agent",
         ));
     }
-    decode(DOING, &success(DOING, answer)?)
+    let answer = success(DOING, answer)?;
+    let is_filtered = answer.header(FILTERED_BY_ACLS) == Some("true");
+    Ok((decode(DOING, &answer)?, is_filtered))
 }
 
-fn screen(sample: &SampledCalls, calls: &Calls) -> String {
+fn screen(sample: &SampledCalls, is_filtered: bool, calls: &Calls) -> String {
     let terminal = calls.shape.terminal();
     let mut parts = Vec::new();
     for (title, rows) in [
@@ -99,7 +103,12 @@ fn screen(sample: &SampledCalls, calls: &Calls) -> String {
         let is_selective =
             calls.caller.is_some() || calls.instance.is_some() || calls.route.is_some();
         let service = &calls.service;
-        let text = if is_selective {
+        let text = if is_filtered {
+            format!(
+                "No calls to {service} are shown. Each needs service:read on its caller, and \
+                 node:read."
+            )
+        } else if is_selective {
             format!("The sample of the last five minutes has no such call to {service}.")
         } else {
             format!(

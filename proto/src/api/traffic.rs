@@ -144,6 +144,10 @@ pub struct ServiceCalls {
     /// do not. False for raw connections, and for callers of earlier releases.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub marked: bool,
+    /// Whether all of `Calls` still wait, and no earlier call has ended in this period. Without it,
+    /// a service that hangs would look successful until its calls time out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
 }
 
 /// The calls to one route of a service.

@@ -196,15 +196,19 @@ impl Traffic {
         // Only the baselines of current watches are moved back, so those of ended watches are
         // dropped.
         let mut previous = std::mem::take(baselines);
-        let mut services: BTreeMap<String, (ServiceCalls, Marks)> = BTreeMap::new();
+        let mut services: BTreeMap<String, (ServiceCalls, Marks, u64)> = BTreeMap::new();
         for snapshot in snapshots {
             // A service that is called through the mesh has two watches, so its name is no key for
             // a baseline. All snapshots of one watch share one `EjectionState`, so the memory
             // address of that value identifies the watch.
             let watch_id = Arc::as_ptr(snapshot.ejections()).addr();
-            let (report, marks) = services
+            let (report, marks, in_flight) = services
                 .entry(snapshot.service().to_ascii_lowercase())
                 .or_default();
+            for member in snapshot.members() {
+                *in_flight += member.stats().load().in_flight();
+            }
+
             let state = snapshot.ejections();
             let period = state.calls.take(state.clock().exact());
             marks.some |= period.marked > 0;
@@ -217,16 +221,26 @@ impl Traffic {
 
         // Add what is counted per service and not per endpoint: the histogram of durations, and the
         // calls that found no endpoint.
-        for (mut report, marks) in services.into_values() {
-            // The servers have reported every call without a mark, which the registry must know.
-            report.marked = marks.some && !marks.missing;
+        for (mut report, marks, in_flight) in services.into_values() {
             for baseline in self.service_baselines.lock().iter_mut() {
                 baseline.report_growth(&mut report);
             }
+
             // A call is counted when it begins, and its failure when it ends. So a period can have
             // failures without any new call.
             let has_ended_calls =
                 report.errors + report.unanswered > 0 || !report.routes.is_empty();
+            let has_response = report.endpoints.iter().any(|row| row.typical_us.is_some());
+            report.waiting = (1..=in_flight).contains(&report.calls)
+                && !(has_ended_calls || has_response || report.connections.is_some());
+
+            // The servers have reported every call without a mark, which the registry must know.
+            // Only a call that has ended tells whether it had one.
+            report.marked = if report.waiting {
+                self.marks_requests.load(Relaxed)
+            } else {
+                marks.some && !marks.missing
+            };
             if report.calls > 0 || has_ended_calls || report.connections.is_some() {
                 summary.services.push(report);
             }

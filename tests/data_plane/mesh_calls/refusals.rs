@@ -155,6 +155,8 @@ fn instances_that_a_policy_hides_are_forbidden_and_not_absent() {
             assert!(shown.contains(&reason), "{shown}");
             assert!(!shown.contains("no instance"), "{shown}");
         }
+        let (code, shown) = stage.command_as(token, "services get web");
+        assert!(code == 4 && shown.contains("control hides"), "{shown}");
 
         stage.http.put_json(&path, &policy(&[own, web, nodes]));
         wait::until_true("the repair", AT_ONCE, || call() == "web");

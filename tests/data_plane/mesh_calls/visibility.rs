@@ -17,6 +17,8 @@ use crate::upstreams::stage::Lines;
 
 /// Longer than the charts need to show a call.
 const LIMIT: Duration = Duration::from_secs(120);
+/// No call times out within a test.
+const PATIENT: &str = "timeouts.response_header = '10m'";
 
 /// Repeats some calls and a command until its output has all the parts. Returns that output.
 pub(super) fn until_shown(
@@ -44,7 +46,8 @@ pub(super) fn until_shown(
 fn serving(stage: &Stage, service: &str, port: u16, protocol: &str) -> (Sidecar, SocketAddr) {
     let settings = format!(
         "service = {{ name = '{service}', id = '{service}-1', port = {port} }}
-        inbound = {{ listen = '127.0.0.1:0', protocol = '{protocol}' }}"
+        inbound = {{ listen = '127.0.0.1:0', protocol = '{protocol}' }}
+        {PATIENT}"
     );
     let sidecar = stage.sidecar(service, &settings).ready();
     let path = format!("/v1/health/service/{service}?passing");
@@ -55,7 +58,7 @@ fn serving(stage: &Stage, service: &str, port: u16, protocol: &str) -> (Sidecar,
 }
 
 fn calling(stage: &Stage, caller: &str, upstreams: &[&str]) -> Sidecar {
-    let settings = format!("service.name = '{caller}'\nupstreams = {upstreams:?}");
+    let settings = format!("service.name = '{caller}'\nupstreams = {upstreams:?}\n{PATIENT}");
     stage.sidecar(caller, &settings).ready()
 }
 
@@ -197,6 +200,36 @@ fn a_slow_route_leads_to_one_request() {
     let slowest = &serde_json::from_str::<Value>(&listed).unwrap()["Slowest"][0];
     assert!(slowest["DurationMs"].as_f64() >= Some(1100.0), "{listed}");
     assert!(!listed.contains("hidden"), "{listed}");
+}
+
+#[test]
+fn a_service_that_hangs_is_not_called_successful() {
+    let folder = tempfile::tempdir().unwrap();
+    let stage = Stage::guarded(folder.path(), free_port());
+    let application = stage.listen(|stream| async move {
+        let _unanswered = stream;
+        std::future::pending().await
+    });
+    let (_web, inbound) = serving(&stage, "web", application, "http");
+    let sidecar = calling(&stage, "front", &["web=0"]);
+
+    let mut waiting = Vec::new();
+    let mut call = || {
+        for port in [sidecar.port("web"), inbound] {
+            let mut connection = Connection::open(port).unwrap();
+            let request = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n";
+            connection.send(request).unwrap();
+            waiting.push(connection);
+        }
+    };
+    let parts = [
+        "no call has ended",
+        "front web waiting",
+        "(outside) web waiting",
+    ];
+    until_shown(&stage, "top web", &parts, &mut call);
+    let parts = ["calls to web begin, but none has ended"];
+    until_shown(&stage, "doctor web", &parts, &mut call);
 }
 
 #[test]

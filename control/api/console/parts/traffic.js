@@ -10,12 +10,12 @@ import { Icon } from "./icon.js";
 import { StatusBadge } from "./status.js";
 import { Table } from "./table.js";
 
-/** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, P50Ms: number | null, P99Ms: number | null, Ejected: number, Connections?: { Open: number, SentRate: number, ReceivedRate: number } }} Edge */
+/** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, Waiting?: boolean, P50Ms: number | null, P99Ms: number | null, Ejected: number, Connections?: { Open: number, SentRate: number, ReceivedRate: number } }} Edge */
 /** @typedef {{ Route: string, Rate: number, ErrorShare: number, P50Ms: number | null, P99Ms: number | null }} Route */
 /** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, LatencyMs?: number | null, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
 /** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number, Causes?: { Cause: string, Route: string, Calls: number }[] }} Problem */
 /** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Routes?: Route[], Refused?: { Reporter: string }[], Unreported?: string[], Problems?: Problem[], Incomplete: boolean }} Traffic */
-/** @typedef {{ Rate: number, ErrorShare: number }} Rates */
+/** @typedef {{ Rate: number, ErrorShare: number, Waiting?: boolean }} Rates */
 
 /** The name of the callers that have no identity in the mesh and do not report. */
 export const OUTSIDE = "(outside)";
@@ -70,12 +70,13 @@ export function Errors({ share }) {
 /** The rates of several services or pairs together. @param {Rates[]} rows */
 export function total(rows) {
   const Rate = rows.reduce((sum, row) => sum + row.Rate, 0);
-  return { Rate, ErrorShare: Rate && rows.reduce((sum, row) => sum + row.Rate * row.ErrorShare, 0) / Rate };
+  const Waiting = Rate > 0 && rows.every((row) => row.Waiting || !row.Rate);
+  return { Rate, Waiting, ErrorShare: Rate && rows.reduce((sum, row) => sum + row.Rate * row.ErrorShare, 0) / Rate };
 }
 
-/** The success rate; empty without calls. It is rounded down, so that 100 % means all. @param {Rates} [calls] */
+/** The success rate; empty until a call has ended. It is rounded down, so that 100 % means all. @param {Rates} [calls] */
 export function successRate(calls) {
-  if (!calls?.ErrorShare) return calls?.Rate ? "100 %" : "";
+  if (!calls?.ErrorShare) return calls?.Rate && !calls.Waiting ? "100 %" : "";
   // The addend makes up for binary fractions: 1 - 0.07 is below 0.93.
   return calls.ErrorShare >= 1 ? "0 %" : `${(Math.min(999, Math.floor((1 - calls.ErrorShare) * 1000 + 1e-6)) / 10).toFixed(1)} %`;
 }
@@ -85,7 +86,7 @@ export function Success({ of }) {
   const text = successRate(of);
   return of?.ErrorShare
     ? html`<${StatusBadge} status=${toneOf(of.ErrorShare)}>${text}<//>`
-    : text || html`<span class="soft" title="No calls reported">–</span>`;
+    : text || html`<span class="soft" title=${of?.Waiting ? "No call has ended" : "No calls reported"}>–</span>`;
 }
 
 /**

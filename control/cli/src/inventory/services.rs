@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::api::health::HealthCheck;
+use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::Value;
@@ -15,9 +16,9 @@ use super::maintenance::Maintenance;
 use super::model::{self, Node, unknown};
 use super::rows::{self, INSTANCES, SERVICES};
 use crate::check_output::fill_outputs;
-use crate::client::{ClientFlags, Target};
+use crate::client::{ClientFlags, Target, decode};
 use crate::confirm::Consent;
-use crate::error::CommandResult;
+use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ListFlag, time};
 use crate::output::text;
 
@@ -198,9 +199,14 @@ pub(crate) async fn run(operation: Operation) -> CommandResult {
 
 async fn get(service: &str, listing: &Listing) -> CommandResult {
     let api = listing.client.api()?;
-    let mut entries: Vec<Entry> = api
-        .json("reading the service", Target::of(HEALTH, service))
-        .await?;
+    let doing = "reading the service";
+    let answer = api.get(doing, Target::of(HEALTH, service)).await?;
+    let mut entries: Vec<Entry> = decode(doing, &answer)?;
+    if entries.is_empty() && answer.header(FILTERED_BY_ACLS) == Some("true") {
+        let text = format!("access control hides the instances of {service:?}");
+        let hint = format!("the token needs service:read on {service:?}, and node:read");
+        return Err(Failure::new(Kind::Denied, text).hint(hint));
+    }
     if entries.is_empty() {
         let all: BTreeMap<String, Value> = api
             .json("listing services", Target::new("/v1/catalog/services"))

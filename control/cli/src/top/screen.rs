@@ -1,6 +1,6 @@
 //! The metrics of `top` as text.
 
-use callboard_node::text::success_rate::success_rate;
+use callboard_node::text::success_rate::{outcome, success_rate};
 use callboard_node::traffic::{
     ConnectionFigures, Figures, RouteFigures, TrafficReport, cause_words,
 };
@@ -63,7 +63,9 @@ pub(super) struct View {
 /// there are any.
 pub(super) fn screen(reading: &Reading, view: View, terminal: &Terminal) -> String {
     let report = &reading.report;
-    let mut out = if report.services.is_empty() {
+    let mut out = if report.services.is_empty() && reading.filtered {
+        "No calls are shown.".to_owned()
+    } else if report.services.is_empty() {
         let text = format!("No calls were reported in the last five minutes. {HOW_TO_REPORT}");
         terminal.wrap(0, &text)
     } else {
@@ -100,7 +102,7 @@ pub(super) fn screen(reading: &Reading, view: View, terminal: &Terminal) -> Stri
 
 fn totals(report: &TrafficReport) -> String {
     let (rate, error_share) = report.total();
-    let success = success_rate(rate, error_share).map(|success| format!("{success} success, "));
+    let outcome = outcome(rate, error_share, report.is_waiting()).map(|text| format!("{text}, "));
     let connections = match report.open_connections() {
         0 => String::new(),
         1 => ", 1 open connection".to_owned(),
@@ -108,7 +110,7 @@ fn totals(report: &TrafficReport) -> String {
     };
     format!(
         "{}{} calls/s, {} errors/s{connections}",
-        success.unwrap_or_default(),
+        outcome.unwrap_or_default(),
         number(rate),
         number(rate * error_share)
     )
@@ -216,7 +218,7 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         let mut cells = vec![
             row.caller.as_str().into(),
             row.service.as_str().into(),
-            success(row.rate, row.error_share),
+            success(row.rate, row.error_share, row.waiting),
             right(Tone::Plain, &number(row.rate)),
             unanswered(row.unanswered_share),
             latency(row.p50_ms),
@@ -271,7 +273,7 @@ fn routes(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         };
         rows.push(vec![
             route,
-            success(row.rate, row.error_share),
+            success(row.rate, row.error_share, false),
             right(Tone::Plain, &number(row.rate)),
             unanswered(row.unanswered_share),
             latency(row.p50_ms),
@@ -308,7 +310,7 @@ fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
         rows.push(vec![
             row.id.as_str().into(),
             row.node.as_str().into(),
-            success(row.rate, row.error_share),
+            success(row.rate, row.error_share, row.waiting),
             right(Tone::Plain, &number(row.rate)),
             unanswered(row.unanswered_share),
             latency(row.latency_ms),
@@ -318,7 +320,10 @@ fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
     rows
 }
 
-fn success(rate: f64, error_share: f64) -> Cell {
+fn success(rate: f64, error_share: f64, is_waiting: bool) -> Cell {
+    if is_waiting {
+        return right(Tone::Warning, "waiting");
+    }
     let Some(text) = success_rate(rate, error_share) else {
         return right(Tone::Faint, "-");
     };

@@ -56,11 +56,14 @@ pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
     report.note_optional("calls", seen);
     let Some(traffic) = seen.value() else { return };
     let (rate, error_share) = traffic.total();
+    let waiting = traffic.services.iter().filter(|row| row.waiting);
     report.calls = Some(Calls {
         rate,
         error_share,
         open_connections: traffic.open_connections(),
         unreported: traffic.unreported.clone(),
+        waiting: waiting.map(|row| row.service.clone()).collect(),
+        is_waiting: traffic.is_waiting(),
     });
     for refused in &traffic.refused {
         let name = &refused.reporter;

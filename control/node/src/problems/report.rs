@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::problem::{Kind, Problem, Severity};
 use super::read_result::ReadResult;
 use crate::datacenter_report::DatacenterReport;
-use crate::text::success_rate::success_rate;
+use crate::text::success_rate::outcome;
 
 /// The health of the cluster.
 #[derive(Debug, Default, Serialize)]
@@ -125,15 +125,21 @@ pub struct Calls {
     pub open_connections: u64,
     /// The registered services to which no calls are reported.
     pub unreported: Vec<String>,
+    /// The services to which calls begin, while none has ended.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<String>,
+    /// Whether that holds for all services that are called.
+    #[serde(skip)]
+    pub(super) is_waiting: bool,
 }
 
 impl Calls {
     /// The success rate and the volume in words; none without calls and connections.
     pub fn text(&self) -> Option<String> {
         let mut parts = Vec::new();
-        if let Some(success) = success_rate(self.rate, self.error_share) {
+        if let Some(outcome) = outcome(self.rate, self.error_share, self.is_waiting) {
             let digits = usize::from(self.rate < 100.0);
-            parts.push(format!("{success} success, {:.digits$} calls/s", self.rate));
+            parts.push(format!("{outcome}, {:.digits$} calls/s", self.rate));
         }
         match self.open_connections {
             0 => {}

@@ -14,6 +14,14 @@ pub fn success_rate(rate: f64, error_share: f64) -> Option<String> {
     }
 }
 
+/// Says how calls end, such as `99.5% success`; none without calls.
+pub fn outcome(rate: f64, error_share: f64, is_waiting: bool) -> Option<String> {
+    if is_waiting {
+        return Some("no call has ended".to_owned());
+    }
+    success_rate(rate, error_share).map(|success| format!("{success} success"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -144,6 +144,13 @@ impl TrafficReport {
         (rate, if rate > 0.0 { failed / rate } else { 0.0 })
     }
 
+    /// Whether calls begin, but none to any service has ended.
+    pub fn is_waiting(&self) -> bool {
+        let mut called = self.services.iter().filter(|row| row.rate > 0.0).peekable();
+        let has_failures = self.services.iter().any(|row| row.error_share > 0.0);
+        called.peek().is_some() && called.all(|row| row.waiting) && !has_failures
+    }
+
     /// Judges the report on one service by its rates, for a leader whose release does not judge
     /// calls.
     pub fn estimated_problem(&self) -> Option<CallProblem> {
@@ -331,9 +338,10 @@ fn add_services(
             let readable = endpoints
                 .iter()
                 .filter(|((_, node), _)| may_read_node(node));
+            let is_waiting = service.all.is_waiting();
             report
                 .endpoints
-                .extend(readable.map(|((id, node), sum)| sum.figures(id, node)));
+                .extend(readable.map(|((id, node), sum)| sum.figures(id, node, is_waiting)));
         }
         let instances = endpoints.iter().map(|(&(id, node), sum)| {
             let ejections = sum

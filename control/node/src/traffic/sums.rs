@@ -34,6 +34,9 @@ pub struct Figures {
     /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
     pub unanswered_share: f64,
+    /// Whether calls begin, but none has ended. There is no success rate then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
     /// The median time to the response headers, in milliseconds; null if no call was timed.
     pub p50_ms: Option<f64>,
     /// The 99th percentile.
@@ -74,6 +77,9 @@ pub struct EndpointFigures {
     /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
     pub unanswered_share: f64,
+    /// Whether no call to its service has ended. There is no success rate then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
     /// The mean time to a response, in milliseconds; null if none was reported.
     pub latency_ms: Option<f64>,
     /// The callers that have ejected the endpoint, with the causes.
@@ -167,6 +173,8 @@ pub(super) struct Sum<'a> {
     durations: Histogram,
     pub(super) ejected: BTreeSet<(&'a str, &'a str)>,
     connections: Option<ConnectionFigures>,
+    /// Whether a row has calls that have ended.
+    has_outcome: bool,
 }
 
 impl<'a> Sum<'a> {
@@ -174,6 +182,8 @@ impl<'a> Sum<'a> {
         self.rates
             .add(calls.calls, calls.errors, calls.unanswered, seconds);
         self.durations.add(&calls.durations, seconds);
+        let counts = Counts::new(calls.calls, calls.errors, calls.unanswered);
+        self.has_outcome |= !calls.waiting && (counts.calls() > 0 || !calls.routes.is_empty());
 
         let ejected = calls
             .endpoints
@@ -190,6 +200,11 @@ impl<'a> Sum<'a> {
         }
     }
 
+    /// Whether calls begin, but none has ended.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.rates.calls > 0.0 && !self.has_outcome
+    }
+
     /// The figures of one caller, or of all without one.
     pub(super) fn figures(&self, caller: Option<&str>, service: &str) -> Figures {
         Figures {
@@ -200,6 +215,7 @@ impl<'a> Sum<'a> {
             rate: rounded(self.rates.calls),
             error_share: self.rates.error_share(),
             unanswered_share: self.rates.unanswered_share(),
+            waiting: self.is_waiting(),
             p50_ms: self.durations.quantile(0.5),
             p99_ms: self.durations.quantile(0.99),
             ejected: self.ejected.len(),
@@ -234,7 +250,7 @@ impl<'a> EndpointSum<'a> {
         }
     }
 
-    pub(super) fn figures(&self, id: &str, node: &str) -> EndpointFigures {
+    pub(super) fn figures(&self, id: &str, node: &str, waiting: bool) -> EndpointFigures {
         let mut ejections = Vec::new();
         for (&(caller, cause), &processes) in &self.ejections {
             ejections.push(Ejection {
@@ -249,6 +265,7 @@ impl<'a> EndpointSum<'a> {
             rate: rounded(self.rates.calls),
             error_share: self.rates.error_share(),
             unanswered_share: self.rates.unanswered_share(),
+            waiting,
             latency_ms: (self.timed > 0.0).then(|| rounded(self.total_ms / self.timed)),
             ejections,
         }

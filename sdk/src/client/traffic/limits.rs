@@ -51,6 +51,7 @@ pub(super) fn remove_details(summary: &mut TrafficSummary) {
         calls.samples.clear();
         calls.connections = None;
         calls.marked = false;
+        calls.waiting = false;
         for endpoint in &mut calls.endpoints {
             endpoint.bad_calls.clear();
         }

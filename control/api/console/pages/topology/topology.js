@@ -35,7 +35,7 @@ function Reported({ traffic: { Edges, Services, Incomplete } }) {
   return html`<div class="tools">
       <${Filter} label="Filter calls" hint="Name, -name, status:critical" value=${text} change=${setText} />
       ${focus && html`<span class="text">Calls to and from ${focus === OUTSIDE ? focus : html`<a href=${link`services/${focus}`}>${focus}</a>`}</span><button type="button" class="button" onClick=${() => setFocus("")}>Show all</button>`}
-      <span class="soft">${text || focus ? `${edges.length} of ` : ""}${count(Edges.length, "pair")}, ${all.Rate > 0 && `${successRate(all)} success, `}${figure(all.Rate)} calls/s</span>
+      <span class="soft">${text || focus ? `${edges.length} of ` : ""}${count(Edges.length, "pair")}, ${successRate(all) && `${successRate(all)} success, `}${figure(all.Rate)} calls/s</span>
     </div>
     <${Graph} edges=${edges} services=${Services} focus=${focus} choose=${setFocus} />
     ${edges.length ? html`<${Calls} label="Calls" edges=${edges} incomplete=${Incomplete} />` : html`<${Empty} icon="search" title="No calls match" />`}`;

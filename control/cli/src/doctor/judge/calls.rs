@@ -34,6 +34,14 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
 
 /// Says which calls are known. A success rate must not stand for calls that are not reported.
 fn coverage(findings: &mut Findings, calls: &Calls, service: Option<&str>, is_well: bool) {
+    let is_asked = |name: &&String| service.is_some_and(|asked| asked.eq_ignore_ascii_case(name));
+    if let Some(name) = calls.waiting.iter().find(is_asked) {
+        let text = format!("calls to {name} begin, but none has ended in the last seconds");
+        let hint = "unless its calls take long, it hangs; they count as failed at their timeout";
+        findings.unseen(Part::Calls, text, hint);
+        return;
+    }
+
     let mut missing = calls.unreported.clone();
     missing.retain(|name| service.is_none_or(|asked| asked.eq_ignore_ascii_case(name)));
     let is_asked_missing = service.is_some() && !missing.is_empty();
