@@ -42,6 +42,11 @@ impl Balancer {
         true
     }
 
+    /// Returns whether it had an endpoint to pick when its pickers were last built.
+    pub(crate) fn has_pickers(&self) -> bool {
+        self.shared.current.load().localities.is_some()
+    }
+
     /// Builds and publishes the pickers for the newest snapshot, unless that is already done.
     /// Repeats if another update arrives during the build. May take milliseconds, or seconds for a
     /// large hash ring.

@@ -209,7 +209,11 @@ impl<'a> AttemptLog<'a> {
         loop {
             // The error is not needed: `take_error` describes why no endpoint was available.
             let request = self.plan.pick_request.without(&self.tried);
-            let picked = self.target.balancer.pick(&request).ok()?;
+            let Ok(picked) = self.target.balancer.pick(&request) else {
+                // The subset may have lost its last endpoint since the rules chose it.
+                let is_first_pick = self.begun == 0 && self.failed.is_empty();
+                return is_first_pick.then(|| self.pick_in_other_subset()).flatten();
+            };
 
             // The count includes this pick.
             if picked.stats().in_flight() <= u64::from(max) {
@@ -267,7 +271,7 @@ impl<'a> AttemptLog<'a> {
         true
     }
 
-    /// Moves a retry to another subset of the same service, and picks an endpoint there. Otherwise
+    /// Moves a call to another subset of the same service, and picks an endpoint there. Otherwise
     /// a small canary that fails would get every attempt of a call.
     #[cold]
     pub(super) fn pick_in_other_subset(&mut self) -> Option<PickGuard> {

@@ -173,7 +173,11 @@ impl ServiceState {
     /// Builds the pickers of the newest snapshot. May take long, so it belongs on a blocking
     /// thread.
     pub(crate) fn build_pickers(&self) {
-        for balancer in &self.balancers() {
+        // Those without endpoints come first. When one subset takes over from another in a single
+        // snapshot, there is then no moment in which both are empty.
+        let mut balancers = self.balancers();
+        balancers.sort_by_cached_key(Balancer::has_pickers);
+        for balancer in &balancers {
             update(balancer, Balancer::build_picker);
         }
     }

@@ -1,11 +1,24 @@
 //! Tests of how the state of a service updates its balancers.
 
 use super::*;
-use crate::balance::{EndpointSet, PickContext, PickRequest, Picker, Policy};
+use crate::balance::{EndpointFilter, EndpointSet, PickContext, PickRequest, Picker, Policy};
 use crate::endpoint::Endpoint;
 
 fn rows(ports: std::ops::Range<u16>) -> impl Iterator<Item = Endpoint> {
     ports.map(|port| Endpoint::new(&format!("{port}"), "10.0.0.1", port))
+}
+
+struct First;
+
+impl Picker for First {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        _: &PickRequest<'_>,
+        _: &mut PickContext<'_>,
+    ) -> Option<usize> {
+        Some(set.at(0))
+    }
 }
 
 #[test]
@@ -45,18 +58,31 @@ fn removed_endpoints_are_not_picked_before_new_pickers_are_built() {
 }
 
 #[test]
+fn a_subset_keeps_its_endpoints_until_its_successor_has_some() {
+    let state = ServiceState::new(Snapshot::empty("web").next(rows(1000..1001), 1), None);
+    let subset = |port: u16, policy: Policy| {
+        let filter = EndpointFilter::new(&port.to_string(), move |row| row.port() == port);
+        state.balancer(BalancerSettings::from(policy).narrowed(filter))
+    };
+    let can_pick = |balancer: &Balancer| balancer.pick(&PickRequest::key(b"key")).is_ok();
+
+    let old = subset(1000, Policy::RoundRobin);
+    let (built, could_pick) = std::sync::mpsc::channel();
+    let observed = old.clone();
+    let observing = Policy::custom("observing", move |_| {
+        built.send(can_pick(&observed)).unwrap();
+        First
+    });
+    let new = subset(1001, observing);
+
+    state.publish(state.newest().next(rows(1001..1002), 2), Origin::Registry);
+    state.build_pickers();
+    assert_eq!(could_pick.try_recv(), Ok(true));
+    assert!(can_pick(&new) && !can_pick(&old));
+}
+
+#[test]
 fn a_picker_that_cannot_be_built_does_not_affect_other_balancers() {
-    struct First;
-    impl Picker for First {
-        fn pick(
-            &self,
-            set: &EndpointSet,
-            _: &PickRequest<'_>,
-            _: &mut PickContext<'_>,
-        ) -> Option<usize> {
-            Some(set.at(0))
-        }
-    }
     let state = ServiceState::new(Snapshot::empty("web").next(rows(1000..1009), 1), None);
     let policy = Policy::custom("bad", |set| {
         assert_eq!(set.len(), 9, "only the first one can be built");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::Policy;
+use callboard::balance::{EndpointSet, PickContext, PickRequest, Picker, Policy};
 use callboard::call::{HttpService, HttpSettings, Reason, RulesState};
 use callboard::http::{Dialer, Memory, MemoryListener, PoolSettings, memory};
 use callboard::{Client, ClientBuilder};
@@ -193,6 +193,10 @@ impl World {
     }
 
     fn caller(&self, client: &Client, service: &str) -> Web {
+        self.caller_with(client, service, Policy::RoundRobin)
+    }
+
+    fn caller_with(&self, client: &Client, service: &str, policy: Policy) -> Web {
         let pool = PoolSettings {
             dialer: Dialer::Memory(self.memory.clone()),
             ..PoolSettings::default()
@@ -202,7 +206,7 @@ impl World {
             ..HttpSettings::default()
         };
         client
-            .http_with(service, Policy::RoundRobin, http, Arc::default())
+            .http_with(service, policy, http, Arc::default())
             .unwrap()
     }
 }
@@ -320,6 +324,36 @@ async fn a_retry_leaves_a_canary_whose_only_instance_fails() {
     world.put(subsets());
     world.put(split(50.0, 50.0));
     let (_client, web) = world.web().await;
+    assert_eq!(tally(&web, 10).await, [("old".to_owned(), 10)].into());
+}
+
+/// Picks nothing in a subset with the endpoint `gone`, as if that had left after the rules chose it.
+struct TooLate;
+
+impl Picker for TooLate {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        _: &PickRequest<'_>,
+        _: &mut PickContext<'_>,
+    ) -> Option<usize> {
+        let mut members = set.ordered().map(|(_, _, member)| member);
+        let is_gone = members.any(|member| member.endpoint().id() == "gone");
+        (!is_gone).then(|| set.at(0))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_leaves_a_subset_that_has_just_lost_its_last_endpoint() {
+    let world = World::start();
+    world.add("web", "old", "v1");
+    world.add("web", "gone", "v2");
+    world.put(subsets());
+    world.put(split(50.0, 50.0));
+
+    let (client, _) = world.web().await;
+    let web = world.caller_with(&client, "web", Policy::custom("too late", |_| TooLate));
+    assert!(web.rules_known(Duration::from_secs(5)).await);
     assert_eq!(tally(&web, 10).await, [("old".to_owned(), 10)].into());
 }
 
