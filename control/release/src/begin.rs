@@ -72,11 +72,13 @@ pub(crate) fn begin(
     members.retain(|member| !member.is_proxy);
     // The tag of a promoted release is about to name other instances.
     let is_reused = last.is_some_and(|last| last.plan.selector() == release.plan.selector());
-    if !is_reused && would_revive_others(registry, &members) {
+    if !is_reused && let Some(held) = revived_instance(registry, &members) {
         return Err(refuse(&format!(
-            "{} gets all calls already, and they would go to instances that are held back; stop \
-             those first",
-            release.plan.label()
+            "{} gets all calls already, and they would go to instances that are held back, such \
+             as {} on {}; stop those first",
+            release.plan.label(),
+            held.instance.id,
+            held.node.name
         )));
     }
 
@@ -111,9 +113,12 @@ fn repeats(registry: &Registry, last: &Release, plan: &ReleasePlan, state: Relea
     }
 }
 
-/// Whether only new instances get calls now, while the last release holds back usable ones. A
-/// release begins by holding back its new instances, so those others would get all calls.
-fn would_revive_others(registry: &Registry, members: &[ReleaseMember]) -> bool {
+/// An instance that the last release holds back, if only new instances get calls now. A release
+/// begins by holding back its new instances, so that one would get their calls.
+fn revived_instance<'a>(
+    registry: &Registry,
+    members: &'a [ReleaseMember],
+) -> Option<&'a ReleaseMember> {
     let is_held = |member: &&ReleaseMember| {
         let mut checks = registry.checks_of(&member.node.name, &member.instance.id);
         checks.any(|check| check.is_hold())
@@ -121,8 +126,10 @@ fn would_revive_others(registry: &Registry, members: &[ReleaseMember]) -> bool {
     let usable = members.iter().filter(|it| it.is_usable && it.is_in_scope);
     let (held, serving): (Vec<_>, Vec<_>) = usable.partition(is_held);
 
-    serving.iter().all(|member| member.side == Side::New)
-        && held.iter().any(|member| member.side != Side::New)
+    if serving.iter().any(|member| member.side != Side::New) {
+        return None;
+    }
+    held.into_iter().find(|member| member.side != Side::New)
 }
 
 /// The filter of the default subset of a service; empty if it has none.

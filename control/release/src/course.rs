@@ -167,7 +167,10 @@ impl Course<'_> {
         })
     }
 
-    fn promote(&self, reason: String) -> Next {
+    fn promote(&self, mut reason: String) -> Next {
+        if let Some(cause) = self.evidence.prevailing_doubt() {
+            reason = format!("{reason}, but most calls end with {cause}");
+        }
         self.decide(self.release.becoming(Promoted, reason))
     }
 

@@ -1,5 +1,5 @@
 //! What the leader knows about both versions: their calls in windows of time, their crashes, and
-//! their ejected instances.
+//! their failing instances.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use callboard_proto::api::traffic::INTERVAL_MS;
 
 use crate::crashes::Crashes;
-use crate::ejections::Ejections;
+use crate::failing::Failing;
 
 /// A window ends after this time, once the old version has enough calls to be a baseline.
 pub(crate) const WINDOW: Duration = Duration::from_millis(INTERVAL_MS as u64);
@@ -31,8 +31,8 @@ pub(crate) struct Evidence {
     pub(crate) routes: BTreeMap<String, RouteHistory>,
     pub(crate) old_crashes: Crashes,
     pub(crate) new_crashes: Crashes,
-    pub(crate) old_ejections: Ejections,
-    pub(crate) new_ejections: Ejections,
+    pub(crate) old_failing: Failing,
+    pub(crate) new_failing: Failing,
     /// When the release was started or resumed.
     pub(crate) started: Instant,
     pub(crate) step: Step,
@@ -49,6 +49,8 @@ pub(crate) struct Step {
     pub(crate) number: u32,
     pub(crate) percent: u8,
     pub(crate) began: Instant,
+    /// Whether the step before it was at 100 %.
+    follows_full_load: bool,
     pub(crate) first_report: Option<Instant>,
     pub(crate) calls: Both,
 }
@@ -67,6 +69,9 @@ pub(crate) struct Window {
     /// The number and the share of its step.
     pub(crate) step: u32,
     pub(crate) percent: u8,
+    /// Whether it has calls from a time in which the old version got none. The old version's calls
+    /// in it are then from before or after that time.
+    pub(crate) has_full_load: bool,
     pub(crate) old: Side,
     pub(crate) new: Side,
 }
@@ -136,8 +141,8 @@ impl Evidence {
             routes: BTreeMap::new(),
             old_crashes: Crashes::default(),
             new_crashes: Crashes::default(),
-            old_ejections: Ejections::default(),
-            new_ejections: Ejections::default(),
+            old_failing: Failing::default(),
+            new_failing: Failing::default(),
             started: now,
             step: Step::new(0, percent, now),
             has_retreated: false,
@@ -148,9 +153,16 @@ impl Evidence {
     pub(crate) fn begin_step(&mut self, percent: u8, now: Instant) {
         // Without a baseline it goes back only to get one, which says nothing about the version.
         self.has_retreated |= percent < self.step.percent && self.has_baseline();
-        self.step = Step::new(self.step.number + 1, percent, now);
-        // Trials at 100 % may have failed for a cause that the old version had no calls to show.
-        self.new_ejections.start_over(now);
+        let follows_full_load = self.step.percent == 100;
+        if follows_full_load {
+            // The old version had no calls by which to show the same fault.
+            self.new_failing = Failing::default();
+        }
+
+        self.step = Step {
+            follows_full_load,
+            ..Step::new(self.step.number + 1, percent, now)
+        };
         for route in self.routes.values_mut() {
             route.at_full_load = Times::default();
         }
@@ -172,6 +184,8 @@ impl Evidence {
                 began: now,
                 step: step.number,
                 percent: step.percent,
+                has_full_load: step.percent == 100
+                    || step.follows_full_load && now < step.began + WINDOW,
                 old: Side::default(),
                 new: Side::default(),
             });
@@ -239,6 +253,7 @@ impl Step {
             number,
             percent,
             began,
+            follows_full_load: false,
             first_report: None,
             calls: Both::default(),
         }

@@ -1,75 +1,73 @@
-//! Remembers the instances of one version that callers have ejected for their failures.
+//! Remembers the instances of one version whose last calls have all failed.
 //!
-//! Such an instance gets only a trial now and then, so its failures vanish among the good calls of
-//! the other instances.
+//! Callers avoid such an instance and only try it now and then, so its failures vanish among the
+//! good calls of the other instances.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use callboard_proto::api::traffic::{EjectionCause, EndpointCalls, FailureCount};
+use callboard_proto::api::traffic::{EndpointCalls, FailureCount};
 
 use crate::crashes::Place;
 
-#[derive(Debug, Default)]
-pub(crate) struct Ejections(BTreeMap<Place, Ejection>);
+/// From this many failures in a row on, an instance counts as failing.
+const FAILURES_MIN: u64 = 2;
+/// Callers try an ejected instance at least twice a minute. After this time, none needs it.
+const UNTRIED: Duration = Duration::from_secs(120);
 
-/// An instance that has served no caller since one has ejected it.
+#[derive(Debug, Default)]
+pub(crate) struct Failing(BTreeMap<Place, Streak>);
+
+/// The failures of an instance since it last served any caller.
 #[derive(Debug)]
-pub(crate) struct Ejection {
-    pub(crate) since: Instant,
-    pub(crate) failed_trials: u64,
-    /// How the last of them failed, if the caller says so.
-    pub(crate) failure: Option<FailureCount>,
+pub(crate) struct Streak {
+    pub(crate) began: Instant,
+    pub(crate) failures: u64,
+    /// How the last ones failed, if their caller says so.
+    pub(crate) cause: Option<FailureCount>,
+    reported: Instant,
 }
 
-impl Ejections {
+impl Failing {
     /// Takes what a summary says about an instance.
     pub(crate) fn note(&mut self, place: &Place, row: &EndpointCalls, now: Instant) {
-        // An outlier may only be slow, as with a cold cache.
-        let is_ejected = matches!(
-            row.ejected,
-            Some(EjectionCause::Connect | EjectionCause::Failures)
-        );
-        let failed = row.errors.saturating_add(row.unanswered);
+        let mut failures = row.errors.saturating_add(row.unanswered);
+        let is_ejected = row.ejected.is_some();
 
-        if !is_ejected && row.calls > failed {
+        // A call that hangs has not failed yet, so only a time proves a good one. Earlier releases
+        // report only a moving average.
+        let is_timed = row.typical_us.is_some() || row.latency_us.is_some() && !is_ejected;
+        if row.calls > failures && is_timed {
             self.0.remove(place);
-        } else if let Some(known) = self.0.get_mut(place) {
-            known.failed_trials = known.failed_trials.saturating_add(failed);
-            known.failure = row.bad_calls.first().cloned().or(known.failure.take());
-        } else if is_ejected {
-            self.0.insert(place.clone(), Ejection::new(now));
+            // Only an ejection tells that failures came after the good calls.
+            failures = failures.min(if is_ejected { FAILURES_MIN } else { 0 });
         }
+        if failures == 0 {
+            return;
+        }
+
+        let streak = self.0.entry(place.clone()).or_insert(Streak {
+            began: now,
+            failures: 0,
+            cause: None,
+            reported: now,
+        });
+        streak.failures = streak.failures.saturating_add(failures);
+        streak.cause = row.bad_calls.first().cloned();
+        streak.reported = now;
     }
 
-    /// Forgets the trials so far.
-    pub(crate) fn start_over(&mut self, now: Instant) {
-        for ejection in self.0.values_mut() {
-            *ejection = Ejection::new(now);
-        }
-    }
-
-    /// Keeps the instances that callers would still try.
+    /// Keeps the instances that the registry still offers to callers.
     pub(crate) fn retain(&mut self, is_offered: impl Fn(&Place) -> bool) {
         self.0.retain(|place, _| is_offered(place));
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.0.len()
+    /// Forgets the instances that no caller tries any more.
+    pub(crate) fn forget_untried(&mut self, now: Instant) {
+        self.0.retain(|_, streak| now < streak.reported + UNTRIED);
     }
 
-    /// The instance with the most failed trials.
-    pub(crate) fn worst(&self) -> Option<(&Place, &Ejection)> {
-        self.0.iter().max_by_key(|(_, it)| it.failed_trials)
-    }
-}
-
-impl Ejection {
-    fn new(since: Instant) -> Self {
-        Self {
-            since,
-            failed_trials: 0,
-            failure: None,
-        }
+    pub(crate) fn instances(&self) -> impl Iterator<Item = (&Place, &Streak)> {
+        self.0.iter().filter(|(_, it)| it.failures >= FAILURES_MIN)
     }
 }

@@ -3,16 +3,16 @@
 //!
 //! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it.
 //! `watch` collects the `evidence` about both versions of the `fleet`: the calls in each `summary`,
-//! `crashes` and `ejections`. `judge` compares the versions, and `pace` says when a step is over.
-//! `begin`, `request` and `course` have the transitions, which are pure. `leader` runs them and
-//! writes the results, and `report` shows them.
+//! `crashes` and `failing` instances. `judge` compares the versions, and `pace` says when a step is
+//! over. `begin`, `request` and `course` have the transitions, which are pure. `leader` runs them
+//! and writes the results, and `report` shows them.
 
 mod begin;
 mod course;
 mod crashes;
-mod ejections;
 mod error;
 mod evidence;
+mod failing;
 mod fleet;
 mod judge;
 mod leader;

@@ -225,14 +225,6 @@ fn notes_on_callers(release: &Release, watched: &Watched) -> Vec<String> {
             earlier.join(", ")
         ));
     }
-    if release.state.is_guarded()
-        && let Some(cause) = watched.evidence.prevailing_doubt()
-    {
-        notes.push(format!(
-            "Most calls to the new version end with {cause}. That counts against it only if the \
-             old version does better."
-        ));
-    }
     let refused = &watched.evidence.refused_reporters;
     if !refused.is_empty() && release.state.is_guarded() {
         notes.push(format!(

@@ -372,20 +372,18 @@ fn instances_that_stay_dead_abort_unless_the_old_ones_fail_too() {
     assert_eq!(trial.end(&equal).state, Promoted);
 }
 
-/// Lets one of two new instances be ejected, and fail a trial in every fourth summary. Returns the
-/// release after five minutes.
-fn with_an_ejected_instance(recovers_after: u64, old: impl Fn(u64) -> Value) -> Release {
+/// Lets one of two new instances fail two calls, and then one in every fourth summary, until it
+/// recovers. Returns the release after twenty minutes.
+fn with_a_broken_instance(recovers_after: u64, old: impl Fn(u64) -> Value) -> Release {
     let mut web = Web::with(&["1", "2"]);
     web.deploy("broken", "2");
     let mut trial = Trial::of(web, plan("2"));
 
-    for summary in 0..60 {
-        let mut broken = if summary < recovers_after {
-            let mut row = bad(u64::from(summary % 4 == 0), 100, "status 500");
-            row["Ejected"] = "failures".into();
-            row
-        } else {
-            good(10)
+    for summary in 0..240 {
+        let mut broken = match summary {
+            _ if summary >= recovers_after => good(10),
+            0 => bad(2, 100, "status 500"),
+            _ => bad(u64::from(summary % 4 == 0), 100, "status 500"),
         };
         broken["ID"] = "web".into();
         broken["Node"] = "broken".into();
@@ -399,28 +397,52 @@ fn with_an_ejected_instance(recovers_after: u64, old: impl Fn(u64) -> Value) -> 
 }
 
 #[test]
-fn an_instance_that_stays_ejected_aborts_although_its_failures_are_few() {
-    let end = with_an_ejected_instance(u64::MAX, good);
+fn an_instance_that_fails_every_call_aborts_although_callers_avoid_it() {
+    let end = with_a_broken_instance(u64::MAX, good);
     assert_eq!(
         end.reason,
-        "at 10 %, the new version fails more often (web on broken is ejected, and has failed 3 \
-         trials), with status 500 on GET /a"
+        "at 10 %, the new version fails more often (web on broken has failed its last 5 calls), \
+         with status 500 on GET /a"
     );
 
-    assert_eq!(with_an_ejected_instance(8, good).state, Promoted);
-    let during_an_outage = with_an_ejected_instance(20, |calls| bad(calls, 20, "status 500"));
+    assert_eq!(with_a_broken_instance(8, good).state, Promoted);
+    let during_an_outage = with_a_broken_instance(20, |calls| bad(calls, 20, "status 500"));
     assert_eq!(during_an_outage.state, Promoted);
 }
 
 #[test]
-fn a_first_deployment_names_a_prevailing_status_and_the_time_that_is_left() {
-    let mut trial = Trial::of(Web::with(&["2"]), plan("2"));
-    trial.period(&|_| [good(0), bad(30, 100, "status 404")]);
+fn an_outage_of_both_versions_at_full_load_aborts_nothing() {
+    let failing = |calls| bad(calls, 100, "status 500");
+    for summaries_of_both in [0, 8] {
+        let mut trial = Trial::start(plan("2"));
+        trial.until(|state| state == (Running, 100), &equal);
 
-    let report = trial.report();
-    let notes = report.notes.concat();
-    assert!(notes.contains("new version end with status 404"), "{notes}");
-    assert_eq!(report.clock.unwrap().estimate_seconds, Some(55));
+        // The first summary of each step also has calls from the step before.
+        trial.period(&|_| [good(50), failing(900)]);
+        assert_eq!(trial.state(), (Running, 50));
+        trial.wait(1);
+        let rows = trial.calls(&|_| [good(50), failing(900)]);
+        let calls = json!({"Service": "web", "Endpoints": rows});
+        trial.observe(json!({"Caller": "cart", "Services": [calls]}));
+        trial.wait(1);
+
+        for _ in 0..summaries_of_both {
+            trial.period(&|_| [failing(500), failing(500)]);
+        }
+        let end = trial.end(&equal);
+        assert_eq!(end.state, Promoted, "{}", end.reason);
+    }
+}
+
+#[test]
+fn a_first_deployment_names_a_prevailing_status_and_the_time_that_is_left() {
+    let not_found = |_| [good(0), bad(30, 100, "status 404")];
+    let mut trial = Trial::of(Web::with(&["2"]), plan("2"));
+    trial.period(&not_found);
+    assert_eq!(trial.report().clock.unwrap().estimate_seconds, Some(55));
+
+    let reason = trial.end(&not_found).reason;
+    assert!(reason.ends_with("calls end with status 404"), "{reason}");
 }
 
 #[test]

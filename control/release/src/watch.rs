@@ -69,12 +69,14 @@ impl Watches {
         }
         look_at(registry, &fleet.old, &mut evidence.old_crashes, now);
         look_at(registry, &fleet.new, &mut evidence.new_crashes, now);
-        for (group, ejections) in [
-            (&fleet.old, &mut evidence.old_ejections),
-            (&fleet.new, &mut evidence.new_ejections),
+        for (group, failing) in [
+            (&fleet.old, &mut evidence.old_failing),
+            (&fleet.new, &mut evidence.new_failing),
         ] {
-            ejections.retain(|place| group.places.contains(place) && is_usable(registry, place));
+            failing.retain(|place| group.places.contains(place) && is_usable(registry, place));
         }
+        // Those of the old version stay, because it is not tried at 100 %.
+        evidence.new_failing.forget_untried(now);
         watches.insert(key, fresh);
     }
 
@@ -185,23 +187,23 @@ impl Watched {
         for row in &calls.endpoints {
             let place = (row.node.clone(), row.id.clone());
             let evidence = &mut self.evidence;
-            let (side, crashes, ejections) = if self.fleet.new.places.contains(&place) {
+            let (side, crashes, failing) = if self.fleet.new.places.contains(&place) {
                 (
                     &mut new,
                     &mut evidence.new_crashes,
-                    &mut evidence.new_ejections,
+                    &mut evidence.new_failing,
                 )
             } else if self.fleet.old.places.contains(&place) {
                 (
                     &mut old,
                     &mut evidence.old_crashes,
-                    &mut evidence.old_ejections,
+                    &mut evidence.old_failing,
                 )
             } else {
                 continue;
             };
             side.add(summary::side(row));
-            ejections.note(&place, row, now);
+            failing.note(&place, row, now);
             if summary::was_refused(row) {
                 crashes.refused_at(&place, now);
             }

@@ -98,6 +98,25 @@ fn a_rare_route_that_always_fails_aborts_the_release() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
+fn one_broken_instance_among_good_ones_aborts_the_release() {
+    let site = Site::start();
+    let _old = site.deploy("1", Application::good());
+    site.run("release prepare web -version 2");
+    let _good = site.deploy("2", Application::good());
+    let broken = Application::with_status(|_| 500);
+    site.run(&format!(
+        "services register -name web -id broken -address 127.0.0.1 -port {} -meta version=2",
+        broken.port
+    ));
+    let _calls = site.calls();
+
+    let flags = "-steps 50 -step-time 15s -step-calls 100 -max-slowdown 1000";
+    let parts = ["is aborted", "fails more often", "status 500"];
+    assert_ends(&mut site.release(flags), 8, &parts);
+}
+
+#[test]
 fn a_version_that_breaks_under_full_load_is_aborted() {
     let site = Site::start();
     // The new version is overloaded once it has served this many calls without any help.

@@ -58,6 +58,7 @@ pub(super) fn findings(
         .windows(source)
         .iter()
         .filter(|window| !window.old.calls.is_down())
+        .filter(|window| against == Against::Earlier || !window.has_full_load)
         .collect();
     let in_step = windows.partition_point(|window| window.step == evidence.step.number);
 

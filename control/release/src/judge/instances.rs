@@ -1,32 +1,33 @@
-//! Whether callers eject more instances of the new version than of the old one.
+//! Whether more instances of the new version than of the old one fail all their calls.
 
 use std::time::{Duration, Instant};
 
 use super::bad_calls::COMMON_MARGIN;
 use super::finding::{Fault, Judgment};
 use crate::crashes::Crashes;
-use crate::ejections::Ejections;
 use crate::evidence::{BASELINE_CALLS, Both, Evidence, WINDOW};
+use crate::failing::Failing;
 use crate::plan::ReleasePlan;
 use crate::release::Cause;
 
-/// An instance is broken when it has been ejected for so long, and has failed so many trials.
+/// An instance is broken when it has failed so many calls in a row, over so much time.
+const BROKEN_CALLS: u64 = 5;
 const BROKEN_AFTER: Duration = Duration::from_secs(30);
-const BROKEN_TRIALS: u64 = 3;
-/// If the old version fails this share of its calls, chance ejects instances of both.
+/// If the old version fails this share of its calls, chance explains failures in a row.
 const COMMON_FAILURES: f64 = 0.05;
 
 pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Judgment {
-    let Some(((node, id), worst)) = evidence.new_ejections.worst() else {
+    let failing = evidence.new_failing.instances();
+    let Some(((node, id), worst)) = failing.max_by_key(|(_, streak)| streak.failures) else {
         return Judgment::Sound;
     };
 
-    // Without its ejection, an instance would fail its share of the calls.
-    let of_old = share(&evidence.old_ejections, &evidence.old_crashes);
-    let of_new = share(&evidence.new_ejections, &evidence.new_crashes);
+    // If callers did not avoid an instance, it would fail its share of the calls.
+    let of_old = share(&evidence.old_failing, &evidence.old_crashes);
+    let of_new = share(&evidence.new_failing, &evidence.new_crashes);
     let meanwhile = evidence
         .all_windows()
-        .filter(|window| window.began + WINDOW >= worst.since);
+        .filter(|window| window.began + WINDOW >= worst.began);
     let old = Both::of(meanwhile).old;
     if of_new <= COMMON_MARGIN * of_old + plan.max_errors / 100.0
         || old.failed > COMMON_FAILURES * old.all
@@ -34,31 +35,27 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         return Judgment::Sound;
     }
 
-    let mostly = match &worst.failure {
+    let failed = format!("has failed its last {} calls", worst.failures);
+    let cause = match &worst.cause {
         Some(last) if last.route.is_empty() => format!(", with {}", last.cause),
         Some(last) => format!(", with {} on {}", last.cause, last.route),
         None => String::new(),
     };
     let fault = Fault {
         cause: Cause::Errors,
-        text: format!(
-            "fails more often ({id} on {node} is ejected, and has failed {} trials){mostly}",
-            worst.failed_trials
-        ),
+        text: format!("fails more often ({id} on {node} {failed}){cause}"),
     };
-    let is_broken = now >= worst.since + BROKEN_AFTER && worst.failed_trials >= BROKEN_TRIALS;
+    let is_broken = worst.failures >= BROKEN_CALLS && now >= worst.began + BROKEN_AFTER;
     if is_broken && evidence.step.percent == 100 {
         Judgment::WorseThanBefore(fault)
     } else if is_broken && old.all >= BASELINE_CALLS {
         Judgment::Worse(fault)
     } else {
-        Judgment::Doubt(format!(
-            "a good call to {id} on {node}, which callers have ejected"
-        ))
+        Judgment::Doubt(format!("a good call to {id} on {node}, which {failed}"))
     }
 }
 
-/// The share of a version's instances that are ejected.
-fn share(ejections: &Ejections, instances: &Crashes) -> f64 {
-    ejections.count() as f64 / instances.started().max(1) as f64
+/// The share of a version's instances that are failing.
+fn share(failing: &Failing, instances: &Crashes) -> f64 {
+    failing.instances().count() as f64 / instances.started().max(1) as f64
 }

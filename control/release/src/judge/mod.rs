@@ -1,13 +1,13 @@
 //! Compares the new version with the old one, by `bad_calls`, `latency`, `stability` and
-//! `ejected`.
+//! `instances`.
 //!
 //! The tests of calls are log-likelihood ratios against "the new version is within its limit". Each
 //! takes the stretch of recent windows with the highest score, so that a version which turns bad
 //! late is not excused by its good past.
 
 mod bad_calls;
-mod ejected;
 mod finding;
+mod instances;
 mod latency;
 mod scope;
 mod stability;
@@ -51,7 +51,7 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
     };
     let is_patient = elapsed < plan.step_time.to_std() + PATIENCE;
     let doubt = doubt.filter(|finding| is_patient || finding.score >= LIKELY);
-    let ejected = ejected::judge(plan, evidence, now);
+    let instances = instances::judge(plan, evidence, now);
 
     if stability != Judgment::Sound {
         stability
@@ -60,8 +60,8 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
             "the end of a failure of both versions (new: {}; old: {})",
             outage.new.calls, outage.old.calls
         ))
-    } else if ejected != Judgment::Sound {
-        ejected
+    } else if instances != Judgment::Sound {
+        instances
     } else if let Some(Finding { fault, .. }) = doubt {
         Judgment::Suspected(format!(
             "more calls, to tell whether the new version {}",
