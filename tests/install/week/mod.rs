@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use callboard_tests::{binaries, needs};
 
+use self::roles::EARLIER_RELEASE;
 use crate::pages::page::read;
 use crate::site::{OWN, Site};
 
@@ -46,13 +47,15 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
         return;
     }
     let mut week = Week::begin(&format!(
-        "mount --bind '{}' /run/bin/callboard",
+        "mount --bind '{}' /run/bin/callboard; touch {EARLIER_RELEASE}",
         binaries::released(binaries::LAST_RELEASE).display()
     ));
+    let replace = format!(
+        "umount -l /run/bin/callboard; systemctl stop callboard; rm {EARLIER_RELEASE}; \
+         systemctl start callboard"
+    );
     for host in SERVERS.into_iter().chain(APPS) {
-        let replace =
-            "umount -l /run/bin/callboard; systemctl stop callboard; systemctl start callboard";
-        week.site.check(host, replace, "");
+        week.site.check(host, &replace, "");
         week.site.check(host, READY, "");
     }
     week.expect_no_failure("the upgrade");

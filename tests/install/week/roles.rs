@@ -83,12 +83,20 @@ async fn shop(client: &Client) {
     ));
 }
 
+/// This file exists while the agent of a host is of an earlier release.
+pub(super) const EARLIER_RELEASE: &str = "/run/earlier-release";
+
 /// Reports each critical problem that the agent of this host lists, until the process ends.
 fn watch_problems() {
     let agent = Http::new(SocketAddr::from(([127, 0, 0, 1], 8500)));
     let token_file = std::env::var("CALLBOARD_HTTP_TOKEN_FILE").unwrap();
     loop {
         std::thread::sleep(Duration::from_millis(250));
+        // Such an agent calls every election critical, however short.
+        if std::fs::exists(EARLIER_RELEASE).unwrap() {
+            continue;
+        }
+
         let token = std::fs::read_to_string(&token_file).unwrap();
         // The agent is restarted too.
         let reply = agent.request_as(Some(token.trim()), "GET", "/v1/status/problems", b"");
