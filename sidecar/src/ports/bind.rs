@@ -43,8 +43,8 @@ pub(crate) fn bind(
 /// Returns a port for the application that is free on all addresses now. It is not held, because
 /// an application without `SO_REUSEADDR` could not bind it then.
 pub(crate) fn free_port() -> Result<u16, Error> {
-    // Sidecars that start together have different process ids, and so choose different ports.
-    free_port_from(std::process::id() as usize).map_err(|source| Error::Listen {
+    // At random, so that sidecars that start together choose different ports.
+    free_port_from(fastrand::usize(..)).map_err(|source| Error::Listen {
         what: "the application".to_owned(),
         address: format!(
             "a port from {} to {}",
