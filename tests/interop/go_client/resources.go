@@ -5,6 +5,8 @@ package main
 
 import (
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"reflect"
 	"slices"
 	"strings"
@@ -76,7 +78,10 @@ func catalog(client *api.Client, read *api.QueryOptions, write *api.WriteOptions
 	_, err := catalog.Register(&api.CatalogRegistration{Node: "tf-node", Address: "192.0.2.7",
 		Datacenter: read.Datacenter, NodeMeta: map[string]string{"rack": "7"}}, write)
 	must(err)
-	definition := api.HealthCheckDefinition{HTTP: "http://127.0.0.1:1/health", Method: "PUT", TLSSkipVerify: true,
+	// The server runs the checks of a node without an agent, so this one must pass.
+	application := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer application.Close()
+	definition := api.HealthCheckDefinition{HTTP: application.URL + "/health", Method: "PUT", TLSSkipVerify: true,
 		Header: map[string][]string{"X-A": {"1", "2"}}, Interval: api.ReadableDuration(5 * time.Second),
 		Timeout: api.ReadableDuration(time.Second), DeregisterCriticalServiceAfter: api.ReadableDuration(30 * time.Second)}
 	check := &api.HealthCheck{Node: "tf-node", ServiceID: "tf-1", CheckID: "tf-check", Name: "health", Status: "passing",
