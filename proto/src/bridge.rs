@@ -1,4 +1,7 @@
-//! The state of a move from Consul, which the bridge stores in keys and the servers act on.
+//! The state of a move from Consul, which the bridge stores and the servers act on.
+//!
+//! The registry has it in a row. [`PRIVATE`], the keys under it and [`ACTIVE`] are where the first
+//! build of 0.6.0 stored it.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -165,6 +165,7 @@ const LINES: &[(&str, &str)] = &[
     ("", "bridge finish -http-addr=127.0.0.1:1"),
     ("", "bridge abort -http-addr=127.0.0.1:1"),
     ("", "bridge reset -http-addr=127.0.0.1:1"),
+    ("", "bridge resume -http-addr=127.0.0.1:1"),
     ("", "tls ca create"),
     ("", "tls ca create"),
     ("", "tls cert create -server"),

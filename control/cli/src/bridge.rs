@@ -50,7 +50,9 @@ pub(crate) enum Bridge {
     Finish(End),
     /// Give the move up: remove the bridge's rows from Consul, and end it
     Abort(End),
-    /// Forget a move that has ended, so that a bridge may begin another
+    /// Go on with a move that was restored from a snapshot, and contact Consul again
+    Resume(ClientFlags),
+    /// Forget a move that has ended or was restored, so that a bridge may begin another
     Reset(ClientFlags),
 }
 
@@ -108,6 +110,10 @@ pub(crate) async fn run(bridge: Bridge) -> CommandResult {
         Bridge::Cutover { to, force, client } => (client, Request::Cutover { to, force }),
         Bridge::Finish(end) => return end.run(Phase::Finished).await,
         Bridge::Abort(end) => return end.run(Phase::GivenUp).await,
+        Bridge::Resume(client) => {
+            let text = bridge::resume(&client.api()?.current().remote()).await?;
+            return print_line(text).map(|()| 0);
+        }
         Bridge::Reset(client) => {
             bridge::reset(&client.api()?.current().remote()).await?;
             return print_line("The next bridge begins a new move, with Consul leading")

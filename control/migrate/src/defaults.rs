@@ -1,4 +1,5 @@
-//! Compares what two clusters decide when no rule or intention matches.
+//! Compares what two clusters decide when no rule or intention matches, and which datacenters they
+//! reach.
 
 use callboard_node::api_target::Target;
 use serde_json::Value;
@@ -33,4 +34,29 @@ pub(crate) async fn widening(
         ([_, true], [_, false]) => Some("default_intention_policy"),
         _ => None,
     })
+}
+
+/// A warning if the source reaches other datacenters, and the target does not.
+pub(crate) async fn unlinked_datacenters(
+    source: &Remote,
+    target: &Remote,
+) -> Result<Option<String>, Error> {
+    let doing = "listing the datacenters";
+    let path = "/v1/catalog/datacenters";
+    let mut others: Vec<String> = source.json(doing, Target::new(path)).await?;
+    if others.len() < 2 {
+        return Ok(None);
+    }
+
+    // The nearest one is the source's own.
+    others.remove(0);
+    let reached: Vec<String> = target.json(doing, Target::new(path)).await?;
+    others.retain(|name| !reached.contains(name));
+    Ok((!others.is_empty()).then(|| {
+        format!(
+            "the federation with {}: moved hosts cannot reach these datacenters by ?dc=, DNS or \
+             failover",
+            others.join(", ")
+        )
+    }))
 }

@@ -92,6 +92,10 @@ impl Trouble {
                 "No known Consul servers",
                 "getting client",
                 "rate limit",
+                "Raft leader not found",
+                "Not ready to serve consistent reads",
+                "leadership transfer in progress",
+                "timed out enqueuing operation",
             ]) =>
             {
                 Some(Trouble::Busy)
@@ -101,6 +105,10 @@ impl Trouble {
                 "not the leader",
                 "call: EOF",
                 "stream closed",
+                "session shutdown",
+                "raft is already shutdown",
+                "making call: read tcp",
+                "making call: write tcp",
                 "i/o ",
             ]) =>
             {

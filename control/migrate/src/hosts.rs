@@ -52,7 +52,7 @@ const CHECK: [&str; 9] = [
 pub(crate) type Hosts = BTreeMap<String, Host>;
 
 /// A node with its instances and checks.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Host {
     pub(crate) name: String,
     pub(crate) node: Value,
@@ -62,6 +62,7 @@ pub(crate) struct Host {
     pub(crate) checks: BTreeMap<String, Value>,
     /// The mirrored instances and checks that an agent found on its node, and has neither replaced
     /// nor removed. They are not among the others.
+    #[serde(skip)]
     pub(crate) leftovers: Vec<(RowKind, Value)>,
     pub(crate) has_agent: bool,
     pub(crate) has_id: bool,

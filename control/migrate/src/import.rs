@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_proto::acl::RuleSet;
-use callboard_proto::bridge::{Move, Phase, STATE};
+use callboard_proto::bridge::Phase;
 use callboard_proto::check::SERF_HEALTH;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use crate::keys::{Keys, PIECE, Values};
 use crate::ledger::{ABSENT, Entry, Ledger, Part};
 use crate::remote::Remote;
 use crate::write::Writer;
-use crate::{defaults, hosts, read, store};
+use crate::{defaults, hosts, read, row};
 
 /// What is imported.
 #[derive(Debug)]
@@ -76,6 +76,9 @@ impl Source {
                         contents.leave(format!("the default policy: {error}"));
                     }
                     Err(error) => return Err(error),
+                }
+                if let Some(note) = defaults::unlinked_datacenters(&remote, target).await? {
+                    contents.leave(note);
                 }
                 Ok((contents, SourceKeys::Cluster(remote, keys)))
             }
@@ -260,14 +263,19 @@ impl<'a> Import<'a> {
             return Ok(());
         }
         // Once a move has begun, the ledger belongs to its bridge.
-        if store::load::<Move>(self.remote, STATE)
-            .await?
-            .is_some_and(|state| state.phase != Phase::GivenUp)
-        {
+        let state = row::board(self.remote).await?.state;
+        if state.is_some_and(|state| state.phase != Phase::GivenUp || state.consul.is_some()) {
             return Ok(());
         }
+
+        let is_in_keys = match row::open(self.remote).await {
+            Ok(()) => false,
+            // A server runs an earlier release. The first bridge of this one takes the keys over.
+            Err(Error::Conflict(_)) => true,
+            Err(error) => return Err(error),
+        };
         for part in [Part::Access, Part::Rules] {
-            let mut ledger = Ledger::load(self.remote, part).await?;
+            let mut ledger = Ledger::load(self.remote, part, is_in_keys).await?;
             for row in granting
                 .iter()
                 .filter(|row| row.noun.is_acl() == (part == Part::Access))

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::document::{RegistryContents, RowKind};
 use crate::error::Error;
 use crate::json::{kept, pruned, rows, text, without};
-use crate::remote::Remote;
+use crate::remote::{Remote, decode, response_lacks_list};
 
 /// The kind of the config entries.
 pub(super) const KIND: &str = "service-intentions";
@@ -106,10 +106,12 @@ pub(super) fn denying(entry: &Value) -> Value {
 }
 
 async fn list(remote: &Remote) -> Result<Vec<Value>, Error> {
-    remote
-        .json("reading intentions", Target::new(PATH))
-        .await
-        .map(rows)
+    let doing = "reading intentions";
+    let response = remote.ask(Method::GET, Target::new(PATH), "").await?;
+    if response_lacks_list(&response) {
+        return Ok(Vec::new());
+    }
+    decode(doing, &response.success(doing)?).map(rows)
 }
 
 /// Reads the intentions of Consul before 1.9.

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use serde::{Deserialize, Serialize};
+use callboard_registry::BridgeCommand;
+pub(crate) use callboard_registry::LedgerEntry as Entry;
 
 use crate::document::RowId;
 use crate::error::Error;
 use crate::json::digest;
 use crate::remote::Remote;
-use crate::store;
+use crate::{row, store};
 
 /// The number of rows on a page.
 const PAGE: usize = 256;
@@ -31,21 +32,12 @@ pub(crate) enum Part {
     Catalog,
 }
 
-/// What is remembered of a row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Entry {
-    /// It was in step with these marks.
-    Synced(Marks),
-    /// A write may be under way. Stored before it, so that a restart does not take it for a user's.
-    Writing,
-    /// Only Callboard had it while Consul led.
-    Own,
-}
-
 /// The entries of one part.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     prefix: String,
+    /// Whether the pages are keys, because the cluster cannot store the row yet.
+    is_in_keys: bool,
     pages: BTreeMap<String, BTreeMap<u64, Entry>>,
     /// The page of each entry.
     places: HashMap<u64, String>,
@@ -60,13 +52,21 @@ fn id(row: &RowId) -> u64 {
 }
 
 impl Ledger {
-    pub(crate) const PREFIX: &str = "callboard-bridge/state/rows/";
-    pub(crate) const FORMER_PREFIX: &str = "callboard-bridge/rows/";
+    const KEY_PREFIX: &str = "callboard-bridge/state/rows/";
+    const FORMER_PREFIX: &str = "callboard-bridge/rows/";
 
-    pub(crate) async fn load(remote: &Remote, part: Part) -> Result<Self, Error> {
-        let prefix = format!("{}{part:?}/", Self::PREFIX).to_lowercase();
-        let pages: BTreeMap<String, BTreeMap<u64, Entry>> =
-            store::load_all(remote, &prefix).await?;
+    pub(crate) async fn load(remote: &Remote, part: Part, is_in_keys: bool) -> Result<Self, Error> {
+        let prefix = format!("{part:?}/").to_lowercase();
+        let all: BTreeMap<String, BTreeMap<u64, Entry>> = if is_in_keys {
+            store::load_all(remote, Self::KEY_PREFIX).await?
+        } else {
+            row::part(remote, "ledger").await?
+        };
+        let pages: BTreeMap<_, _> = all
+            .into_iter()
+            .filter_map(|(name, page)| Some((name.strip_prefix(&prefix)?.to_owned(), page)))
+            .collect();
+
         let places = pages
             .iter()
             .flat_map(|(name, page)| page.keys().map(|id| (*id, name.clone())))
@@ -83,6 +83,7 @@ impl Ledger {
         }
         Ok(Self {
             prefix,
+            is_in_keys,
             pages,
             places,
             with_room,
@@ -162,7 +163,13 @@ impl Ledger {
     pub(crate) async fn save(&mut self, remote: &Remote) -> Result<(), Error> {
         self.former = HashMap::new();
         while let Some(name) = self.unsaved.first() {
-            store::save(remote, &format!("{}{name}", self.prefix), &self.pages[name]).await?;
+            let page = &self.pages[name];
+            let name = format!("{}{name}", self.prefix);
+            if self.is_in_keys {
+                store::save(remote, &format!("{}{name}", Self::KEY_PREFIX), page).await?;
+            } else {
+                row::change(remote, BridgeCommand::PutPage(name, page.clone())).await?;
+            }
             self.unsaved.pop_first();
         }
         Ok(())

@@ -3,7 +3,8 @@
 //!
 //! All three use the same parts. `remote` sends requests. `access`, `rules` and `hosts` read the
 //! rows of `document`, which compares them, and `write` applies the differences. `keys` reads and
-//! writes keys, which may not fit into memory. `ledger` remembers what was copied.
+//! writes keys, which may not fit into memory. `ledger` remembers what was copied, in the
+//! `row` of the move.
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 
@@ -20,6 +21,7 @@ mod keys;
 mod ledger;
 mod read;
 mod remote;
+mod row;
 mod rules;
 mod store;
 mod write;

@@ -171,6 +171,16 @@ impl Remote {
         Box::pin(self.exchange(Method::GET, target, Bytes::new(), true, wait)).await
     }
 
+    /// Sends a write that may take as long as `wait`.
+    pub(crate) async fn put_patiently(
+        &self,
+        target: Target,
+        body: &Value,
+        wait: Duration,
+    ) -> Result<ApiResponse, Error> {
+        Box::pin(self.exchange(Method::PUT, target, body.to_string().into(), false, wait)).await
+    }
+
     /// Runs a transaction that only reads keys. The operations that fail are part of the result.
     pub(crate) async fn look_up(&self, operations: &Value) -> Result<TxnShown, Error> {
         let body = operations.to_string().into();
@@ -284,4 +294,12 @@ pub(crate) fn found<T: DeserializeOwned>(
     } else {
         decode(doing, &response.success(doing)?)
     }
+}
+
+/// Whether a response says that the cluster has no such list: its version lacks the kind, or its
+/// mesh is off. No status tells that.
+pub(crate) fn response_lacks_list(response: &ApiResponse) -> bool {
+    let says = |part| String::from_utf8_lossy(&response.body).contains(part);
+    !response.status.is_success()
+        && (says("invalid config entry kind") || says("Connect must be enabled"))
 }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use callboard::http::ApiResponse;
 use callboard_node::api_target::Target;
 use callboard_proto::api::acl::HIDDEN;
-use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -13,45 +12,29 @@ use crate::document::{RegistryContents, RowKind};
 use crate::error::Error;
 use crate::intentions;
 use crate::json::{kept, pruned, rows, text, without};
-use crate::remote::{Remote, decode};
+use crate::remote::{Remote, decode, response_lacks_list};
 
 const QUERY: [&str; 6] = ["ID", "Name", "Token", "Template", "Service", "DNS"];
 
-/// The kinds of config entries, in an order in which they can be written.
-pub(crate) const KINDS: [&str; 19] = [
-    "proxy-defaults",
-    "mesh",
-    "service-defaults",
-    "service-resolver",
-    "service-splitter",
-    "service-router",
-    "service-intentions",
-    "ingress-gateway",
-    "terminating-gateway",
-    "exported-services",
-    "sameness-group",
-    "jwt-provider",
-    "inline-certificate",
-    "file-system-certificate",
-    "remote-gateway",
-    "http-route",
-    "tcp-route",
-    "bound-remote-gateway",
-    "control-plane-request-limit",
-];
-
-/// The position of a kind in the order of writing.
-pub(crate) fn kind_order(kind: &str) -> usize {
-    KINDS
-        .iter()
-        .position(|known| *known == kind)
-        .unwrap_or(KINDS.len())
+/// The kinds of config entries: Callboard's, and the one that only Consul Enterprise has.
+pub(crate) fn kinds() -> impl Iterator<Item = &'static str> {
+    let own = EntryKind::ALL.into_iter().map(EntryKind::as_str);
+    own.chain(["sameness-group"])
 }
 
-/// Whether a response says that its version has no such kind. No status tells that.
-pub(crate) fn is_unknown_kind(response: &ApiResponse) -> bool {
-    !response.status.is_success()
-        && String::from_utf8_lossy(&response.body).contains("invalid config entry kind")
+/// The position of a kind in the order of writing: an entry follows those that it refers to.
+pub(crate) fn kind_order(kind: &str) -> usize {
+    match kind.parse() {
+        Ok(EntryKind::ProxyDefaults | EntryKind::Mesh | EntryKind::JwtProvider) => 0,
+        Ok(EntryKind::InlineCertificate | EntryKind::FileSystemCertificate) => 1,
+        Ok(EntryKind::ServiceDefaults) => 2,
+        Ok(EntryKind::ServiceResolver) => 3,
+        Ok(EntryKind::ServiceSplitter) => 4,
+        Ok(EntryKind::ServiceRouter) => 5,
+        Ok(EntryKind::HttpRoute | EntryKind::TcpRoute) => 7,
+        Ok(EntryKind::BoundApiGateway) => 8,
+        _ => 6,
+    }
 }
 
 /// Adds an entry in the form in which Callboard stores it. One that Callboard cannot decode stays
@@ -91,7 +74,7 @@ impl<'a> RulesReader<'a> {
     }
 
     pub(crate) async fn read(&mut self, contents: &mut RegistryContents) -> Result<(), Error> {
-        for kind in KINDS {
+        for kind in kinds() {
             for entry in self.list(kind).await? {
                 let entry = without(entry, &["CreateIndex", "ModifyIndex", "Hash", "Status"]);
                 if !["Namespace", "Partition"]
@@ -126,7 +109,7 @@ impl<'a> RulesReader<'a> {
             .remote
             .ask(Method::GET, Target::of("/v1/config/", kind), "")
             .await?;
-        if is_unknown_kind(&response) {
+        if response_lacks_list(&response) {
             self.unknown_kinds.insert(kind);
             return Ok(Vec::new());
         }

@@ -1,11 +1,14 @@
 //! What the servers and the bridge share in a move from Consul: the client for Consul, and the
-//! names of claims.
+//! report on the move.
 
 use callboard::Client;
 use callboard::config::ClientBuilder;
 use callboard::http::{Address, Dialer, Tls};
 use callboard_cluster::acl::digest;
 use callboard_proto::bridge::{CLAIMS, Connection};
+use callboard_registry::Registry;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// A client for any host. Loopback addresses mean the host of the bridge, and are used only if
 /// there is no other.
@@ -51,8 +54,49 @@ pub fn is_loopback(url: &str) -> bool {
     })
 }
 
-/// The key that exists while `key` is blocked in Consul.
+/// The key that a bridge of an earlier release writes while `key` is blocked in Consul.
 #[must_use]
 pub fn claim_key(key: &str) -> String {
     format!("{CLAIMS}{}", digest(&key).replace('/', "_"))
+}
+
+/// The response of `/v1/operator/bridge`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a field of the response"
+)]
+pub struct BridgeReport {
+    /// Whether a move has begun, and its bridge has not yet removed its rows.
+    pub moving: bool,
+    /// `Consul` or `Callboard`; empty if neither leads.
+    pub leader: String,
+    /// Whether a bridge is active.
+    pub active: bool,
+    /// Whether the move came from a snapshot, and waits for `callboard bridge resume`.
+    pub restored: bool,
+    /// Whether the move is still in the keys of an earlier release.
+    pub in_keys: bool,
+}
+
+impl BridgeReport {
+    /// Describes the move of a registry.
+    #[must_use]
+    pub fn of(registry: &Registry) -> BridgeReport {
+        let board = registry.bridge_board();
+        // Imported keys are the user's data.
+        if board.is_in_keys && registry.own_move_index().is_none() {
+            return BridgeReport::default();
+        }
+
+        let leader = board.state.as_ref().and_then(|state| state.phase.leader());
+        BridgeReport {
+            moving: board.is_connected(),
+            leader: leader.map(|side| side.to_string()).unwrap_or_default(),
+            active: board.active.is_some(),
+            restored: board.is_restored,
+            in_keys: board.is_in_keys,
+        }
+    }
 }

@@ -57,6 +57,7 @@ impl Registry {
             Command::Replicate(command) => self.replicate(*command, &mut change),
             Command::Federate(command) => self.federate(command, &mut change),
             Command::Release(command) => self.apply_release(command, &mut change),
+            Command::Bridge(command) => self.apply_bridge(command, &mut change),
             Command::Noted(command, note) => {
                 let before = self.before_write(&command);
                 let outcome = self.apply(*command, change.touched);

@@ -7,6 +7,7 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use callboard_proto::bridge::BRIDGE;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
@@ -17,8 +18,8 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{
-    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, RELEASE_COMMANDS, REPLICATION_COMMANDS,
-    RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
+    BRIDGE_COMMANDS, DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, RELEASE_COMMANDS,
+    REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
 };
 use crate::decoder::Decoder;
 use crate::size::key_size;
@@ -44,6 +45,8 @@ const FORMAT_WITH_PRIMARY: u8 = 9;
 const FORMAT_WITH_FACTS: u8 = 10;
 /// [`FORMAT_WITH_FACTS`] followed by the releases of services. Written only if there are some.
 const FORMAT_WITH_RELEASES: u8 = 11;
+/// [`FORMAT_WITH_RELEASES`] followed by the row of a move from Consul. Written only if there is one.
+const FORMAT_WITH_BRIDGE: u8 = 12;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
 
@@ -58,7 +61,7 @@ pub enum CheckpointError {
     /// Another version wrote it.
     #[error(
         "checkpoint format {0} is unknown; this version reads formats {FORMAT} to \
-         {FORMAT_WITH_RELEASES}"
+         {FORMAT_WITH_BRIDGE}"
     )]
     Format(u8),
     /// The bytes are damaged.
@@ -343,6 +346,7 @@ impl Registry {
     pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
         let format = match (self.decisions.is_empty(), secrets.is_empty()) {
+            _ if self.bridge.is_some() => FORMAT_WITH_BRIDGE,
             _ if !self.releases.rows.is_empty() => FORMAT_WITH_RELEASES,
             _ if self.federation.is_on() => FORMAT_WITH_FACTS,
             _ if self.primary.is_some() => FORMAT_WITH_PRIMARY,
@@ -368,6 +372,9 @@ impl Registry {
             let releases: Vec<_> = self.releases.rows.values().flatten().collect();
             postcard::to_io(&releases, &mut to)?;
         }
+        if format >= FORMAT_WITH_BRIDGE {
+            postcard::to_io(&self.bridge, &mut to)?;
+        }
         let limits = self.history.limits;
         let rows = self.history.rows();
         let forgets_after = self.history.forgets_after;
@@ -388,6 +395,7 @@ impl Registry {
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
         match state.first() {
+            Some(&FORMAT_WITH_BRIDGE) => BRIDGE_COMMANDS,
             Some(&FORMAT_WITH_RELEASES) => RELEASE_COMMANDS,
             Some(&FORMAT_WITH_FACTS) => RISING_INDEX_COMMANDS,
             Some(&FORMAT_WITH_PRIMARY) => REPLICATION_COMMANDS,
@@ -395,6 +403,17 @@ impl Registry {
             Some(&FORMAT_WITH_SECRETS) => SECRET_COMMANDS,
             _ => 0,
         }
+    }
+
+    /// Whether a written state has the node of a bridge, and so may hold a move from Consul. Reads
+    /// only its beginning.
+    ///
+    /// # Errors
+    /// When [`Self::write_to`] did not write the bytes.
+    pub fn has_bridge_node(from: &mut dyn Read) -> Result<bool, CheckpointError> {
+        let (_format, _index, _table_indexes, nodes): (u8, Index, TableIndexes, Vec<Node>) =
+            Decoder::new(from).value()??;
+        Ok(nodes.iter().any(|node| node.name.as_str() == BRIDGE))
     }
 
     /// Reads a whole registry.
@@ -425,7 +444,7 @@ impl Registry {
     fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
         let mut from = Decoder::new(from);
         let format: u8 = from.value()??;
-        if !(FORMAT..=FORMAT_WITH_RELEASES).contains(&format) {
+        if !(FORMAT..=FORMAT_WITH_BRIDGE).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
         let rows = CheckpointV1::read(&mut from, self, keys)?;
@@ -452,6 +471,9 @@ impl Registry {
         }
         if format >= FORMAT_WITH_RELEASES {
             registry.restore_releases(from.value()??);
+        }
+        if format >= FORMAT_WITH_BRIDGE {
+            registry.bridge = from.value()??;
         }
         if !from.is_at_end()? && from.value::<u8>()?? == HISTORY_FORMAT {
             registry.history.limits = from.value()??;

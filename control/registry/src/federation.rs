@@ -115,6 +115,7 @@ impl Registry {
             | Command::Replicate(_)
             | Command::Federate(_)
             | Command::Release(_)
+            | Command::Bridge(_)
             | Command::Noted(..) => Vec::new(),
         };
         facts

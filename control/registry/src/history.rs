@@ -165,6 +165,7 @@ impl Registry {
             | Command::KeepAddresses(..)
             | Command::Federate(..)
             | Command::Release(..)
+            | Command::Bridge(..)
             | Command::Noted(..) => Vec::new(),
         }
     }

@@ -11,6 +11,7 @@
 mod acl;
 mod apply;
 mod autopilot;
+mod bridge;
 mod catalog;
 mod checkpoint;
 mod command;
@@ -50,15 +51,15 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, CaRoot,
-    CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, Decision,
-    DecisionCommand, DecisionVerb, Fact, FactKey, Federate, Figures, GlobalKey, GlobalRow, Hidden,
-    HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
-    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody,
-    QueryCommand, RELEASE_COMMANDS, REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS,
-    ROOTS_MAX, Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb,
-    SECRET_COMMANDS, Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
-    known_entry,
+    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings,
+    BRIDGE_COMMANDS, BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command, CommercialSettings,
+    ConnectCommand, DECISION_COMMANDS, Decision, DecisionCommand, DecisionVerb, Fact, FactKey,
+    Federate, Figures, GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb,
+    LedgerEntry, LedgerPage, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate,
+    NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
+    RELEASE_COMMANDS, REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal,
+    Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS,
+    Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -70,8 +71,8 @@ pub use session::SessionChange;
 pub use size::SizeMeter;
 pub use state::Registry;
 pub use table::{
-    AutopilotRow, ConfigRow, Content, DecisionRow, Federation, QueryRow, ServiceRow, Spool,
-    StoredPiece, Version,
+    AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation, QueryRow,
+    ServiceRow, Spool, StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};
 pub use topic_size::is_many;

@@ -129,6 +129,7 @@ impl Registry {
                                     return refuse(reason);
                                 }
                             }
+                            restored.suspend_move(self);
                             *self = Registry {
                                 staged: None,
                                 ..restored.replacing(self)

@@ -64,6 +64,7 @@ impl Registry {
             .remove(&(session.node.folded(), id.clone()));
         self.table_indexes.sessions = change.touch(Topic::Sessions);
         self.end_queries_of(id, change);
+        self.end_bridge_session(id, change);
         let held: Vec<Text> = self.locked_by(id).cloned().collect();
         for key in held {
             if !session.lock_delay.is_zero() {

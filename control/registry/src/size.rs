@@ -185,6 +185,7 @@ impl Registry {
             | Command::Replicate(..)
             | Command::Federate(..)
             | Command::Release(..)
+            | Command::Bridge(..)
             | Command::Noted(..) => false,
         }
     }

@@ -10,9 +10,9 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::command::PrimaryRow;
 use crate::table::{
-    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, Federation,
-    HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable, ServiceRow, SlotTable,
-    Spool, Staged, TableIndexes, Tombstones,
+    AclTables, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow,
+    Federation, HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable, ServiceRow,
+    SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -52,6 +52,7 @@ pub struct Registry {
     pub(crate) mesh: MeshTable,
     pub(crate) primary: Option<PrimaryRow>,
     pub(crate) federation: Federation,
+    pub(crate) bridge: Option<Arc<BridgeRow>>,
     pub(crate) history: HistoryTable,
     pub(crate) staged: Option<Staged>,
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.

@@ -42,6 +42,8 @@ pub enum Topic {
     Decisions,
     /// Which datacenter is the primary, and how far its entries have arrived.
     Primary,
+    /// The row of a move from Consul.
+    Bridge,
     /// The limits of the history, or versions that were removed.
     History,
     /// Every key with a prefix. Readers wait on it; writes report [`Topic::Key`].

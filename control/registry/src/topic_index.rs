@@ -24,6 +24,7 @@ impl Registry {
             Topic::Acl(table) => self.acl_index(*table),
             Topic::Queries => self.queries_index(),
             Topic::Coordinates => self.coordinates_index(),
+            Topic::Bridge => self.bridge_index(),
             Topic::Node(_)
             | Topic::CaSerial
             | Topic::Autopilot

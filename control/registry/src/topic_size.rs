@@ -37,6 +37,7 @@ impl Registry {
             | Topic::CaSerial
             | Topic::Autopilot
             | Topic::Primary
+            | Topic::Bridge
             | Topic::History => 0,
         };
         rows >= LARGE_ROWS

@@ -3,7 +3,9 @@
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use callboard_tests::consul::Consul;
 use callboard_tests::http::Http;
+use callboard_tests::member::{Member, wait_for_voters};
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
@@ -11,7 +13,7 @@ use callboard_tests::{binaries, wait};
 use serde_json::json;
 
 use super::pair::{
-    LIMIT, Pair, THEIRS, access_control, external, get, port, says, session, set, stop, token,
+    LIMIT, Pair, access_control, external, get, port, says, session, set, stop, token,
 };
 use super::relay::Relay;
 use crate::run::{finish, run};
@@ -70,7 +72,12 @@ fn a_restarted_bridge_completes_a_cutover() {
     set(pair.new, &format!("a?acquire={holder}"), "1");
     let mut cutover = Process::start(&mut pair.command("bridge cutover"));
     wait::until_true("the cutover to begin", LIMIT, || {
-        !get(pair.new, "callboard-bridge/state/move").contains(r#"{"Leading":"Consul"}"#)
+        !pair
+            .new
+            .get("/v1/operator/bridge/row/board")
+            .ok()
+            .text()
+            .contains(r#"{"Leading":"Consul"}"#)
     });
     stop(bridge);
     let _bridge = pair.bridge();
@@ -146,7 +153,7 @@ fn abort_needs_no_bridge_and_a_second_move_knows_what_was_revoked() {
         &format!("lock?acquire={}", session(pair.old)),
         ""
     ));
-    assert!(!get(pair.new, "callboard-bridge/state/move").contains(THEIRS));
+    assert_eq!(pair.new.get("/v1/operator/bridge").json()["Moving"], false);
     _ = pair.old.delete(&revoked.path).ok();
     assert!(
         finish(&mut pair.copying("bridge"))
@@ -282,7 +289,23 @@ fn long_a_move_goes_on_after_an_upgrade_of_server_and_bridge() {
         says(&bridge, "bridge is active");
         let done = finish(&mut released(pair.command(&format!("bridge {command}"))));
         assert_eq!(done.code, 0, "{done:?}");
+        let snapshot = pair
+            .node
+            .http
+            .with_token(MANAGEMENT)
+            .get("/v1/snapshot")
+            .ok()
+            .body;
         stop(bridge);
+
+        let copy = Node::dev();
+        _ = copy.http.put("/v1/snapshot", &snapshot).ok();
+        assert!(set(copy.http, "a", "copy") && get(pair.old, "a") == "1");
+        assert_eq!(
+            copy.http.get("/v1/kv/callboard-bridge/state/move").status,
+            404
+        );
+        assert!(run(&copy, "status").stdout.contains("bridge resume"));
 
         pair.node.process.kill();
         pair.node = Node::durable_with(data.path(), &flags);
@@ -290,6 +313,12 @@ fn long_a_move_goes_on_after_an_upgrade_of_server_and_bridge() {
         let _bridge = pair.bridge();
         let leads = pair.ask("status", 0).contains("Callboard leads");
         assert_eq!(leads, command == "cutover");
+        for path in ["kv", "history/kv"] {
+            let left = pair
+                .new
+                .get(&format!("/v1/{path}/callboard-bridge/state/move"));
+            assert!(!left.text().contains("Value"), "{}", left.text());
+        }
 
         set(pair.new, "a", "2");
         pair.ask("cutover", 0);
@@ -342,4 +371,85 @@ fn long_a_move_that_release_0_3_1_began_goes_on() {
             ("2", Some(9))
         );
     }
+}
+
+#[test]
+#[ignore = "cargo verify long bridge"]
+fn long_a_move_goes_on_while_its_servers_are_upgraded_one_by_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let consul = Consul::dev();
+    let released = binaries::released("a75944dd");
+    let ports = [(); 3].map(|()| [(); 3].map(|()| free_port()));
+    let start = |program: &std::path::Path, at: usize| {
+        let [http, rpc, gossip] = ports[at];
+        let flags = format!(
+            "-server -bootstrap-expect 3 -http-port {http} -server-port {rpc} -serf-lan-port \
+             {gossip} -retry-join 127.0.0.1:{} -retry-interval 1s",
+            ports[(at + 1) % 3][2]
+        );
+        let flags = Vec::from_iter(flags.split(' '));
+        Member::at(
+            "127.0.0.1",
+            Command::new(program),
+            &format!("s{at}"),
+            directory.path(),
+            &flags,
+            "{}",
+        )
+    };
+    let mut servers = [0, 1, 2].map(|at| start(&released, at));
+    wait_for_voters(&servers);
+
+    let addresses = ports
+        .map(|[http, ..]| format!("127.0.0.1:{http}"))
+        .join(",");
+    let command = |program: &std::path::Path, line: &str| {
+        let mut command = Command::new(program);
+        command.args(format!("bridge {line} -http-addr {addresses}").split(' '));
+        command
+    };
+    let succeeds = |line: &str| {
+        let done = finish(&mut command(&binaries::control(), line));
+        assert_eq!(done.code, 0, "{line}: {done:?}");
+    };
+    let line = format!("consul -from {}", consul.http.address);
+    let earlier = Process::start(&mut command(&released, &line));
+    says(&earlier, "bridge is active");
+    succeeds("status");
+    let holder = session(servers[0].http);
+    assert!(set(servers[0].http, &format!("lock?acquire={holder}"), ""));
+
+    for at in 0..3 {
+        servers[at].process.kill();
+        servers[at] = start(&binaries::control(), at);
+        wait_for_voters(&servers);
+        for server in &servers {
+            let value = format!("{at} {}", server.name);
+            assert!(set(server.http, "a", &value) && get(consul.http, "a") == value);
+        }
+    }
+
+    stop(earlier);
+    let bridge = Process::start(&mut command(&binaries::control(), &line));
+    says(&bridge, "The bridge is active");
+    succeeds("status");
+    assert_eq!(
+        servers[0]
+            .http
+            .get("/v1/kv/callboard-bridge/state/?keys")
+            .text()
+            .matches("state/")
+            .count(),
+        0
+    );
+    assert_eq!(
+        servers[0].http.get("/v1/kv/lock").json()[0]["Session"],
+        holder
+    );
+    let _ = servers[0]
+        .http
+        .put(&format!("/v1/kv/lock?release={holder}"), "")
+        .ok();
+    succeeds("cutover");
+    succeeds("finish");
 }

@@ -1,10 +1,13 @@
 //! Config entries in the form that the documentation gives them for versions after 1.7.3, from a
 //! relay.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use callboard_tests::member::text;
+use callboard_tests::wait;
 use serde_json::{Value, json};
 
-use super::pair::Pair;
+use super::pair::{LIMIT, Pair};
 use super::relay::Relay;
 
 fn with_entries(lists: Value) -> Pair {
@@ -147,4 +150,52 @@ fn an_empty_subset_and_the_mesh_entry_arrive_and_are_in_step() {
     );
     pair.ask("status", 0);
     assert!(pair.old.get("/v1/config/service-resolver/db").json()["Subsets"]["other"].is_object());
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn api_gateways_are_imported() {
+    let listeners = json!([{"Name": "l", "Port": 8080, "Protocol": "http"}]);
+    let pair = with_entries(json!({
+        "api-gateway": [{"Kind": "api-gateway", "Name": "gate", "Listeners": listeners}],
+        "bound-api-gateway": [{"Kind": "bound-api-gateway", "Name": "gate"}],
+    }));
+    let done = pair.import();
+    assert_eq!(done.code, 0, "{done:?}");
+    for kind in ["api-gateway", "bound-api-gateway"] {
+        _ = pair.new.get(&format!("/v1/config/{kind}/gate")).ok();
+    }
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn a_consul_without_connect_and_a_passing_election_stop_nothing() {
+    let mut pair = Pair::start();
+    let lookups = AtomicUsize::new(0);
+    let relay = Relay::start(pair.from, move |target| {
+        let text = if target.starts_with("/v1/connect/intentions") {
+            "Connect must be enabled in order to use this endpoint"
+        } else if target.starts_with("/v1/query") && lookups.fetch_add(1, Relaxed) < 2 {
+            "Raft leader not found in server lookup mapping"
+        } else {
+            return None;
+        };
+        Some((500, text.to_owned()))
+    });
+    pair.from = relay.address;
+    let done = pair.import();
+    assert_eq!(done.code, 0, "{done:?}");
+
+    let bridge = pair.bridge();
+    pair.ask("status", 0);
+    let query = json!({"Name": "q", "Service": {"Service": "db"}}).to_string();
+    _ = pair
+        .old
+        .request("POST", "/v1/query", query.as_bytes())
+        .unwrap()
+        .ok();
+    wait::until_true("the query", LIMIT, || {
+        pair.new.get("/v1/query").text().contains("db")
+    });
+    assert!(!bridge.stderr().contains("failed"), "{}", bridge.stderr());
 }

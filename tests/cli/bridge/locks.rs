@@ -26,6 +26,12 @@ fn a_lock_keeps_its_one_holder_through_both_cutovers() {
     assert!(lock(&ours, "ours") && !lock(&theirs, "ours"));
     let mut holder = Process::start(&mut pair.command("lock job 'echo held; exec sleep 600'"));
     assert_eq!(holder.line(LIMIT), "held");
+    wait::until_true("the watchdog to run", LIMIT, || {
+        pair.old.get("/v1/agent/checks").text().contains("/v1/txn")
+    });
+    // Its failed transaction has left no lock delay.
+    assert!(lock(&ours, "ours"));
+    assert!(pair.ask("abort", 5).contains("is locked through Callboard"));
 
     pair.ask("cutover", 0);
     assert_eq!(pair.new.get("/v1/kv/ours").json()[0]["Session"], ours.1);
@@ -52,10 +58,7 @@ fn a_lock_keeps_its_one_holder_through_both_cutovers() {
 
     let _bridge = pair.bridge();
     assert!(pair.ask("cutover -to consul", 5).contains("is locked"));
-    _ = pair
-        .new
-        .put(&format!("/v1/session/destroy/{}", ours.1), "")
-        .ok();
+    assert!(unlock(&ours, "ours") && unlock(&ours, "theirs"));
     pair.ask("cutover -to consul", 0);
     assert!(lock(&theirs, "ours") && !lock(&(pair.new, session(pair.new)), "ours"));
     pair.ask("status", 0);

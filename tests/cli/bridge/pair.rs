@@ -133,11 +133,7 @@ pub(super) fn get(side: Http, key: &str) -> String {
 }
 
 pub(super) fn session(side: Http) -> String {
-    text(
-        &side
-            .put_json("/v1/session/create", &json!({"LockDelay": "0s"}))
-            .json()["ID"],
-    )
+    text(&side.put_json("/v1/session/create", &json!({})).json()["ID"])
 }
 
 /// Registers the service `name` on a node of that name without an agent.

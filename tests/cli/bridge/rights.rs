@@ -74,21 +74,13 @@ fn writes_at_callboard_are_made_in_consul_with_the_rights_of_their_caller() {
         "2"
     ));
     assert_eq!(get(pair.old, "a"), "2");
-    for path in [
-        "/v1/kv/private",
-        "/v1/kv/a?bridge=Callboard",
-        "/v1/kv/callboard-bridge/state/move",
-    ] {
+    for path in ["/v1/kv/private", "/v1/kv/a?bridge=Callboard"] {
         assert_eq!(
             [as_app.get(path).status, as_app.put(path, "").status],
             [403; 2],
             "{path}"
         );
     }
-    assert_eq!(
-        as_app.delete("/v1/kv/callboard-bridge/?recurse").status,
-        403
-    );
     assert_eq!(pair.new.with_token("").get("/v1/kv/a").status, 403);
     let path = "/v1/config/service-defaults/web";
     for protocol in ["http", "grpc"] {
@@ -201,6 +193,10 @@ fn a_weak_token_or_an_emptied_side_deletes_nothing() {
     pair.old.put_json(&token.path, &json!({}));
     pair.ask("status", 8);
     says(&bridge, "global-management");
+    pair.old.put_json(
+        "/v1/catalog/deregister",
+        &json!({"Node": "callboard-bridge"}),
+    );
     _ = pair.old.delete("/v1/kv/?recurse").ok();
     pair.old.put_json(&token.path, &strong);
     assert!(pair.ask("status", 8).contains("has lost its data"));

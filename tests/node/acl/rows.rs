@@ -804,6 +804,25 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
         "",
         WriteInvalid("'operator:write'"),
     ),
+    ("GET", "/v1/operator/bridge", "", Read("'operator:read'")),
+    (
+        "GET",
+        "/v1/operator/bridge/row/board",
+        "",
+        Write("'acl:write'"),
+    ),
+    (
+        "PUT",
+        "/v1/operator/bridge/change",
+        r#""Resume""#,
+        Write("'acl:write'"),
+    ),
+    (
+        "PUT",
+        "/v1/operator/bridge/errand",
+        r#""ReadHosts""#,
+        WriteInvalid("'acl:write'"),
+    ),
     ("GET", "/v1/operator/snapshots", "", Read("'operator:read'")),
     ("GET", "/v1/operator/usage", "", Read("'operator:read'")),
     (

@@ -12,7 +12,9 @@ use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_registry::snapshot::{self, SnapshotError};
-use callboard_registry::{Command, PIECE_MAX, Piece, Registry};
+use callboard_registry::{
+    BRIDGE_COMMANDS, BridgeCommand, CheckpointError, Command, PIECE_MAX, Piece, Registry,
+};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use tokio::runtime::Handle;
@@ -164,16 +166,23 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
     let runtime = Handle::current();
     let cluster = &api.cluster;
     let mut begun = None;
+    let mut has_move = false;
     let read = snapshot::read(archive, |size, state| {
         check_size(cluster, size)?;
+        let mut beginning = Vec::new();
+        has_move = may_hold_move(state, &mut beginning)?;
+        let state = &mut beginning.as_slice().chain(state);
+
         let mut piece = next_piece(state)?;
-        if !runtime.block_on(cluster.all_read(
-            Registry::commands_to_restore(&piece.0, size),
-            Duration::ZERO,
-        )) {
+        let commands = Registry::commands_to_restore(&piece.0, size).max(if has_move {
+            BRIDGE_COMMANDS
+        } else {
+            0
+        });
+        if !runtime.block_on(cluster.all_read(commands, Duration::ZERO)) {
             let reason = "the snapshot contains secrets of tokens, operators' decisions, linked \
-                          datacenters or more than 1 GiB, which a server of an earlier release \
-                          cannot read; upgrade all servers first";
+                          datacenters, a move from Consul or more than 1 GiB, which a server of \
+                          an earlier release cannot read; upgrade all servers first";
             return Err(Failure::BadRequest(reason.to_owned()));
         }
         let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
@@ -183,6 +192,14 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
             piece = next_piece(state)?;
         }
         Ok(())
+    });
+    let read = read.and_then(|meta| {
+        if has_move {
+            // Only a registry with the row suspends a restored move that is still in keys.
+            let open = Command::Bridge(BridgeCommand::Open { force: true });
+            runtime.block_on(cluster.propose(open))?;
+        }
+        Ok(meta)
     });
     let Some(restore) = begun else {
         return read.map(drop);
@@ -201,6 +218,25 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
             );
             Err(failure)
         }
+    }
+}
+
+/// Whether a state may hold a move from Consul. The bytes that this takes from it are added to `seen`.
+fn may_hold_move(state: &mut dyn Read, seen: &mut Vec<u8>) -> Result<bool, SnapshotError> {
+    struct Recorded<'a>(&'a mut dyn Read, &'a mut Vec<u8>);
+
+    impl Read for Recorded<'_> {
+        fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+            let read = self.0.read(to)?;
+            self.1.extend_from_slice(&to[..read]);
+            Ok(read)
+        }
+    }
+
+    match Registry::has_bridge_node(&mut Recorded(state, seen)) {
+        Err(CheckpointError::Io(error)) => Err(SnapshotError::Read(error)),
+        // The restore itself refuses an invalid state, with the reason.
+        found => Ok(found.unwrap_or(false)),
     }
 }
 

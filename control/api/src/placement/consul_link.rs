@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use callboard::Client;
 use callboard_proto::Index;
-use callboard_proto::bridge::{Connection, Move, PAIRING, STATE, Side};
+use callboard_proto::bridge::{Connection, Move, PAIRING, Side};
 use callboard_registry::Registry;
 use http::Method;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ pub(crate) struct ConsulLinks(Mutex<Option<(Index, Option<Arc<ConsulLink>>)>>);
 
 /// A move that is under way.
 pub(crate) struct ConsulLink {
-    pub(super) state: Move,
+    pub(super) state: Arc<Move>,
     pub(super) waits: Semaphore,
     client: OnceCell<Client>,
 }
@@ -34,26 +34,18 @@ pub(crate) struct ConsulLink {
 impl ConsulLinks {
     /// Returns `None` unless a move is under way.
     pub(crate) fn current(&self, registry: &Registry) -> Option<Arc<ConsulLink>> {
-        let entry = registry.kv_get(STATE)?;
+        let latest = registry.own_move_index()?;
         let mut known = self.0.lock();
-        known.take_if(|(index, _)| *index != entry.modified);
+        known.take_if(|(index, _)| *index != latest);
         known
-            .get_or_insert_with(|| (entry.modified, ConsulLink::parse(&entry.value)))
+            .get_or_insert_with(|| (latest, registry.own_move().and_then(ConsulLink::new)))
             .1
             .clone()
     }
 }
 
 impl ConsulLink {
-    fn parse(value: &[u8]) -> Option<Arc<ConsulLink>> {
-        let damaged = |error| {
-            tracing::error!(
-                key = STATE,
-                %error,
-                "the state of the bridge is damaged; ignoring it"
-            );
-        };
-        let state: Move = serde_json::from_slice(value).map_err(damaged).ok()?;
+    fn new(state: Arc<Move>) -> Option<Arc<ConsulLink>> {
         state.phase.leader()?;
         Some(Arc::new(ConsulLink {
             state,

@@ -90,7 +90,7 @@ mod tests {
     /// Who responds at the leader, a follower, a read replica without and with access control, and
     /// a client agent: `H` is that node, `L` the leader, `S` any server. The first line whose
     /// path begins that of a route applies.
-    const EXPECTED: [(&str, &str, &str); 18] = [
+    const EXPECTED: [(&str, &str, &str); 19] = [
         // The path, reads, writes.
         ("/v1/agent/connect/", "HHHLL", "HHHLL"),
         ("/v1/agent/", "HHHHH", "HHHHH"),
@@ -101,6 +101,7 @@ mod tests {
         ("/v1/discovery-chain/", "HHHLL", "HHHLL"),
         ("/v1/event/", "HHHHH", "HHHHH"),
         ("/v1/openapi.json", "HHHHH", ""),
+        ("/v1/operator/bridge", "HHHHS", "HHLLL"),
         ("/v1/operator/datacenters", "HHLLS", "HHLLL"),
         ("/v1/operator/snapshots", "HLLLS", ""),
         ("/v1/release/", "HLLLS", "HLLLL"),

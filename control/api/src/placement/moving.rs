@@ -14,7 +14,7 @@ use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::txn::{TxnError, TxnNode, TxnOpRequest, TxnShown};
 use callboard_proto::bridge::{ACTIVE, DRAIN, KEYS, PARAMETER, Phase, STATE, Side, TASKS, Task};
-use callboard_registry::{Command, KvCondition, Registry, Topic};
+use callboard_registry::{BridgeCommand, Command, KvCondition, Registry, Topic};
 use http::StatusCode;
 use tokio::time::timeout;
 
@@ -64,7 +64,7 @@ pub(crate) async fn settled(
     let is_settled =
         |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
     if !route.is(Mark::Routine)
-        && timeout(CUTOVER_WAIT, until(api, STATE, is_settled))
+        && timeout(CUTOVER_WAIT, until(api, &board_topics(), is_settled))
             .await
             .is_err()
     {
@@ -82,14 +82,23 @@ fn phase(api: &Api, registry: &Registry) -> Option<Phase> {
 /// Waits until requests may have another home.
 pub(crate) async fn changed(api: &Api, link: &ConsulLink) {
     let home = |link: &ConsulLink| (link.state.phase, link.state.forwards);
-    until(api, STATE, |registry| {
+    until(api, &board_topics(), |registry| {
         api.consul.current(registry).as_deref().map(home) != Some(home(link))
     })
     .await;
 }
 
-async fn until(api: &Api, key: &str, holds: impl Fn(&Registry) -> bool) {
-    let mut subscription = api.cluster.hub().subscribe(&[Topic::Key(key.into())]);
+/// The topics of the state of a move: its row, and the keys of an earlier release.
+pub(crate) fn board_topics() -> [Topic; 3] {
+    [
+        Topic::Bridge,
+        Topic::Key(STATE.into()),
+        Topic::Key(ACTIVE.into()),
+    ]
+}
+
+async fn until(api: &Api, topics: &[Topic], holds: impl Fn(&Registry) -> bool) {
+    let mut subscription = api.cluster.hub().subscribe(topics);
     while !holds(&api.cluster.registry()) {
         subscription.changed().await;
     }
@@ -236,8 +245,7 @@ async fn claim(
     locks: Vec<(String, u64, usize)>,
 ) -> Result<Option<Response>, Failure> {
     for (key, flags, op_index) in locks {
-        let claim = claim_key(&key);
-        let is_claimed = || call.api.cluster.registry().kv_get(&claim).is_some();
+        let is_claimed = || is_claimed(&call.api.cluster.registry(), &key);
         if is_claimed() || call.permit(Resource::Key, &key, Level::Write).is_err() {
             continue;
         }
@@ -266,48 +274,66 @@ async fn claim(
     Ok(None)
 }
 
+fn is_claimed(registry: &Registry, key: &str) -> bool {
+    match registry.bridge() {
+        Some(row) => row.claims.contains(key),
+        None => registry.kv_get(&claim_key(key)).is_some(),
+    }
+}
+
 fn require_bridge(api: &Api, purpose: &str) -> Result<(), Failure> {
     let missing = || {
         Failure::Refused(format!(
             "a move from Consul is under way, and no bridge runs to {purpose}"
         ))
     };
-    api.cluster
-        .registry()
-        .kv_get(ACTIVE)
-        .map(drop)
-        .ok_or_else(missing)
+    let active = api.cluster.registry().bridge_board().active;
+    active.map(drop).ok_or_else(missing)
 }
 
 /// Gives the bridge a task, and waits until it is done.
 async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
-    let key = format!("{TASKS}{}", uuid::Uuid::new_v4());
-    let value = reply::encode(task, false)[..].into();
-    api.cluster
-        .propose(Command::KvSet {
-            key: key.as_str().into(),
-            value,
-            flags: 0,
-            condition: KvCondition::Always,
-        })
-        .await?;
-    if timeout(
-        PATIENCE,
-        until(api, &key, |registry| registry.kv_get(&key).is_none()),
-    )
-    .await
-    .is_ok()
+    let id = uuid::Uuid::new_v4().to_string();
+    let key = format!("{TASKS}{id}");
+    let has_row = api.cluster.registry().bridge().is_some();
+    let [add, remove] = if has_row {
+        let add = BridgeCommand::AddTask(id.clone(), task.clone());
+        [add, BridgeCommand::RemoveTask(id.clone())].map(Command::Bridge)
+    } else {
+        task_in_key(&key, task)
+    };
+    api.cluster.propose(add).await?;
+
+    let is_done = |registry: &Registry| match registry.bridge() {
+        Some(row) => !row.board.tasks.contains_key(&id),
+        None => registry.kv_get(&key).is_none(),
+    };
+    let topics = [Topic::Bridge, Topic::Key(key.as_str().into())];
+    if timeout(PATIENCE, until(api, &topics, is_done))
+        .await
+        .is_ok()
     {
         return Ok(());
     }
-    api.cluster
-        .propose(Command::KvDelete {
-            key: key.into(),
-            cas: None,
-        })
-        .await?;
+
+    api.cluster.propose(remove).await?;
     Err(Failure::Refused(
         "a move from Consul is under way, and the bridge does not respond; read its output"
             .to_owned(),
     ))
+}
+
+/// The commands that add and remove a task for a bridge of an earlier release.
+fn task_in_key(key: &str, task: &Task) -> [Command; 2] {
+    let add = Command::KvSet {
+        key: key.into(),
+        value: reply::encode(task, false)[..].into(),
+        flags: 0,
+        condition: KvCondition::Always,
+    };
+    let remove = Command::KvDelete {
+        key: key.into(),
+        cas: None,
+    };
+    [add, remove]
 }

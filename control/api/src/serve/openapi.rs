@@ -298,7 +298,16 @@ mod tests {
             }
         }
         // Bodies without a schema need a reason and stay rare.
-        assert_eq!(free, ["GET /ui/ gives"]);
+        assert_eq!(
+            free,
+            [
+                "GET /v1/operator/bridge/row/ gives",
+                "PUT /v1/operator/bridge/change takes",
+                "PUT /v1/operator/bridge/errand takes",
+                "PUT /v1/operator/bridge/errand gives",
+                "GET /ui/ gives"
+            ]
+        );
     }
 
     #[test]

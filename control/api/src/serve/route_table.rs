@@ -54,6 +54,7 @@ static FAMILIES: &[&[Route]] = &[
     history::ROUTES,
     kv::ROUTES,
     operator::autopilot::ROUTES,
+    operator::bridge::ROUTES,
     operator::datacenters::ROUTES,
     operator::keyring::ROUTES,
     operator::raft::ROUTES,

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use callboard_proto::bridge::{PARAMETER, Side};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -68,7 +69,11 @@ impl Addition {
                 // A request that fails may still have taken effect.
                 sent += 1;
                 self.api
-                    .put_json("creating a token", Target::new("/v1/acl/token"), token)
+                    .put_json(
+                        "creating a token",
+                        in_callboard(Target::new("/v1/acl/token")),
+                        token,
+                    )
                     .await?;
             }
             write(&self.path)
@@ -82,7 +87,10 @@ impl Addition {
         {
             if let Err(error) = self
                 .api
-                .delete("deleting it", Target::of("/v1/acl/token/", accessor))
+                .delete(
+                    "deleting it",
+                    in_callboard(Target::of("/v1/acl/token/", accessor)),
+                )
                 .await
             {
                 print_note(format!(
@@ -93,4 +101,10 @@ impl Addition {
         }
         Err(failure)
     }
+}
+
+/// Keeps a request from going to Consul during a move: only Callboard checks these tokens, and an
+/// older Consul refuses their identities and templates.
+fn in_callboard(target: Target) -> Target {
+    target.parameter(PARAMETER, Side::Callboard)
 }

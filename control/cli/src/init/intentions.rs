@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use http::Method;
 use serde_json::{Value, json};
 
-use crate::client::Api;
+use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::intention::{exact, line};
 use crate::output::print_line;
@@ -44,7 +45,16 @@ async fn create(api: &Api, source: &str, destination: &str) -> Result<String, Fa
         "SourceType": "consul",
         "Action": "allow",
     });
-    api.put_json(&doing, exact(source, destination), &intention)
-        .await?;
+    let written = api
+        .put_json(&doing, exact(source, destination), &intention)
+        .await;
+    if written.is_err() && api.remote().forwards_to_consul().await? {
+        // Consul before 1.9 has only this route.
+        let target = Target::new("/v1/connect/intentions");
+        api.send(&doing, Method::POST, target, intention.to_string())
+            .await?;
+    } else {
+        written?;
+    }
     Ok(format!("Created the intention {}", line(&intention)))
 }

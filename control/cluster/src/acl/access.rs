@@ -27,6 +27,8 @@ pub struct Access {
     pub(super) rights: Option<Arc<Rights>>,
     /// The first permission that [`Self::allows`] has denied.
     pub(super) left_out: OnceLock<MissingPermission>,
+    /// Whether a bridge of an earlier release may have its secrets and commands in keys.
+    pub(super) has_move_in_keys: bool,
 }
 
 /// A permission for lack of which a row is left out, such as `node:read`. It does not have the name
@@ -93,6 +95,7 @@ impl Access {
         Access {
             rights: self.rights.clone(),
             left_out: OnceLock::new(),
+            has_move_in_keys: self.has_move_in_keys,
         }
     }
 
@@ -105,7 +108,7 @@ impl Access {
     pub(super) fn of(rights: Arc<Rights>) -> Access {
         Access {
             rights: Some(rights),
-            left_out: OnceLock::new(),
+            ..Access::default()
         }
     }
 
@@ -130,9 +133,10 @@ impl Access {
             && self.passes_guard(bridge::PRIVATE, resource, name)
     }
 
-    /// The bridge's keys under `guarded` also need `acl:write`.
+    /// Until its move has become a row, the keys of an earlier bridge also need `acl:write`.
     fn passes_guard(&self, guarded: &str, resource: Resource, name: &str) -> bool {
-        resource != Resource::Key
+        !self.has_move_in_keys
+            || resource != Resource::Key
             || !name.starts_with(guarded)
             || self.may(Resource::Acl, "", Level::Write)
     }
@@ -256,7 +260,9 @@ impl Access {
     pub fn is_same(&self, other: &Access) -> bool {
         match (&self.rights, &other.rights) {
             (None, None) => true,
-            (Some(one), Some(two)) => Arc::ptr_eq(one, two),
+            (Some(one), Some(two)) => {
+                Arc::ptr_eq(one, two) && self.has_move_in_keys == other.has_move_in_keys
+            }
             _ => false,
         }
     }

@@ -510,7 +510,10 @@ impl Acl {
         if rights.is_expired(now) {
             return Err(UnknownToken);
         }
-        Ok(Access::of(rights))
+        Ok(Access {
+            has_move_in_keys: registry.may_have_move_in_keys(),
+            ..Access::of(rights)
+        })
     }
 
     fn find(&self, registry: &Registry, token: &Arc<TokenRow>) -> Rights {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_registry::RELEASE_COMMANDS;
+use callboard_registry::{BRIDGE_COMMANDS, RELEASE_COMMANDS};
 
 use crate::handle::Cluster;
 
@@ -28,5 +28,11 @@ impl Cluster {
     pub async fn reads_releases(&self, patience: Duration) -> bool {
         let is_in_use = self.registry().releases().next().is_some();
         is_in_use || self.all_read(RELEASE_COMMANDS, patience).await
+    }
+
+    /// As [`Self::reads_releases`], for the row of a move from Consul.
+    pub async fn reads_bridge(&self, patience: Duration) -> bool {
+        let is_in_use = self.registry().bridge().is_some();
+        is_in_use || self.all_read(BRIDGE_COMMANDS, patience).await
     }
 }

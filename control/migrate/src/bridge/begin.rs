@@ -3,27 +3,28 @@
 use std::collections::BTreeSet;
 
 use callboard::http::Address;
-use callboard_proto::bridge::{Move, PAIRING, Phase, STATE, Side};
+use callboard_proto::bridge::{Move, PAIRING, Phase, Side};
+use callboard_registry::BridgeBoard;
 use serde_json::Value;
 
 use super::context::{management_tokens, on_both, verify_pairing};
 use super::{locks, servers};
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::{defaults, store};
+use crate::{defaults, row, store};
 
 /// The key in which release `ed799add` kept the leading side.
-pub(super) const FORMER_LEADER: &str = "callboard-bridge/leader";
+const FORMER_LEADER: &str = "callboard-bridge/leader";
 
 /// The stored move. Fails if the cluster is not Callboard.
-pub(super) async fn stored(callboard: &Remote) -> Result<Option<Move>, Error> {
+pub(super) async fn stored(callboard: &Remote) -> Result<BridgeBoard, Error> {
     if !callboard.is_callboard().await? {
         let address = callboard.urls().join(",");
         return Err(Error::Settings(format!(
             "{address} is not Callboard; -from names Consul, and -http-addr Callboard"
         )));
     }
-    store::load(callboard, STATE).await
+    row::board(callboard).await
 }
 
 /// Both clusters with all their servers. Writes nothing.
@@ -97,7 +98,7 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
         }
         store::save(&remotes[Side::Consul], PAIRING, &(&id, Side::Consul)).await?;
     }
-    on_both(async |side| verify_pairing(&remotes[side], &id, side).await).await?;
+    verify_pairing(&remotes[Side::Consul], &id, Side::Consul).await?;
     if former.is_some() {
         locks::unblock(own).await?;
         if leader == Side::Consul {

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::context::{Context, on_both};
-use super::leftovers::Leftovers;
+use super::leftovers::{Leftovers, removal};
 use super::report::{Finding, Round};
 use super::request::Response;
 use super::stand_in::{LIFETIME, MOVING, StandIn, StandIns};
@@ -282,7 +282,7 @@ impl<'a> Mirrors<'a> {
             let changed = changes
                 .iter()
                 .map(|(_, row)| row)
-                .filter(|row| !row.name.ends_with(BRIDGE));
+                .filter(|row| !row.name.ends_with(BRIDGE) && !row.name.ends_with(watchdog::STALE));
             let by_user = changed.filter(|row| settled.mark(&row.id()) == wanted.mark(&row.id()));
             self.undone.extend(
                 by_user
@@ -362,7 +362,7 @@ async fn read(remotes: &[Remote; 2]) -> Result<[Hosts; 2], Error> {
 }
 
 /// Adds the rows of a host that the bridge has written.
-pub(super) fn put_mirrored(host: &Host, contents: &mut RegistryContents) {
+fn put_mirrored(host: &Host, contents: &mut RegistryContents) {
     if host.is_mirror() {
         host.put_into(contents);
     } else if let Some(check) = host.checks.get(BRIDGE) {
@@ -450,8 +450,39 @@ pub(super) fn unmirrored(mut host: Host) -> Host {
         row["Meta"] = without(row["Meta"].take(), &[BRIDGE, EXTERNAL]);
     }
     host.checks.remove(BRIDGE);
+    host.checks.remove(watchdog::STALE);
     for check in host.checks.values_mut() {
         check["Notes"] = json!(text(check, "Notes").trim_end_matches(MIRRORED).trim_end());
     }
     host
+}
+
+/// Removes each mirror, or replaces it with its `heir`.
+pub(super) async fn remove_mirrors(
+    remote: &Remote,
+    heir: impl Fn(&str, &Host) -> Option<Host>,
+) -> Result<(), Error> {
+    let mut wanted = RegistryContents::default();
+    let mut present = RegistryContents::default();
+    let hosts = hosts::read(remote).await?;
+    mask::lift(remote, &hosts, &StandIns::new()).await?;
+    for (name, host) in &hosts {
+        put_mirrored(host, &mut present);
+        if let Some(heir) = heir(name, host).filter(|_| host.is_mirror()) {
+            heir.put_into(&mut wanted);
+        }
+        for (kind, row) in &host.leftovers {
+            remote
+                .transact("removing a mirrored row", [removal(&host.name, *kind, row)])
+                .await?;
+        }
+    }
+    match Writer::new(remote, &present)
+        .apply(&wanted.differences(&present))
+        .await?
+        .pop_first()
+    {
+        Some((row, reason)) => Err(Error::failed(format!("{row}: {reason}"))),
+        None => Ok(()),
+    }
 }

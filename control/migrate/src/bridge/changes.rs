@@ -12,8 +12,8 @@ use super::context::{Context, RETRY};
 use crate::error::Error;
 use crate::keys::Keys;
 use crate::ledger::Part;
-use crate::remote::index_of;
-use crate::rules::{KINDS, is_unknown_kind};
+use crate::remote::{index_of, response_lacks_list};
+use crate::rules::kinds;
 
 /// How long a query for a whole list waits.
 const WAIT: Duration = Duration::from_secs(300);
@@ -21,6 +21,8 @@ const WAIT: Duration = Duration::from_secs(300);
 const SHORT_WAIT: Duration = Duration::from_secs(20);
 /// The least time between two queries for one list.
 const PACE: Duration = Duration::from_millis(100);
+/// The pause after a list was refused. The other lists are still watched.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 const ACCESS: [&str; 5] = [
     "tokens",
     "policies",
@@ -32,7 +34,7 @@ const ACCESS: [&str; 5] = [
 /// Watches one side. After a failure, all queries begin again, at the server that responds.
 pub(super) async fn watch(context: &Context<'_>, side: Side) -> Infallible {
     let access = ACCESS.map(|list| (Part::Access, Target::of("/v1/acl/", list)));
-    let entries = KINDS.map(|kind| (Part::Rules, Target::of("/v1/config/", kind)));
+    let entries = kinds().map(|kind| (Part::Rules, Target::of("/v1/config/", kind)));
     let others =
         ["/v1/query", "/v1/connect/intentions"].map(|path| (Part::Rules, Target::new(path)));
     // Only the index is needed.
@@ -104,14 +106,22 @@ async fn follow(
             .wait(target(seen), seen, wait)
             .await
             .map_err(|error| (part, error))?;
-        if response.status == StatusCode::UNAUTHORIZED || is_unknown_kind(&response) {
+        if response.status == StatusCode::UNAUTHORIZED || response_lacks_list(&response) {
             return Ok(());
         }
         let index = index_of(&response).unwrap_or_default().max(1);
-        if ![StatusCode::NOT_FOUND, StatusCode::GONE].contains(&response.status) {
-            response
-                .success("waiting for changes")
-                .map_err(|error| (part, error.into()))?;
+        if ![StatusCode::NOT_FOUND, StatusCode::GONE].contains(&response.status)
+            && let Err(error) = response.success("waiting for changes").map_err(Error::from)
+        {
+            if error.is_transient() {
+                return Err((part, error));
+            }
+            context
+                .report
+                .send_modify(|report| report.fail(part, &error));
+            context.due(part).notify_one();
+            sleep(REFUSAL_PAUSE).await;
+            continue;
         }
         if std::mem::replace(&mut seen, index) != index {
             context.due(part).notify_one();

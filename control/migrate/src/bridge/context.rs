@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use callboard_proto::bridge::{KEYS, Move, PAIRING, Phase, STATE, Side};
+use callboard_node::api_target::Target;
+use callboard_proto::bridge::{BRIDGE, Move, PAIRING, Phase, Side};
+use callboard_registry::BridgeCommand;
+use serde_json::{Value, json};
 use tokio::sync::{Mutex, Notify, watch};
 
 use super::report::Report;
@@ -11,7 +14,7 @@ use crate::access::{Rights, rights};
 use crate::error::Error;
 use crate::ledger::Part;
 use crate::remote::Remote;
-use crate::store;
+use crate::{row, store};
 
 /// The pause after a failure.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
@@ -72,7 +75,7 @@ impl<'a> Context<'a> {
         let mut state = self.state.borrow().clone();
         change(&mut state);
         if state != *self.state.borrow() {
-            store::save(self.callboard(), STATE, &state).await?;
+            row::change(self.callboard(), BridgeCommand::Put(state.clone().into())).await?;
             self.report
                 .send_modify(|report| report.leader = state.phase.leader());
             self.state.send_replace(state);
@@ -136,13 +139,50 @@ pub(super) async fn management_tokens(
     Ok(tokens)
 }
 
+/// Records the id of the move in Consul's catalog too, where no right on keys can delete it.
+pub(super) async fn mark_consul(consul: &Remote, id: &str) -> Result<(), Error> {
+    let check =
+        json!({"CheckID": PAIRING, "Name": "Move to Callboard", "Notes": id, "Status": "passing"});
+    let node = json!({"Node": BRIDGE, "Address": "127.0.0.1", "Check": check});
+    let target = Target::new("/v1/catalog/register");
+    consul
+        .put_json("marking Consul", target, &node)
+        .await
+        .map(drop)
+}
+
+/// Whether Consul belongs to the move. If a user has deleted the key that says so, writes it again.
+async fn is_paired(consul: &Remote, id: &str) -> Result<bool, Error> {
+    let pairing = (id.to_owned(), Side::Consul);
+    if let Some(stored) = store::load::<(String, Side)>(consul, PAIRING).await? {
+        return Ok(stored == pairing);
+    }
+
+    let target = Target::of("/v1/health/node/", BRIDGE);
+    let checks: Vec<Value> = consul.json("reading the id of the move", target).await?;
+    let is_marked = checks.iter().any(|check| check["Notes"] == id);
+    if is_marked {
+        store::save(consul, PAIRING, &pairing).await?;
+    }
+    Ok(is_marked)
+}
+
 pub(super) async fn verify_pairing(remote: &Remote, id: &str, side: Side) -> Result<(), Error> {
-    if store::load(remote, PAIRING).await? == Some((id.to_owned(), side)) {
+    let belongs = match side {
+        Side::Consul => is_paired(remote, id).await?,
+        Side::Callboard => {
+            let board = row::board(remote).await?;
+            row::require_own(&board)?;
+            board.state.is_some_and(|state| state.id == id)
+        }
+    };
+    if belongs {
         return Ok(());
     }
     Err(Error::Settings(format!(
         "{} is not the {side} of this move: an address is wrong, or a side has lost its data; to \
-         begin anew with Consul leading, delete the keys under {KEYS} on both sides",
+         begin anew with Consul leading, run `callboard bridge abort -force` and `reset`, and \
+         delete the key {PAIRING} in Consul",
         remote.urls().join(",")
     )))
 }

@@ -76,7 +76,7 @@ impl<'a> Copier<'a> {
         Ok(Self {
             context,
             part,
-            ledger: Ledger::load(context.callboard(), part).await?,
+            ledger: Ledger::load(context.callboard(), part, false).await?,
             access: context.remotes.each_ref().map(AccessReader::new),
             rules: context.remotes.each_ref().map(RulesReader::new),
             keys: Default::default(),

@@ -2,41 +2,20 @@
 //!
 //! The phase is stored first. Every later step can be repeated, by a bridge or by the command.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use callboard_node::api_target::Target;
-use callboard_proto::bridge::{
-    ACTIVE, BRIDGE, CLAIMS, DRAIN, KEYS, Move, PAIRING, Phase, STATE, Side, TASKS,
-};
-use http::StatusCode;
-use serde_json::{Value, json};
+use callboard_proto::bridge::{BRIDGE, DRAIN, KEYS, Move, Phase, Side};
+use callboard_registry::{BridgeCommand, BridgeRequest as Request};
+use serde_json::json;
 use tokio::time::sleep;
 
-use super::catalog::{EXTERNAL, put_mirrored, unmirrored};
-use super::context::verify_pairing;
-use super::lease::Lease;
-use super::leftovers::removal;
-use super::request::Request;
-use super::stand_in::StandIns;
-use super::{begin, mask, request, watchdog};
-use crate::document::RegistryContents;
+use super::catalog::{EXTERNAL, remove_mirrors, unmirrored};
+use super::errand::{Errand, WayToConsul};
+use super::{begin, locks, request, watchdog};
 use crate::error::Error;
-use crate::hosts::Host;
-use crate::ledger::Ledger;
+use crate::hosts::{Host, Hosts};
 use crate::remote::Remote;
-use crate::write::Writer;
-use crate::{hosts, store};
-
-/// The keys in Callboard that end with the move.
-const TRANSIENT: [&str; 7] = [
-    CLAIMS,
-    TASKS,
-    PAIRING,
-    watchdog::ARMED,
-    request::RESPONSES,
-    begin::FORMER_LEADER,
-    Ledger::FORMER_PREFIX,
-];
+use crate::{hosts, row, store};
 
 pub(super) fn outcome(phase: Phase) -> &'static str {
     match phase {
@@ -50,7 +29,8 @@ pub(super) fn outcome(phase: Phase) -> &'static str {
 
 /// Fails if the move cannot end in this way.
 pub(super) async fn check(
-    remotes: &[Remote; 2],
+    consul: WayToConsul<'_>,
+    own: &Remote,
     state: &Move,
     phase: Phase,
     force: bool,
@@ -61,8 +41,14 @@ pub(super) async fn check(
         Side::Consul
     };
     let leaving = staying.other();
-    let hosts = match hosts::read(&remotes[leaving]).await {
-        Err(error) if force && error.is_transient() => return Ok(()),
+    let hosts: Result<Hosts, Error> = match leaving {
+        Side::Consul => consul.run(state, Errand::ReadHosts).await,
+        Side::Callboard => hosts::read(own).await,
+    };
+    let hosts = match hosts {
+        Err(error) if force && (error.is_transient() || matches!(error, Error::Failed(_))) => {
+            return Ok(());
+        }
         hosts => hosts?,
     };
     if state.phase != Phase::Leading(staying) && !(force && phase == Phase::GivenUp) {
@@ -92,23 +78,35 @@ pub(super) async fn check(
             "services still run with {leaving} on {hosts}; move them, or add -force"
         )));
     }
+
+    // The session ends with its mirror, and the holder of a semaphore would not notice.
+    if phase == Phase::GivenUp
+        && !force
+        && let Some(key) = consul
+            .run::<Option<String>>(state, Errand::FindMovedLock)
+            .await?
+    {
+        return Err(Error::Conflict(format!(
+            "key {key} is locked through Callboard; stop its holder, or add -force"
+        )));
+    }
     Ok(())
 }
 
 /// Removes the bridge's rows from both sides. With `force`, returns what is left instead of
 /// failing.
 pub(super) async fn clean_up(
-    remotes: &[Remote; 2],
-    mut state: Move,
+    consul: WayToConsul<'_>,
+    own: &Remote,
+    state: &Move,
     force: bool,
 ) -> Result<Vec<String>, Error> {
-    let own = &remotes[Side::Callboard];
     let mut left = Vec::new();
-    if let Some(consul) = state.consul.take() {
+    if state.consul.is_some() {
         // Requests of the rounds may still be under way.
         sleep(DRAIN).await;
         let is_finished = state.phase == Phase::Finished;
-        let originals = match hosts::read(&remotes[Side::Consul]).await {
+        let originals: Hosts = match consul.run(state, Errand::ReadHosts).await {
             Err(error) if !force => return Err(error),
             originals => originals.unwrap_or_default(),
         };
@@ -124,18 +122,9 @@ pub(super) async fn clean_up(
         };
         left.extend(watchdog::remove(own, state.agents.clone()).await?);
         remove_mirrors(own, heir).await?;
-        let consul = async {
-            let remote = &remotes[Side::Consul];
-            if store::load::<Value>(remote, PAIRING).await?.is_some() {
-                verify_pairing(remote, &state.id, Side::Consul).await?;
-            }
-            let left = watchdog::remove(remote, consul.addresses).await?;
-            remove_mirrors(remote, |_, _| None).await?;
-            hosts::deregister(remote, &json!({"Node": BRIDGE})).await?;
-            store::erase(remote, KEYS).await.map(|()| left)
-        };
         left.extend(
             consul
+                .run::<Vec<String>>(state, Errand::CleanUp)
                 .await
                 .unwrap_or_else(|error| vec![format!("the bridge's rows in Consul: {error}")]),
         );
@@ -145,136 +134,110 @@ pub(super) async fn clean_up(
                 "not removed: {left}. Repeat the command later, or add -force"
             )));
         }
-        // After an abort, the ledger tells the next move which rows came from Consul.
-        for prefix in TRANSIENT
-            .into_iter()
-            .chain(is_finished.then_some(Ledger::PREFIX))
-        {
-            store::erase(own, prefix).await?;
-        }
-        store::save(
-            own,
-            STATE,
-            &Move {
-                agents: Vec::new(),
-                operator: None,
-                own: BTreeSet::new(),
-                ..state
-            },
-        )
-        .await?;
-        match own
-            .delete(
-                "purging the secrets of the move",
-                Target::of("/v1/history/kv/", STATE),
-            )
-            .await
-        {
-            Err(error) if error.status() != Some(StatusCode::NOT_FOUND) => {
-                left.push(error.to_string());
-            }
-            _ => {}
-        }
+        store::erase(own, KEYS).await?;
+        row::change(own, BridgeCommand::Close).await?;
     }
     hosts::deregister(own, &json!({"Node": BRIDGE})).await?;
     Ok(left)
 }
 
-/// Removes each mirror, or replaces it with its `heir`.
-async fn remove_mirrors(
-    remote: &Remote,
-    heir: impl Fn(&str, &Host) -> Option<Host>,
-) -> Result<(), Error> {
-    let mut wanted = RegistryContents::default();
-    let mut present = RegistryContents::default();
-    let hosts = hosts::read(remote).await?;
-    mask::lift(remote, &hosts, &StandIns::new()).await?;
-    for (name, host) in &hosts {
-        put_mirrored(host, &mut present);
-        if let Some(heir) = heir(name, host).filter(|_| host.is_mirror()) {
-            heir.put_into(&mut wanted);
-        }
-        for (kind, row) in &host.leftovers {
-            remote
-                .transact("removing a mirrored row", [removal(&host.name, *kind, row)])
-                .await?;
-        }
+/// The move of this cluster, and whether a bridge is active.
+async fn current(own: &Remote) -> Result<(Move, bool), Error> {
+    let board = begin::stored(own).await?;
+    row::require_own(&board)?;
+    let state = board.state.ok_or(Error::NoBridge)?;
+    if board.is_in_keys {
+        row::open(own).await?;
     }
-    match Writer::new(remote, &present)
-        .apply(&wanted.differences(&present))
-        .await?
-        .pop_first()
-    {
-        Some((row, reason)) => Err(Error::failed(format!("{row}: {reason}"))),
-        None => Ok(()),
-    }
-}
-
-async fn current(own: &Remote) -> Result<Move, Error> {
-    begin::stored(own).await?.ok_or(Error::NoBridge)
+    Ok((Arc::unwrap_or_clone(state), board.active.is_some()))
 }
 
 /// Ends the move as [`Phase::Finished`] or [`Phase::GivenUp`]: through the active bridge, or else
-/// with the connection to Consul that it has stored. Returns the text for the user.
+/// through a server. Returns the text for the user.
 ///
 /// # Errors
 /// When the move cannot end so, or a row of the bridge is left.
 pub async fn end(callboard: &Remote, phase: Phase, force: bool) -> Result<String, Error> {
     let own = callboard.unforwarded();
-    if current(&own).await?.phase.leader().is_some()
-        && store::load::<bool>(&own, ACTIVE).await?.is_some()
-    {
+    let (state, is_active) = current(&own).await?;
+    if state.phase.leader().is_some() && is_active {
         let request = Request::End { phase, force };
         // A bridge that agrees ends without a response.
-        if let Some(response) = request::exchange(
-            &own,
-            &request,
-            store::until::<bool>(&own, ACTIVE, BTreeMap::is_empty),
-        )
-        .await?
-        {
+        let ended = row::until(&own, |board| board.active.is_none().then_some(()));
+        if let Some(response) = request::exchange(&own, &request, ended).await? {
             return response.map_err(Error::Conflict);
         }
     }
-    let mut state = current(&own).await?;
+
+    let (mut state, _) = current(&own).await?;
     let mut left = Vec::new();
     if state.phase.leader().is_none() && state.phase != phase {
         return Err(Error::Conflict(outcome(state.phase).to_owned()));
     }
-    if let Some(connection) = &state.consul {
-        let remotes = [
-            Remote::new(callboard_node::bridge::client(connection)?, None, false),
-            own.clone(),
-        ];
+    if state.consul.is_some() {
+        let consul = WayToConsul::ThroughServer(&own);
         if state.phase != phase {
-            check(&remotes, &state, phase, force).await?;
+            check(consul, &own, &state, phase, force).await?;
             if phase == Phase::Finished && !force {
                 // Only a bridge finds the tokens that were revoked in Consul meanwhile.
                 return Err(Error::NoBridge);
             }
-            let lease = Lease::exclusive(&own, ACTIVE, &true).await?;
+            row::change(&own, BridgeCommand::End(phase)).await?;
             state.phase = phase;
-            store::save(&own, STATE, &state).await?;
-            lease.release().await?;
         }
-        left = Box::pin(clean_up(&remotes, state, force)).await?;
+        left = Box::pin(clean_up(consul, &own, &state, force)).await?;
     }
     let left = left.iter().map(|line| format!("not removed: {line}"));
     Ok(Vec::from_iter(left.chain([outcome(phase).to_owned()])).join("\n"))
 }
 
-/// Forgets a move that has ended, so that a bridge may begin another.
+/// Forgets a move that has ended or was restored, so that a bridge may begin another. Does not
+/// contact Consul.
 ///
 /// # Errors
-/// When the move has not ended.
+/// When the move is under way.
 pub async fn reset(callboard: &Remote) -> Result<(), Error> {
-    if begin::stored(callboard)
-        .await?
-        .is_some_and(|state| state.consul.is_some())
-    {
+    let own = callboard.unforwarded();
+    let board = begin::stored(&own).await?;
+    if board.is_connected() && !board.is_restored {
         return Err(Error::Conflict(
             "the move has not ended; run `callboard bridge abort` or `finish` first".to_owned(),
         ));
     }
-    store::erase(callboard, STATE).await
+    if board.state.is_none() {
+        return Ok(());
+    }
+
+    row::open(&own).await?;
+    if board.is_restored {
+        // The agents of the move belong to the cluster of the snapshot, so none is called.
+        watchdog::remove(&own, Vec::new()).await?;
+        store::erase(&own, KEYS).await?;
+        hosts::deregister(&own, &json!({"Node": BRIDGE})).await?;
+    }
+    row::change(&own, BridgeCommand::Forget).await
+}
+
+/// Makes a restored move that of this cluster. Returns the text for the user.
+///
+/// # Errors
+/// When there is no move, or a lock would get two holders.
+pub async fn resume(callboard: &Remote) -> Result<&'static str, Error> {
+    let own = callboard.unforwarded();
+    let board = begin::stored(&own).await?;
+    let state = board.state.ok_or(Error::NoBridge)?;
+    if !board.is_restored {
+        return Ok("The move already belongs to this cluster");
+    }
+
+    if state.phase == Phase::Leading(Side::Consul)
+        && let Some(key) = locks::held_in_callboard(&own).await?.first()
+    {
+        return Err(Error::Conflict(format!(
+            "key {key} is locked in Callboard, but locks will belong to Consul; stop its holder"
+        )));
+    }
+    row::open(&own).await?;
+    row::change(&own, BridgeCommand::Resume).await?;
+    Ok("The move goes on in this cluster; start a bridge unless one runs")
 }

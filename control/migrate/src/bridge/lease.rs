@@ -16,50 +16,43 @@ use crate::remote::{Remote, decode};
 /// The key on each side whose absence triggers the watchdog.
 pub(super) const ALIVE: &str = "callboard-bridge/alive";
 
-/// A key that exists as long as it is renewed.
+/// A session that lasts as long as it is renewed.
+#[derive(Clone)]
 pub(super) struct Lease {
     remote: Remote,
-    session: String,
+    pub(super) session: String,
     ttl: Duration,
 }
 
 impl Lease {
+    /// For the active bridge, or for the request of a command.
+    pub(super) async fn open(remote: &Remote, name: &str) -> Result<Self, Error> {
+        Self::lasting(remote, name, 10).await
+    }
+
     /// Takes [`ALIVE`] from its last holder. It outlasts other leases, so that a successor is ahead
     /// of the watchdog.
     pub(super) async fn alive(remote: &Remote) -> Result<Self, Error> {
-        Self::take(remote, ALIVE, 20, "delete", &true).await
+        let lease = Self::lasting(remote, ALIVE, 20).await?;
+        lease.hold(ALIVE, &true).await?;
+        Ok(lease)
     }
 
-    /// Writes a key; fails if it exists.
-    pub(super) async fn exclusive(
-        remote: &Remote,
-        key: &str,
-        value: &impl Serialize,
-    ) -> Result<Self, Error> {
-        Self::take(remote, key, 10, "check-not-exists", value).await
-    }
-
-    async fn take(
-        remote: &Remote,
-        key: &str,
-        seconds: u64,
-        first: &str,
-        value: &impl Serialize,
-    ) -> Result<Self, Error> {
-        let session = create_session(remote, key, Some(seconds)).await?;
-        let value = callboard_proto::api::kv::Base64(json!(value).to_string().into());
-        let lock = json!({"KV": {"Verb": "lock", "Key": key, "Session": session, "Value": value}});
-        remote
-            .transact(
-                "taking a lease",
-                [json!({"KV": {"Verb": first, "Key": key}}), lock],
-            )
-            .await?;
+    async fn lasting(remote: &Remote, name: &str, seconds: u64) -> Result<Self, Error> {
         Ok(Self {
             remote: remote.clone(),
-            session,
+            session: create_session(remote, name, Some(seconds)).await?,
             ttl: Duration::from_secs(seconds),
         })
+    }
+
+    /// Writes a key that ends with the lease.
+    pub(super) async fn hold(&self, key: &str, value: &impl Serialize) -> Result<(), Error> {
+        let value = callboard_proto::api::kv::Base64(json!(value).to_string().into());
+        let delete = json!({"KV": {"Verb": "delete", "Key": key}});
+        let lock =
+            json!({"KV": {"Verb": "lock", "Key": key, "Session": self.session, "Value": value}});
+        self.remote.transact("taking a lease", [delete, lock]).await
     }
 
     /// Renews the lease until it may have ended.

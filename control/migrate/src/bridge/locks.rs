@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use callboard_node::api_target::Target;
-use callboard_node::bridge::claim_key;
 use callboard_proto::api::session::{LockDelay, Session, SessionRequest};
-use callboard_proto::bridge::{BRIDGE, CLAIMS, Side};
+use callboard_proto::bridge::{BRIDGE, Side};
 use callboard_proto::check::SERF_HEALTH;
+use callboard_registry::BridgeCommand;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
@@ -19,10 +19,10 @@ use serde_json::json;
 use super::context::{Context, on_both};
 use super::lease::{create_session, destroy_session};
 use crate::error::Error;
-use crate::hosts::Host;
+use crate::hosts::{Host, Hosts};
 use crate::keys::{KeyValue, Keys};
 use crate::remote::Remote;
-use crate::{hosts, store};
+use crate::{hosts, row};
 
 const BLOCKER: &str = "Locks that are held on the other side of the bridge";
 const DOING: &str = "reading sessions";
@@ -56,6 +56,33 @@ async fn of_applications(remote: &Remote) -> Result<Vec<Session>, Error> {
     let mut sessions: Vec<Session> = remote.json(DOING, Target::new("/v1/session/list")).await?;
     sessions.retain(|session| session.node.as_str() != BRIDGE);
     Ok(sessions)
+}
+
+async fn of_moved_hosts(consul: &Remote, hosts: &Hosts) -> Result<Vec<Session>, Error> {
+    let mut sessions = of_applications(consul).await?;
+    sessions.retain(|session| {
+        hosts
+            .get(&session.node.as_str().to_lowercase())
+            .is_some_and(Host::is_mirror)
+    });
+    Ok(sessions)
+}
+
+/// A key that a moved host has locked in Consul.
+pub(super) async fn held_by_moved_host(
+    consul: &Remote,
+    hosts: &Hosts,
+) -> Result<Option<String>, Error> {
+    let sessions = of_moved_hosts(consul, hosts).await?;
+    if sessions.is_empty() {
+        return Ok(None);
+    }
+
+    let mut keys = Keys::default();
+    keys.scan(consul, "").await?;
+    let is_moved = |holder: &str| sessions.iter().any(|session| session.id == holder);
+    let held = keys.locked().find(|(_, holder)| is_moved(holder));
+    Ok(held.map(|(key, _)| key.clone()))
 }
 
 /// The keys that applications have locked.
@@ -108,11 +135,11 @@ pub(super) async fn claim(
         .transact("blocking a lock", operations.into_iter().flatten())
         .await
     {
-        Ok(()) => store::save(context.callboard(), &claim_key(key), &key)
+        Ok(()) => row::change(context.callboard(), BridgeCommand::Claim(key.to_owned()))
             .await
             .map(|()| true),
         Err(error) if error.status() == Some(StatusCode::CONFLICT) => {
-            store::erase(context.callboard(), &claim_key(key))
+            row::change(context.callboard(), BridgeCommand::Unclaim(key.to_owned()))
                 .await
                 .map(|()| false)
         }
@@ -123,10 +150,7 @@ pub(super) async fn claim(
 /// Claims again the keys whose block was removed in Consul.
 pub(super) async fn repair(context: &Context<'_>, keys: &[Keys; 2]) -> Result<(), Error> {
     let blocker = blocker(context.consul()).await?;
-    let claimed: BTreeSet<String> = store::load_all(context.callboard(), CLAIMS)
-        .await?
-        .into_values()
-        .collect();
+    let claimed: BTreeSet<String> = row::part(context.callboard(), "claims").await?;
     for key in BTreeSet::from_iter(
         keys[Side::Callboard]
             .locked()
@@ -151,12 +175,7 @@ pub(super) async fn carry_over(
     let own = context.callboard();
     open_blocker(context.consul()).await?;
     let hosts = hosts::read(context.consul()).await?;
-    let mut sessions = of_applications(context.consul()).await?;
-    sessions.retain(|session| {
-        hosts
-            .get(&session.node.as_str().to_lowercase())
-            .is_some_and(Host::is_mirror)
-    });
+    let sessions = of_moved_hosts(context.consul(), &hosts).await?;
     let present = of_applications(own).await?;
     for outdated in present
         .iter()
@@ -237,6 +256,6 @@ pub(super) async fn give_back(context: &Context<'_>) -> Result<(), Error> {
     for session in of_applications(own).await? {
         destroy_session(own, &session.id).await?;
     }
-    store::erase(own, CLAIMS).await?;
+    row::change(own, BridgeCommand::UnclaimAll).await?;
     unblock(context.consul()).await
 }

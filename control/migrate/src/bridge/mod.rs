@@ -5,7 +5,7 @@
 //! not run, with a `stand_in` while it moves, and a `watchdog` for the case that the bridge dies. A
 //! `copier` copies the other rows from the leading side as `decide` says. `cutover` changes the
 //! leader and hands over the `locks`; `end` removes the bridge's rows. Commands reach the running
-//! bridge through a `request`. All state is in keys, so that another process can take over.
+//! bridge through a `request`. All state is in Callboard, so that another process can take over.
 
 mod begin;
 mod catalog;
@@ -15,6 +15,7 @@ mod copier;
 mod cutover;
 mod decide;
 mod end;
+mod errand;
 mod lease;
 mod leftovers;
 mod locks;
@@ -27,7 +28,9 @@ mod stand_in;
 mod watchdog;
 mod work;
 
-pub use end::{end, reset};
+pub use callboard_registry::BridgeRequest as Request;
+pub use end::{end, reset, resume};
+pub use errand::{Errand, run_errand};
 pub use report::Report;
-pub use request::{Request, Response, send};
+pub use request::{Response, send};
 pub use run::run;

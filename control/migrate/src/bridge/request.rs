@@ -1,49 +1,27 @@
-//! Requests of commands to the running bridge. They pass through keys in Callboard, so the bridge
+//! Requests of commands to the running bridge. They pass through the row of the move, so the bridge
 //! needs no port.
 
 use std::time::Duration;
 
-use callboard_proto::bridge::{ACTIVE, Phase, Side};
-use serde::{Deserialize, Serialize};
+use callboard_proto::bridge::Phase;
+use callboard_registry::{BridgeCommand, BridgeRequest as Request};
 use tokio::time::{sleep, timeout};
 
 use super::begin;
 use super::lease::Lease;
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::store;
+use crate::{row, store};
 
+/// The keys through which a bridge of an earlier release takes requests, and responds.
 const REQUESTS: &str = "callboard-bridge/state/requests/";
-pub(super) const RESPONSES: &str = "callboard-bridge/state/responses/";
+const RESPONSES: &str = "callboard-bridge/state/responses/";
+/// How often a command looks for an active bridge.
+const POLL: Duration = Duration::from_millis(200);
 /// How long a command waits for a bridge to become active.
 const START: Duration = Duration::from_secs(10);
 /// How long a command waits for the response.
 const PATIENCE: Duration = Duration::from_secs(300);
-
-/// What a command asks of the bridge.
-#[derive(Debug, Serialize, Deserialize)]
-pub enum Request {
-    /// Compare everything, and report.
-    Status,
-    /// Give this node a stand-in.
-    Move(String),
-    /// Discard the writes on the following side.
-    Overwrite,
-    /// Change the leading side.
-    Cutover {
-        /// The next leader.
-        to: Side,
-        /// Whether its rows win where the sides differ.
-        force: bool,
-    },
-    /// See [`super::end`].
-    End {
-        /// The last phase.
-        phase: Phase,
-        /// Whether hosts and agents may be left behind.
-        force: bool,
-    },
-}
 
 /// The text for the user, of a success or a refusal.
 pub type Response = Result<String, String>;
@@ -54,37 +32,69 @@ pub type Response = Result<String, String>;
 /// When no bridge responds.
 pub async fn send(callboard: &Remote, request: &Request) -> Result<Response, Error> {
     let own = callboard.unforwarded();
-    match begin::stored(&own).await?.map(|state| state.phase) {
+    let board = begin::stored(&own).await?;
+    row::require_own(&board)?;
+    match board.state.map(|state| state.phase) {
         Some(Phase::Finished) => return Err(Error::Ended("was finished")),
         Some(Phase::GivenUp) => return Err(Error::Ended("was given up")),
         _ => {}
     }
-    timeout(
-        START,
-        store::until::<bool>(&own, ACTIVE, |found| !found.is_empty()),
-    )
-    .await
-    .map_err(|_elapsed| Error::NoBridge)??;
-    exchange(&own, request, std::future::pending::<Result<(), _>>())
-        .await?
-        .ok_or(Error::Silent)
+
+    let active = async {
+        loop {
+            let board = row::board(&own).await?;
+            if board.active.is_some() {
+                return Ok::<_, Error>(board);
+            }
+            sleep(POLL).await;
+        }
+    };
+    let board = timeout(START, active)
+        .await
+        .map_err(|_elapsed| Error::NoBridge)??;
+    let response = if board.is_in_keys {
+        exchange_by_keys(&own, request).await?
+    } else {
+        exchange(&own, request, std::future::pending()).await?
+    };
+    response.ok_or(Error::Silent)
 }
 
 /// Returns `None` if `stop` comes before the response.
-pub(super) async fn exchange<T>(
+pub(super) async fn exchange(
     own: &Remote,
     request: &Request,
-    stop: impl Future<Output = Result<T, Error>>,
+    stop: impl Future<Output = Result<(), Error>>,
 ) -> Result<Option<Response>, Error> {
-    let id = uuid::Uuid::new_v4();
+    // The request ends with this command, so that no bridge carries it out much later.
+    let lease = Lease::open(own, "A request to the bridge").await?;
+    let ask = BridgeCommand::Ask {
+        session: lease.session.clone(),
+        request: request.clone(),
+    };
+    row::change(own, ask).await?;
+
+    let response = tokio::select! {
+        found = row::until(own, |mut board| board.responses.remove(&lease.session)) => found.map(Some),
+        stopped = stop => stopped.map(|()| None),
+        _ = lease.keep() => Ok(None),
+        () = sleep(PATIENCE) => Err(Error::Silent),
+    };
+    lease.release().await?;
+    response
+}
+
+/// As [`exchange`], with a bridge of an earlier release.
+async fn exchange_by_keys(own: &Remote, request: &Request) -> Result<Option<Response>, Error> {
+    let lease = Lease::open(own, "A request to the bridge").await?;
+    let id = &lease.session;
+    lease.hold(&format!("{REQUESTS}{id}"), request).await?;
+
     let received = format!("{RESPONSES}{id}");
-    // The key ends with this command, so that no bridge carries out the request much later.
-    let lease = Lease::exclusive(own, &format!("{REQUESTS}{id}"), request).await?;
     let response = tokio::select! {
         found = store::until(own, &received, |found| !found.is_empty()) => {
             found.map(|found| found.into_values().next())
         }
-        stopped = stop => stopped.map(|_| None),
         _ = lease.keep() => Ok(None),
         () = sleep(PATIENCE) => Err(Error::Silent),
     };
@@ -93,13 +103,12 @@ pub(super) async fn exchange<T>(
     response
 }
 
-/// Waits for a request, and returns it with its id.
+/// Waits for a request, and returns it with the session of its command.
 pub(super) async fn next(own: &Remote) -> Result<(String, Request), Error> {
-    let mut pending = store::until(own, REQUESTS, |found| !found.is_empty()).await?;
-    Ok(pending.pop_first().expect("the wait ends with a request"))
+    row::until(own, |mut board| board.requests.pop_first()).await
 }
 
-pub(super) async fn respond(own: &Remote, id: &str, response: Response) -> Result<(), Error> {
-    store::save(own, &format!("{RESPONSES}{id}"), &response).await?;
-    store::erase(own, &format!("{REQUESTS}{id}")).await
+pub(super) async fn respond(own: &Remote, session: &str, response: Response) -> Result<(), Error> {
+    let session = session.to_owned();
+    row::change(own, BridgeCommand::Respond { session, response }).await
 }

@@ -1,22 +1,23 @@
 //! The process of the bridge: becomes the active one, and begins again after a failure.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::bridge::{ACTIVE, Connection, Move, PAIRING, Side};
-use serde_json::Value;
+use callboard_registry::BridgeCommand;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::context::{Context, RETRY, management_tokens};
+use super::context::{Context, RETRY, management_tokens, mark_consul};
+use super::errand::WayToConsul;
 use super::lease::Lease;
 use super::report::Report;
 use super::stand_in::StandIns;
 use super::{begin, end, servers, work};
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::store;
+use crate::{row, store};
 
 /// The pause between two lines of progress.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -41,6 +42,7 @@ pub async fn run(
         lease: None,
         stand_ins: StandIns::new(),
         is_first: true,
+        has_seen_move: false,
     };
     let result = tokio::select! {
         result = Box::pin(bridge.persist()) => result,
@@ -67,6 +69,7 @@ struct Bridge<'a> {
     stand_ins: StandIns,
     /// Whether this process has not yet seen a bridge at work.
     is_first: bool,
+    has_seen_move: bool,
 }
 
 impl Bridge<'_> {
@@ -102,71 +105,93 @@ impl Bridge<'_> {
     /// Works as the active bridge until the move ends or the lease is lost.
     async fn attempt(&mut self) -> Result<(), Error> {
         let own = &self.remotes[Side::Callboard].clone();
-        let mut stored = begin::stored(own).await?;
-        if store::load::<bool>(own, ACTIVE).await?.is_some() {
-            if let Some(state) = stored
-                .as_ref()
-                .filter(|state| state.phase.leader().is_some())
-            {
-                self.remotes = begin::connect(&self.remotes, Some(state)).await?;
+        let mut board = begin::stored(own).await?;
+        row::require_own(&board)?;
+        self.has_seen_move |= board.state.is_some();
+        if board.active.is_some() {
+            let state = board.state.as_deref();
+            if state.is_some_and(|state| state.phase.leader().is_some()) {
+                self.remotes = begin::connect(&self.remotes, state).await?;
             }
             self.is_first = false;
             self.say("waiting: another bridge is active; this one takes over when it ends");
-            store::until::<bool>(&self.remotes[Side::Callboard], ACTIVE, BTreeMap::is_empty)
-                .await?;
-            stored = begin::stored(&self.remotes[Side::Callboard]).await?;
+            let own = &self.remotes[Side::Callboard];
+            board = row::until(own, |board| board.active.is_none().then_some(board)).await?;
         }
-        match &stored {
-            Some(state) if state.phase.leader().is_none() => return self.end(state.clone()).await,
-            None if !self.is_first && store::load::<Value>(own, PAIRING).await?.is_none() => {
+
+        match board.state.as_deref() {
+            Some(state) if state.phase.leader().is_none() => {
+                row::open(own).await?;
+                return self.end(state).await;
+            }
+            None if self.has_seen_move => {
                 return Err(Error::Settings(
                     "Callboard has lost its data; restart the bridge to begin anew".to_owned(),
                 ));
             }
-            _ => self.remotes = begin::connect(&self.remotes, stored.as_ref()).await?,
+            state => self.remotes = begin::connect(&self.remotes, state).await?,
         }
+
         let own = &self.remotes[Side::Callboard];
-        let lease = self
-            .lease
-            .insert(Lease::exclusive(own, ACTIVE, &true).await?);
+        row::open(own).await?;
+        let lease = &*self.lease.insert(Lease::open(own, ACTIVE).await?);
+        row::change(own, BridgeCommand::Activate(lease.session.clone())).await?;
         let work = async {
-            let state = match begin::stored(own).await? {
+            let mut state = match row::board(own).await?.state.map(Arc::unwrap_or_clone) {
                 Some(state) if state.phase.leader().is_none() => return Ok(state),
                 Some(state) => state,
                 None => begin::pair(&self.remotes).await?,
             };
-            let context = Context::new(self.remotes.clone(), state, self.report);
             let [token, _] = management_tokens(&self.remotes)
                 .await?
                 .map(|token| token.map(|(_, secret)| secret));
-            let consul = Connection {
-                addresses: context.consul().urls(),
+            state.consul = Some(Connection {
+                addresses: self.remotes[Side::Consul].urls(),
                 token,
                 ..self.tls.clone()
-            };
-            context
-                .update(|state| {
-                    state.consul = Some(consul);
-                    state.agents = own.urls();
-                })
-                .await?;
+            });
+            state.agents = own.urls();
+            row::change(own, BridgeCommand::Put(state.clone().into())).await?;
+            self.has_seen_move = true;
+            // From here on, the row has the id.
+            store::erase(own, PAIRING).await?;
+
+            let id = state.id.clone();
+            let context = Context::new(self.remotes.clone(), state, self.report);
             context.verify().await?;
+            mark_consul(context.consul(), &id).await?;
             servers::start_forwarding(&context).await?;
             self.is_first = false;
             let phase = Box::pin(work::run(&context, &mut self.stand_ins)).await?;
             context.update(|state| state.phase = phase).await?;
             Ok::<_, Error>(context.state.borrow().clone())
         };
+        // A restore takes the role away, even if the snapshot has the session.
+        let deposed = row::until(own, |board| {
+            (board.active.as_ref() != Some(&lease.session)).then_some(())
+        });
         let state = tokio::select! {
+            deposed = deposed => {
+                deposed?;
+                return Err(Error::failed("this bridge is no longer the active one"));
+            }
             error = lease.keep() => return Err(error),
             ended = Box::pin(work) => ended?,
         };
-        self.end(state).await
+        self.end(&state).await
     }
 
-    async fn end(&self, state: Move) -> Result<(), Error> {
+    async fn end(&self, state: &Move) -> Result<(), Error> {
         let phase = state.phase;
-        for left in Box::pin(end::clean_up(&self.remotes, state, false)).await? {
+        let [consul, own] = &self.remotes;
+        for left in Box::pin(end::clean_up(
+            WayToConsul::Direct(consul),
+            own,
+            state,
+            false,
+        ))
+        .await?
+        {
             self.say(&format!("not removed: {left}"));
         }
         self.say(&format!(

@@ -3,6 +3,10 @@
 //! Rows in Consul's catalog never expire, so every known agent of each side does this: an HTTP
 //! check sends a transaction to the agent itself. The transaction fails while the key of [`ALIVE`]
 //! exists. After that it succeeds once.
+//!
+//! Consul runs every operation of a transaction that fails, and its rollback keeps the lock delay
+//! of each session that an operation has ended. So the transaction adds the check [`STALE`], on
+//! which no session depends. The next bridge removes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +14,11 @@ use callboard_node::api_target::Target;
 use callboard_proto::bridge::{BRIDGE, Side};
 use serde_json::{Value, json};
 
-use super::lease::ALIVE;
+use super::lease::{ALIVE, Lease};
 use super::report::{Finding, Round};
 use super::{mask, servers};
 use crate::error::Error;
+use crate::hosts::MIRRORED;
 use crate::json::{digest, rows, text};
 use crate::remote::Remote;
 use crate::{hosts, store};
@@ -21,7 +26,9 @@ use crate::{hosts, store};
 /// The number of nodes in one transaction, which has three further operations.
 const NODES: usize = 60;
 /// The prefix of the keys without which a transaction fails.
-pub(super) const ARMED: &str = "callboard-bridge/armed/";
+const ARMED: &str = "callboard-bridge/armed/";
+/// The critical check of a mirror that no bridge updates.
+pub(super) const STALE: &str = "callboard-bridge:stale";
 const DOING: &str = "setting up the watchdog";
 
 /// The check of a mirrored node. It takes the place of `serfHealth`, for which Consul would reap a
@@ -33,6 +40,17 @@ pub(super) fn host_check(node: &str, status: &str, output: &str) -> Value {
         "Name": "Mirrored host",
         "Status": status,
         "Output": output,
+    })
+}
+
+fn stale_check(node: &str) -> Value {
+    json!({
+        "Node": node,
+        "CheckID": STALE,
+        "Name": "Outdated mirror",
+        "Status": "critical",
+        "Notes": MIRRORED,
+        "Output": "No bridge updates this host",
     })
 }
 
@@ -49,10 +67,7 @@ pub(super) struct Cover {
 impl Cover {
     /// The bodies of the transactions, by an id that changes with them.
     fn transactions(&self) -> BTreeMap<String, String> {
-        let failed = self
-            .mirrors
-            .iter()
-            .map(|node| host_check(node, "critical", "No bridge updates this host"));
+        let failed = self.mirrors.iter().map(|node| stale_check(node));
         let failed = failed.map(|check| json!({"Check": {"Verb": "set", "Check": check}}));
         let writes = Vec::from_iter(
             failed.chain(
@@ -84,11 +99,14 @@ pub(super) async fn arm(
     remote: &Remote,
     side: Side,
     cover: &Cover,
+    alive: &Lease,
     round: &mut Round,
 ) -> Result<(), Error> {
     let transactions = cover.transactions();
     let armed: BTreeMap<String, bool> = store::load_all(remote, ARMED).await?;
     for id in transactions.keys().filter(|id| !armed.contains_key(*id)) {
+        // A user may have deleted the bridge's keys, and the watchdog would then act at once.
+        alive.hold(ALIVE, &true).await?;
         store::save(remote, &format!("{ARMED}{id}"), &true).await?;
     }
     let register =

@@ -1,10 +1,11 @@
 //! The tasks of the active bridge. Each repeats its own failures, so that none holds up another.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use callboard_proto::bridge::{Phase, Side, TASKS, Task};
+use callboard_proto::bridge::{Phase, Side, Task};
+use callboard_registry::{BridgeCommand, BridgeRequest as Request};
 use futures_util::future::join_all;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
@@ -12,14 +13,15 @@ use tokio::time::{sleep, timeout};
 use super::catalog::Catalog;
 use super::context::{Context, RETRY, on_both};
 use super::copier::{Copiers, Scope};
+use super::errand::WayToConsul;
 use super::lease::Lease;
 use super::report::{Finding, Round};
-use super::request::{Request, Response};
+use super::request::Response;
 use super::stand_in::StandIns;
 use super::{changes, cutover, end, locks, request, servers, watchdog};
 use crate::error::Error;
 use crate::ledger::Part;
-use crate::store;
+use crate::{defaults, row};
 
 /// The least time between two rounds of a part.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -34,6 +36,8 @@ struct Work<'a> {
     catalog: Mutex<Catalog<'a>>,
     /// The nodes that the watchdogs are to cover, while the bridge holds them back.
     covered: watch::Sender<Option<[watchdog::Cover; 2]>>,
+    /// The leases that hold them back.
+    alive: watch::Sender<Option<[Lease; 2]>>,
     guarding: Mutex<()>,
 }
 
@@ -47,6 +51,7 @@ pub(super) async fn run<'a>(
         copiers: Copiers::open(context).await?,
         catalog: Mutex::new(Catalog::new(context, stand_ins)),
         covered: watch::Sender::new(None),
+        alive: watch::Sender::new(None),
         guarding: Mutex::new(()),
     };
     context
@@ -135,6 +140,8 @@ impl Work<'_> {
         self.catalog.lock().await.round().await?;
         let [consul, callboard] =
             on_both(async |side| Lease::alive(&self.context.remotes[side]).await).await?;
+        self.alive
+            .send_replace(Some([consul.clone(), callboard.clone()]));
         let rounds = async {
             loop {
                 let cover = Some(self.catalog.lock().await.round().await?);
@@ -171,9 +178,25 @@ impl Work<'_> {
         let Some(covers) = self.covered.borrow().clone() else {
             return Ok(());
         };
+        let Some(alive) = self.alive.borrow().clone() else {
+            return Ok(());
+        };
+
         let mut round = Round::default();
         for side in Side::BOTH {
-            watchdog::arm(&context.remotes[side], side, &covers[side], &mut round).await?;
+            watchdog::arm(
+                &context.remotes[side],
+                side,
+                &covers[side],
+                &alive[side],
+                &mut round,
+            )
+            .await?;
+        }
+        if let Some(note) =
+            defaults::unlinked_datacenters(context.consul(), context.callboard()).await?
+        {
+            round.add(Finding::Note, format!("not carried over: {note}"));
         }
         if let Some(reason) = servers::start_forwarding(context).await? {
             round.add(
@@ -192,8 +215,10 @@ impl Work<'_> {
     async fn serve_servers(&self) -> Result<Infallible, Error> {
         let context = self.context;
         loop {
-            let pending: BTreeMap<String, Task> =
-                store::until(context.callboard(), TASKS, |tasks| !tasks.is_empty()).await?;
+            let pending = row::until(context.callboard(), |board| {
+                Some(board.tasks).filter(|tasks| !tasks.is_empty())
+            })
+            .await?;
             for task in BTreeSet::from_iter(pending.values()) {
                 let done = match task {
                     Task::CopyAccess => self.copiers.round(Part::Access, Scope::Changes).await,
@@ -209,7 +234,7 @@ impl Work<'_> {
                     continue;
                 }
                 for (id, _) in pending.iter().filter(|(_, other)| *other == task) {
-                    store::erase(context.callboard(), &format!("{TASKS}{id}")).await?;
+                    row::change(context.callboard(), BridgeCommand::RemoveTask(id.clone())).await?;
                 }
             }
         }
@@ -269,7 +294,8 @@ impl Work<'_> {
 
     async fn prepare_end(&self, phase: Phase, force: bool) -> Result<(), Error> {
         let state = self.context.state.borrow().clone();
-        end::check(&self.context.remotes, &state, phase, force).await?;
+        let consul = WayToConsul::Direct(self.context.consul());
+        end::check(consul, self.context.callboard(), &state, phase, force).await?;
         if phase != Phase::Finished || force {
             return Ok(());
         }

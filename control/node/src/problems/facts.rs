@@ -13,6 +13,7 @@ use super::catalog::CatalogHealth;
 use super::read_result::{REQUESTS, ReadResult, Source};
 use super::{calls, datacenters, releases};
 use crate::api_target::Target;
+use crate::bridge::BridgeReport;
 use crate::datacenter_report::DatacenterReport;
 use crate::scheduled_snapshots::SnapshotReport;
 use crate::telemetry::RejectionReport;
@@ -50,6 +51,8 @@ pub struct Facts {
     pub(super) rejections: Option<ReadResult<RejectionReport>>,
     /// The releases of services; none without a leader that runs them.
     pub(super) releases: Option<ReadResult<Vec<releases::Release>>>,
+    /// The move from Consul; none without a leader, or if the node does not report it.
+    pub(super) bridge: Option<ReadResult<BridgeReport>>,
     /// The roots of the service mesh.
     pub(super) roots: ReadResult<CaRoots>,
     /// The certificates that the contacted node presents, by address. Only a caller over the
@@ -130,18 +133,19 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     // Without a leader, a node waits for seconds before it says so.
     let of_leader = async {
         if !has_leader {
-            return Ok((no_leader(), no_leader(), None, None));
+            return Ok((no_leader(), no_leader(), None, None, None));
         }
         tokio::try_join!(
             api.look(Target::new("/v1/operator/autopilot/health")),
             api.look(Target::new("/v1/connect/ca/roots")),
             calls::read(api, REQUESTS),
             api.look_if_known(Target::new("/v1/operator/snapshots")),
+            api.look_if_known(Target::new("/v1/operator/bridge")),
         )
     };
     let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
     let (node, voters, members, rejections, datacenters) = of_node;
-    let (servers, roots, traffic, snapshots) = of_leader;
+    let (servers, roots, traffic, snapshots, bridge) = of_leader;
     let releases = if has_leader {
         releases::read(api, datacenters.as_ref()).await?
     } else {
@@ -169,6 +173,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         snapshots,
         rejections,
         releases,
+        bridge,
         certificates: Vec::new(),
     })
 }

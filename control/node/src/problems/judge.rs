@@ -10,7 +10,7 @@ use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server, Voters};
-use super::{calls, clocks, datacenters, releases, services, upkeep};
+use super::{bridge, calls, clocks, datacenters, releases, services, upkeep};
 
 /// Judges the facts.
 pub fn judge(facts: &Facts) -> Report {
@@ -25,6 +25,9 @@ pub fn judge(facts: &Facts) -> Report {
     leader(&mut report, facts);
     if let Some(seen) = &facts.datacenters {
         datacenters::judge(&mut report, seen);
+    }
+    if let Some(seen) = &facts.bridge {
+        bridge::judge(&mut report, seen);
     }
     upkeep::judge(&mut report, facts);
     clocks::judge(&mut report, facts);
@@ -290,6 +293,7 @@ mod tests {
             snapshots: None,
             rejections: None,
             releases: None,
+            bridge: None,
             roots: ReadResult::Failed("off".into()),
             certificates: Vec::new(),
         }

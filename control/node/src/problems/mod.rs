@@ -5,6 +5,7 @@
 //! it through the public HTTP API, so it also judges Consul and earlier releases. A node takes the
 //! catalog from its registry, and the few other facts from its own API, without a socket.
 
+mod bridge;
 mod cache;
 mod calls;
 mod catalog;

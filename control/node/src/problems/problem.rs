@@ -56,6 +56,8 @@ pub enum Kind {
     Link,
     /// Replication from the primary datacenter fails.
     Replication,
+    /// A move from Consul lacks its bridge, or waits for an operator.
+    Bridge,
     /// A certificate of a node or the CA of the mesh expires.
     Certificate,
     /// The clock of a host is wrong.
@@ -80,7 +82,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 21] = [
+    pub const ALL: [Kind; 22] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -92,6 +94,7 @@ impl Kind {
         Kind::Snapshots,
         Kind::Link,
         Kind::Replication,
+        Kind::Bridge,
         Kind::Certificate,
         Kind::Clock,
         Kind::ServiceDown,

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use callboard_proto::api::health::HealthCheck;
+use callboard_proto::bridge::BRIDGE;
 use callboard_proto::check::{SERF_HEALTH, TTL_EXPIRED};
 
 use super::catalog::InstanceHealth;
@@ -15,7 +16,9 @@ use crate::catalog::explain::first_line;
 
 /// Counts the services by health, and adds a problem for each that has no usable instance.
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
-    for (name, seen) in &facts.catalog.suspects {
+    // The check of the bridge's watchdog is critical while all is well.
+    let suspects = facts.catalog.suspects.iter();
+    for (name, seen) in suspects.filter(|(name, _)| *name != BRIDGE) {
         report.note("services", seen);
         let ReadResult::Seen { value, is_filtered } = seen else {
             continue;
@@ -113,6 +116,7 @@ pub(super) fn judge_checks(report: &mut Report, facts: &Facts) {
             let is_news = match check.instance.as_str() {
                 // The failed member is already reported.
                 "" => check.id.as_str() != SERF_HEALTH || !down.contains(node),
+                BRIDGE => false,
                 instance => !check.is_hold() && troubled.contains(&(node, instance)),
             };
             if is_news {

@@ -6,6 +6,7 @@
 
 mod acl;
 mod autopilot;
+mod bridge;
 mod connect;
 mod coordinate;
 mod decision;
@@ -25,6 +26,7 @@ mod write;
 
 pub use acl::{AclCommand, AclRefusal, NewTokens, Write};
 pub use autopilot::{AutopilotCommand, AutopilotSettings, CommercialSettings};
+pub use bridge::{BridgeCommand, BridgeRequest, LedgerEntry, LedgerPage};
 pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
 pub use coordinate::NodeCoordinate;
 pub use decision::{DecisionCommand, DecisionVerb};
@@ -36,8 +38,8 @@ pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, RELEASE_COMMANDS, REPLICATION_COMMANDS,
-    RISING_INDEX_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
+    ADDRESS_COMMANDS, BRIDGE_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, RELEASE_COMMANDS,
+    REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
 };
 pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};

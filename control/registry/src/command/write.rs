@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::acl::AclCommand;
 use super::autopilot::AutopilotCommand;
+use super::bridge::BridgeCommand;
 use super::connect::ConnectCommand;
 use super::coordinate::NodeCoordinate;
 use super::decision::{DecisionCommand, DecisionVerb};
@@ -136,6 +137,8 @@ pub enum Command {
     Federate(super::global::Federate),
     /// Changes the release of a service.
     Release(ReleaseCommand),
+    /// Changes the move from Consul.
+    Bridge(BridgeCommand),
     /// A command with a note, which a log entry stores apart. This variant is never encoded, so it
     /// must stay the last.
     #[serde(skip)]
@@ -222,6 +225,7 @@ impl Command {
             | Command::Replicate(_)
             | Command::Federate(_)
             | Command::Release(_)
+            | Command::Bridge(_)
             | Command::Noted(..) => false,
         }
     }

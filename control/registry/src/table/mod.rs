@@ -4,6 +4,7 @@
 
 mod acl;
 mod autopilot;
+mod bridge;
 mod config_entry;
 mod connect;
 mod coordinate;
@@ -24,6 +25,7 @@ mod tombstones;
 
 pub(crate) use acl::{AclChanged, AclRows, AclTables};
 pub use autopilot::AutopilotRow;
+pub use bridge::{BridgeBoard, BridgeRow};
 pub use config_entry::ConfigRow;
 pub(crate) use config_entry::{ConfigTable, folded};
 pub(crate) use connect::ConnectTable;

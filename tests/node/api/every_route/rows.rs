@@ -257,6 +257,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/operator/autopilot/configuration", "", Never),
     ("GET", "/v1/operator/autopilot/health", "", Never),
     ("GET", "/v1/operator/autopilot/state", "", Never),
+    ("GET", "/v1/operator/bridge", "", Never),
     ("GET", "/v1/operator/datacenters", "", Never),
     ("PUT", "/v1/operator/datacenters/promote", "", Never),
     ("GET", "/v1/operator/snapshots", "", Never),
