@@ -7,6 +7,7 @@
 //! `balance` picks among them.
 
 mod call_log;
+mod clients;
 mod clock;
 mod ejection;
 mod failure;
@@ -27,6 +28,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 pub(crate) use call_log::{CallLog, CallRecord, EndedCall, Period};
+pub(crate) use clients::ClientId;
 pub use clock::Clock;
 pub use ejection::Ejection;
 pub(crate) use failure::Class;

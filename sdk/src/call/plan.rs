@@ -20,7 +20,7 @@ use super::telemetry;
 use super::time_limits::TimeLimits;
 use super::trace_context::{inherited_trace_id, trace_id};
 use crate::balance::{Balancer, PickGuard, PickRequest, hash};
-use crate::endpoint::{CallRecord, EndedCall, Failure};
+use crate::endpoint::{CallRecord, ClientId, EndedCall, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
@@ -54,6 +54,14 @@ impl Subject<'_> {
         match self {
             Self::Request(head) => Some(head),
             Self::Opaque(_) => None,
+        }
+    }
+
+    /// Returns the address of the client for which the call is made, if it is known.
+    fn source(&self) -> Option<IpAddr> {
+        match self {
+            Self::Request(head) => Some(head.extensions.get::<SourceAddress>()?.0),
+            Self::Opaque(source) => *source,
         }
     }
 }
@@ -122,7 +130,10 @@ impl<'a> CallPlan<'a> {
                 connect_timeout: settings.pool.connect_timeout,
             },
             settings,
-            record: CallRecord::default(),
+            record: CallRecord {
+                client: subject.source().map(ClientId::of),
+                ..CallRecord::default()
+            },
             pick_request,
             retry: &settings.retry,
             repeatable: false,
@@ -315,10 +326,7 @@ fn choose<'a>(rules: &'a ResolvedRules, subject: &Subject<'_>, hash: Option<u64>
             method: &head.method,
             uri: &head.uri,
             headers: &head.headers,
-            source: head
-                .extensions
-                .get::<SourceAddress>()
-                .map(|source| source.0),
+            source: subject.source(),
         },
         // Only a route for all methods and paths matches this.
         Subject::Opaque(source) => CallView {

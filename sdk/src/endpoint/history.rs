@@ -20,6 +20,7 @@
 //! The test is Page's CUSUM (1954): the likelihood of these calls if the endpoint lost a given part
 //! of the calls that its peers serve, over their likelihood if it were like its peers.
 
+use super::clients::Clients;
 use super::failure::Class;
 
 /// How long a call says something about the present.
@@ -27,7 +28,7 @@ const FRESH_FOR_MS: u64 = 10_000;
 /// The largest prime that fits into 16 bits.
 const FINGERPRINT_MODULUS: u64 = 65_521;
 
-/// The classes of the last 64 calls to one endpoint, and the keys of a few of them.
+/// The classes of the last 64 calls to one endpoint, and the keys and clients of a few of them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct History {
     /// Word `n` holds bit `n` of each call's class.
@@ -40,6 +41,7 @@ pub(crate) struct History {
     last_good: Option<GoodCall>,
     /// The fingerprints of the last keys with a bad call, newest first; 0 in an unused entry.
     bad_keys: [u16; 4],
+    pub(super) clients: Clients,
 }
 
 #[derive(Clone, Copy, Debug)]

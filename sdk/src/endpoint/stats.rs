@@ -378,7 +378,7 @@ impl EndpointStats {
     pub(crate) fn record_end(&self, failure: Option<Failure>, label: &CallLabel) {
         let Some(failure) = failure else {
             self.counts.successes.fetch_add(1, Relaxed);
-            self.add_to_history(Class::Good, label.key);
+            self.add_to_history(Class::Good, label);
             self.note_success();
             self.log_response(None, label);
             return;
@@ -386,7 +386,7 @@ impl EndpointStats {
 
         // A refusal by Callboard itself has no class, and says nothing about the endpoint.
         if let Some(class) = failure.class() {
-            let counts_as_failure = self.judge(failure, class, label.key);
+            let counts_as_failure = self.judge(failure, class, label);
             if !counts_as_failure {
                 self.counts.successes.fetch_add(1, Relaxed);
                 self.log_response(Some(failure), label);
@@ -411,15 +411,18 @@ impl EndpointStats {
 
     /// Adds a call to the history of the endpoint and to that of its service. Returns the
     /// endpoint's last calls of that class, as [`History::of`] does. `None`, and nothing is added,
-    /// if the call's key is at fault and not the endpoint.
-    fn add_to_history(&self, class: Class, key_hash: Option<u64>) -> Option<u64> {
+    /// if the call's key or client is at fault and not the endpoint.
+    fn add_to_history(&self, class: Class, label: &CallLabel) -> Option<u64> {
         let mut history = self.history();
         let now_ms = self.clock().coarse();
-        if let Some(key_hash) = key_hash {
-            let is_key_at_fault = history.blames_key(key_hash, class, now_ms);
-            if is_key_at_fault {
-                return None;
-            }
+        let is_key_at_fault = label
+            .key
+            .is_some_and(|key_hash| history.blames_key(key_hash, class, now_ms));
+        let client = label.record.client;
+        let is_client_at_fault =
+            client.is_some_and(|client| history.clients.blames(client, class, now_ms));
+        if is_key_at_fault || is_client_at_fault {
+            return None;
         }
 
         history.push(class, now_ms);

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use http::{HeaderMap, Method, Request, Uri};
 
 /// The address of the client for which a request is made, in the extensions of the request.
+///
+/// Rules can hash by it. Failures that only one client has do not count against an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SourceAddress(pub IpAddr);
 

@@ -2,6 +2,7 @@
 
 use callboard_proto::api::traffic::CallRoute;
 
+use crate::endpoint::clients::ClientId;
 use crate::endpoint::failure::{Class, Failure};
 
 /// What is known of a call apart from its outcome.
@@ -11,6 +12,8 @@ pub(crate) struct CallRecord {
     /// In bytes, because a `u128` would add padding to every guard. Zero without a trace.
     pub(crate) trace_id: [u8; 16],
     pub(crate) status: Option<u16>,
+    /// The client for which a proxy makes the call.
+    pub(crate) client: Option<ClientId>,
     /// The time to the response headers or to the failure.
     pub(crate) took_us: u32,
     /// Whether the request told its server that the caller reports it.

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use callboard_proto::api::traffic::EjectionCause;
 
-use super::EndpointStats;
+use super::{CallLabel, EndpointStats};
 use crate::endpoint::clock::millis;
 use crate::endpoint::failure::{Class, Failure};
 use crate::endpoint::load::EjectionMark;
@@ -116,19 +116,19 @@ impl EndpointStats {
     ///
     /// `failure` says what happened, such as status 404 or a timeout, and `class` is its group.
     /// [`Class::Failed`] has what is wrong for any request: 5xx, timeouts and broken connections.
-    /// The other classes, such as that of 404, may be the right response. `key_hash` is the call's
-    /// key for consistent hashing, if it has one.
+    /// The other classes, such as that of 404, may be the right response. `label` has the call's
+    /// key for consistent hashing and its client, if it has them.
     ///
     /// The first of these that applies decides:
     ///
     /// 1. The connection was refused: the endpoint is ejected.
-    /// 2. The same hash key has failed before while other keys succeed: the key is at fault.
+    /// 2. The same hash key or client has failed before while others succeed: that one is at fault.
     /// 3. The call timed out or was cancelled while the whole service is overloaded: it counts as a
     ///    failure, but the endpoint is not penalized.
     /// 4. Otherwise the endpoint is compared with the others of its service.
     ///
     /// Returns whether the call counts as a failure of the endpoint in its statistics.
-    pub(super) fn judge(&self, failure: Failure, class: Class, key_hash: Option<u64>) -> bool {
+    pub(super) fn judge(&self, failure: Failure, class: Class, label: &CallLabel) -> bool {
         let service = self.shared();
         let mark_before = self.load().mark();
 
@@ -138,7 +138,7 @@ impl EndpointStats {
             return true;
         }
 
-        let Some(call) = self.record_unless_key_at_fault(failure, class, key_hash) else {
+        let Some(call) = self.record_unless_request_at_fault(failure, class, label) else {
             return class == Class::Failed;
         };
 
@@ -164,14 +164,15 @@ impl EndpointStats {
     }
 
     /// Adds a bad call to the histories and counters of the endpoint and its service. Returns
-    /// `None`, and leaves the call out of them, if its hash key is at fault and not the endpoint.
-    fn record_unless_key_at_fault(
+    /// `None`, and leaves the call out of them, if its hash key or its client is at fault.
+    fn record_unless_request_at_fault(
         &self,
         failure: Failure,
         class: Class,
-        key_hash: Option<u64>,
+        label: &CallLabel,
     ) -> Option<BadCall> {
-        let calls_of_class = self.add_to_history(class, key_hash)?;
+        let calls_of_class = self.add_to_history(class, label)?;
+        let key_hash = label.key;
 
         // A change of this count tells failover that it has to look at its targets again.
         self.shared().bad_calls.fetch_add(1, Relaxed);
