@@ -29,6 +29,10 @@ pub const SUMMARY_ROUTES_MAX: usize = 128;
 pub const SAMPLES_MAX: usize = 32;
 /// The maximum number of rows of `BadCalls` in a summary, of all its endpoints together.
 pub const BAD_CALL_ROWS_MAX: usize = 128;
+/// The maximum number of certificates of an edge in a summary, and that of its faults.
+pub const EDGE_ROWS_MAX: usize = 8;
+/// The maximum length of a name or a fault of an edge, in bytes.
+pub const EDGE_TEXT_MAX: usize = 256;
 /// The upper bounds of the buckets of [`Durations`], in microseconds.
 pub const BOUNDS_US: [u64; 15] = [
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
@@ -69,6 +73,39 @@ pub struct TrafficSummary {
     /// Present if the clock of the process differs from that of its control node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<WrongClock>,
+    /// Present if the process is an edge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edge: Option<EdgeState>,
+}
+
+/// What the operator of an edge has to keep up. Its texts are printable ASCII.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct EdgeState {
+    /// The name of the host; empty if it is unknown.
+    pub host: String,
+    /// The certificates in use that expire first; at most 8.
+    #[serde(deserialize_with = "null_as_empty")]
+    pub certificates: Vec<EdgeCertificate>,
+    /// The files and the config entry that it cannot use, each with the reason; at most 8.
+    #[serde(deserialize_with = "null_as_empty")]
+    pub faults: Vec<String>,
+}
+
+/// A certificate that an edge presents to its clients.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct EdgeCertificate {
+    /// A host name for which it is presented.
+    pub name: String,
+    /// The beginning of its validity, in seconds since 1970.
+    pub not_before: i64,
+    /// The end of its validity, in seconds since 1970.
+    pub not_after: i64,
 }
 
 /// The clock of a host that differs from that of a control node.

@@ -323,6 +323,13 @@ impl Client {
         self.base.traffic.add(service, totals);
     }
 
+    /// Tells the registry the state of an edge with each traffic summary from now on.
+    #[doc(hidden)]
+    pub fn report_edge(&self, state: callboard_proto::api::traffic::EdgeState) {
+        self.base.traffic.set_edge(state);
+        self.ensure_summaries();
+    }
+
     /// Returns a new client with the same settings, for other servers.
     ///
     /// # Errors

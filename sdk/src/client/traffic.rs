@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use callboard_proto::api::traffic::{
-    Durations, ENDPOINTS_MAX, EndpointCalls, INTERVAL_MS, ServiceCalls, TrafficSummary,
+    Durations, ENDPOINTS_MAX, EdgeState, EndpointCalls, INTERVAL_MS, ServiceCalls, TrafficSummary,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ use self::served::add_served;
 use crate::call::{CallTotals, ServedLog};
 use crate::config::ClientBuilder;
 use crate::endpoint::{EjectionState, EndpointKey, Period};
-use crate::registry::{Api, wrong_clock};
+use crate::registry::{Api, host_name, wrong_clock};
 use crate::snapshot::{Member, Snapshot};
 
 /// The caller name of a client that has no name and registers nothing.
@@ -45,6 +45,8 @@ pub(super) struct Traffic {
     node: Option<String>,
     service_baselines: Mutex<Vec<ServiceBaseline>>,
     servers: Mutex<Vec<Weak<ServedLog>>>,
+    /// The state of the edge whose calls this client makes.
+    edge: Mutex<Option<EdgeState>>,
 }
 
 /// Counters of a service, with their values at the last summary.
@@ -92,6 +94,12 @@ impl Traffic {
         let mut servers = self.servers.lock();
         servers.retain(|server| server.strong_count() > 0);
         servers.push(Arc::downgrade(log));
+    }
+
+    /// Includes the state of an edge in all further summaries.
+    pub(super) fn set_edge(&self, mut state: EdgeState) {
+        state.host = host_name();
+        *self.edge.lock() = Some(state);
     }
 
     /// Lets requests be marked before the first summary, unless the registry is Consul.
@@ -166,11 +174,12 @@ impl Traffic {
             for log in servers {
                 add_served(&mut summary, &log, &api, self.node.as_deref()).await;
             }
+            summary.clock = wrong_clock();
+            summary.edge.clone_from(&self.edge.lock());
             limit_size(&mut summary);
 
-            summary.clock = wrong_clock();
-            let is_idle =
-                summary.services.is_empty() && summary.served.is_empty() && summary.clock.is_none();
+            let has_calls = !summary.services.is_empty() || !summary.served.is_empty();
+            let is_idle = !has_calls && summary.clock.is_none() && summary.edge.is_none();
             let is_still_idle = last_period_was_idle && is_idle;
             last_period_was_idle = is_idle;
             if !is_still_idle || delivery.is_forbidden() {

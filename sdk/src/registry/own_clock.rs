@@ -66,12 +66,16 @@ pub(super) fn compare(headers: &HeaderMap) {
 pub(crate) fn wrong_clock() -> Option<WrongClock> {
     let mut clock = WrongClock::default();
     clock.ahead_seconds = COMPARISON.lock().wrong_by()?;
+    clock.host = host_name();
+    Some(clock)
+}
 
+/// Returns the name of this host for a traffic summary.
+pub(crate) fn host_name() -> String {
     // Without this file, the name of the caller has to lead to the host.
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let printable = host.chars().filter(char::is_ascii_graphic);
-    clock.host = printable.take(FAILURE_TEXT_MAX).collect();
-    Some(clock)
+    printable.take(FAILURE_TEXT_MAX).collect()
 }
 
 #[cfg(test)]

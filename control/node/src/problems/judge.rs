@@ -10,7 +10,7 @@ use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server, Voters};
-use super::{bridge, calls, clocks, datacenters, releases, services, upkeep};
+use super::{bridge, calls, clocks, datacenters, edges, releases, services, upkeep};
 
 /// Judges the facts.
 pub fn judge(facts: &Facts) -> Report {
@@ -31,6 +31,7 @@ pub fn judge(facts: &Facts) -> Report {
     }
     upkeep::judge(&mut report, facts);
     clocks::judge(&mut report, facts);
+    edges::judge(&mut report, facts);
     services::judge(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);

@@ -12,6 +12,7 @@ mod catalog;
 mod clocks;
 mod cut_off;
 mod datacenters;
+mod edges;
 mod facts;
 mod instance_state;
 mod judge;

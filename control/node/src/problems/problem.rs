@@ -58,7 +58,7 @@ pub enum Kind {
     Replication,
     /// A move from Consul lacks its bridge, or waits for an operator.
     Bridge,
-    /// A certificate of a node or the CA of the mesh expires.
+    /// A certificate of a node or an edge, or the CA of the mesh expires.
     Certificate,
     /// The clock of a host is wrong.
     Clock,
@@ -68,6 +68,8 @@ pub enum Kind {
     Calls,
     /// The summaries of a service are refused, so its calls are not seen.
     Unreported,
+    /// An edge cannot use a file or its config entry.
+    Edge,
     /// An xDS client has rejected its configuration.
     XdsRejected,
     /// A check does not pass.
@@ -82,7 +84,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 22] = [
+    pub const ALL: [Kind; 23] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -100,6 +102,7 @@ impl Kind {
         Kind::ServiceDown,
         Kind::Calls,
         Kind::Unreported,
+        Kind::Edge,
         Kind::XdsRejected,
         Kind::Check,
         Kind::Maintenance,
@@ -113,7 +116,7 @@ impl Kind {
             Kind::ServiceDown | Kind::Check | Kind::Maintenance | Kind::UnprovenVersion => {
                 Area::Services
             }
-            Kind::Calls | Kind::Unreported | Kind::XdsRejected => Area::Calls,
+            Kind::Calls | Kind::Unreported | Kind::Edge | Kind::XdsRejected => Area::Calls,
             _ => Area::Cluster,
         }
     }

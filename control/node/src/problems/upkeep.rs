@@ -78,7 +78,8 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
     }
 }
 
-fn certificate<'a>(
+/// Adds the problem of a certificate that is not valid for long enough, and returns it.
+pub(super) fn certificate<'a>(
     report: &'a mut Report,
     subject: &str,
     certificate: &Certificate,

@@ -9,6 +9,7 @@ mod collector;
 #[cfg(test)]
 mod collector_tests;
 mod counts;
+mod edges;
 mod ledger;
 mod problem;
 mod refusals;
@@ -28,6 +29,7 @@ mod verdict_checks;
 
 pub use clocks::ReportedClock;
 pub use collector::Traffic;
+pub use edges::ReportedEdge;
 pub use problem::{CallProblem, cause_words};
 pub use refusals::RefusedReporter;
 pub use report::{Selection, TrafficReport, report};

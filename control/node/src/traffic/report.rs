@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::clocks::{ReportedClock, wrong_clocks};
 use super::counts::{Counts, LastCalls, SAMPLE};
+use super::edges::{ReportedEdge, reported_edges};
 use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
 use super::refusals::RefusedReporter;
 use super::routes::{self, RouteFigures};
@@ -55,6 +56,9 @@ pub struct TrafficReport {
     /// The hosts of SDKs and sidecars whose clocks are wrong; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clocks: Vec<ReportedClock>,
+    /// The sidecars that accept requests from outside; at most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub edge_proxies: Vec<ReportedEdge>,
     /// Whether calls are missing, because a summary, the leader's table or this report was full.
     pub incomplete: bool,
 }
@@ -204,6 +208,7 @@ pub fn report(
         incomplete: table.full.is_some(),
         routes: selection.service.map(|_| Vec::new()),
         clocks: wrong_clocks(table, |caller| may_read(Resource::Service, caller)),
+        edge_proxies: reported_edges(table, |caller| may_read(Resource::Service, caller)),
         ..TrafficReport::default()
     };
     report.incomplete |= table

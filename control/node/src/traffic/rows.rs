@@ -2,8 +2,8 @@
 
 use callboard_proto::acl::Resource;
 use callboard_proto::api::traffic::{
-    CallSample, EndpointCalls, FAILURE_TEXT_MAX, FailureCount, RouteCalls, ServedCalls,
-    ServiceCalls, TrafficSummary,
+    CallSample, EDGE_TEXT_MAX, EndpointCalls, FAILURE_TEXT_MAX, FailureCount, RouteCalls,
+    ServedCalls, ServiceCalls, TrafficSummary,
 };
 
 /// The caller of calls from outside the mesh. No service has an empty name.
@@ -43,7 +43,12 @@ pub(super) fn size(summary: &TrafficSummary) -> usize {
     let contents: usize = rows(summary)
         .map(|(caller, calls)| caller.len() + contents_size(calls))
         .sum();
-    512 + 2 * summary.caller.len() + lists + contents
+    let edge_rows = summary
+        .edge
+        .iter()
+        .map(|it| 1 + it.certificates.len() + it.faults.len());
+    let edge = edge_rows.sum::<usize>() * EDGE_TEXT_MAX;
+    512 + 2 * summary.caller.len() + lists + contents + edge
 }
 
 /// The approximate memory of a sampled call, in bytes.

@@ -1,9 +1,12 @@
 //! Checks the names, texts and sizes of a summary before the leader keeps any of it.
 
+use std::ops::RangeInclusive;
+
 use callboard_proto::ServiceName;
 use callboard_proto::api::traffic::{
-    BAD_CALL_ROWS_MAX, CallSample, ENDPOINTS_MAX, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount,
-    ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
+    BAD_CALL_ROWS_MAX, CallSample, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINTS_MAX, EdgeState,
+    FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX,
+    SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
 };
 use callboard_proto::name::NAME_MAX;
 
@@ -31,6 +34,9 @@ pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
         return Err("Invalid PeriodMs: it is at least 1".to_owned());
     }
     validate_totals(summary)?;
+    if let Some(edge) = &summary.edge {
+        validate_edge(edge)?;
+    }
 
     for row in &summary.served {
         if let Some(caller) = &row.caller {
@@ -69,6 +75,29 @@ fn validate_totals(summary: &TrafficSummary) -> Result<(), String> {
         if count > max {
             return Err(format!("Invalid {field}: at most {max} in a summary"));
         }
+    }
+    Ok(())
+}
+
+fn validate_edge(edge: &EdgeState) -> Result<(), String> {
+    /// The years 0 to 9999 of X.509, in seconds since 1970.
+    const TIMES: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
+
+    let names = edge.certificates.iter().map(|row| &row.name);
+    let mut texts = names.chain(&edge.faults).chain([&edge.host]);
+    if edge.certificates.len().max(edge.faults.len()) > EDGE_ROWS_MAX
+        || !texts.all(|text| text.len() <= EDGE_TEXT_MAX && is_printable(text))
+    {
+        return Err(format!(
+            "Invalid Edge: at most {EDGE_ROWS_MAX} Certificates and Faults, with texts of \
+             {EDGE_TEXT_MAX} printable ASCII characters"
+        ));
+    }
+
+    let certificates = edge.certificates.iter();
+    let mut times = certificates.flat_map(|row| [row.not_before, row.not_after]);
+    if !times.all(|time| TIMES.contains(&time)) {
+        return Err("Invalid Edge: a time of a certificate is in the years 0 to 9999".to_owned());
     }
     Ok(())
 }
@@ -118,7 +147,11 @@ fn invalid_rows(field: &str, max: usize) -> String {
 }
 
 fn is_text(text: &str) -> bool {
-    text.len() <= FAILURE_TEXT_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+    text.len() <= FAILURE_TEXT_MAX && is_printable(text)
+}
+
+fn is_printable(text: &str) -> bool {
+    text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
 }
 
 fn is_trace_id(text: &str) -> bool {

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use callboard_proto::api::traffic::{
-    BAD_CALL_ROWS_MAX, ENDPOINTS_MAX, ROUTES_MAX, RouteCalls, SAMPLES_MAX, SERVICES_MAX,
-    SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
+    BAD_CALL_ROWS_MAX, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINTS_MAX, EdgeState, ROUTES_MAX,
+    RouteCalls, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
 };
 
 /// The number of services in a summary that is expected to be refused. The registry reads only a
@@ -14,6 +14,10 @@ const REFUSED_SERVICES_MAX: usize = 16;
 /// Keeps the most called services and the most frequent callers, and shares the other rows among
 /// them.
 pub(super) fn limit_size(summary: &mut TrafficSummary) {
+    if let Some(edge) = &mut summary.edge {
+        limit_edge(edge);
+    }
+
     summary.services.sort_by_key(|calls| Reverse(calls.calls));
     summary.served.sort_by_key(|row| Reverse(row.calls.calls));
     let rows = summary.services.len() + summary.served.len();
@@ -43,8 +47,22 @@ pub(super) fn limit_size(summary: &mut TrafficSummary) {
     }
 }
 
+/// Keeps the certificates that expire first and the first faults, with texts in printable ASCII.
+fn limit_edge(edge: &mut EdgeState) {
+    edge.certificates.sort_by_key(|row| row.not_after);
+    edge.certificates.truncate(EDGE_ROWS_MAX);
+    edge.faults.truncate(EDGE_ROWS_MAX);
+
+    let names = edge.certificates.iter_mut().map(|row| &mut row.name);
+    for text in names.chain(&mut edge.faults) {
+        *text = text.replace(|letter| !matches!(letter, ' '..='~'), "?");
+        text.truncate(EDGE_TEXT_MAX);
+    }
+}
+
 /// Removes what a node of an earlier release would log as unknown.
 pub(super) fn remove_details(summary: &mut TrafficSummary) {
+    summary.edge = None;
     summary.served.clear();
     for calls in &mut summary.services {
         calls.routes.clear();

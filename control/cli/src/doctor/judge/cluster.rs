@@ -56,7 +56,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
             _ if problem.kind == Kind::Clock => add(findings, Part::Clock, problem),
             Area::Cluster => add(findings, Part::Cluster, problem),
             // The connection has a finding for the certificate that it meets.
-            Area::Tls if problem.node.is_empty() => {}
+            Area::Tls if problem.node.is_empty() && problem.service.is_empty() => {}
             Area::Tls | Area::Mesh => add(findings, Part::Tls, problem),
             Area::Services | Area::Calls => {}
         }
