@@ -17,11 +17,12 @@
 //! 7. `upstreams`: the open services, each with its instances and its balancer.
 //! 8. `worker`: the state that the connections of one thread share.
 //! 9. `forward`: carries a request or a raw connection to an instance of a given upstream.
-//! 10. `routing`: finds the upstream for a request, and admits callers at the inbound port.
-//! 11. `listeners`: the worker threads, which accept connections and serve them.
-//! 12. `registration`: keeps the local application in the catalog.
-//! 13. `admin`: readiness, metrics, status pages and user events.
-//! 14. `server`: starts all of this from a [`Config`], reloads it, and drains it.
+//! 10. `edge`: admits clients from outside: TLS, routes by host and path, limits for each client.
+//! 11. `routing`: finds the upstream for a request, and admits callers at the inbound port.
+//! 12. `listeners`: the worker threads, which accept connections and serve them.
+//! 13. `registration`: keeps the local application in the catalog.
+//! 14. `admin`: readiness, metrics, status pages and user events.
+//! 15. `server`: starts all of this from a [`Config`], reloads it, and drains it.
 //!
 //! # The way of a request
 //!
@@ -38,6 +39,7 @@
 mod admin;
 mod clients;
 mod config;
+mod edge;
 mod error;
 mod forward;
 mod listeners;
@@ -51,9 +53,10 @@ mod upstreams;
 mod worker;
 
 pub use config::{
-    CallConfig, CallerConfig, Config, ControlConfig, EjectionConfig, Flags, Hash, HashBy,
-    InboundConfig, ListenAddress, LogConfig, LogFormat, LoggedRequests, OutboundConfig, Policy,
-    Protocol, ProxyProtocol, Selection, ServiceConfig, Timeouts, UpstreamConfig, UpstreamTls,
+    CallConfig, CallerConfig, Config, ControlConfig, EdgeConfig, EdgeFlags, EjectionConfig, Flags,
+    Hash, HashBy, HostPattern, InboundConfig, ListenAddress, LogConfig, LogFormat, LoggedRequests,
+    OutboundConfig, Policy, Protocol, ProxyProtocol, RouteConfig, RouteMatch, Selection,
+    ServiceConfig, Timeouts, UpstreamConfig, UpstreamTls,
 };
 pub use error::Error;
 pub use ports::inherited::Inherited;

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use crate::clients::connection::{ConnectionState, ConnectionTracker};
+use crate::clients::outside::OutsideConnection;
 use crate::config::Timeouts;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::metrics::WorkerCounters;
@@ -61,11 +62,14 @@ pub(crate) struct Worker {
 }
 
 /// The client connection of a request.
+#[derive(Clone)]
 pub(crate) struct Client {
     /// The client's address.
     pub(crate) address: IpAddr,
     /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<callboard::mesh::Caller>,
+    /// At the edge: the connection from outside.
+    pub(crate) outside: Option<Arc<OutsideConnection>>,
     /// The worker that serves it.
     pub(crate) worker: Arc<Worker>,
     /// The state of the connection.

@@ -17,6 +17,7 @@ use super::events::Events;
 use super::response::{Body, json, text, with_type};
 use super::{port, requests, state};
 use crate::clients::request_body::RequestBody;
+use crate::edge::status::EdgeStatus;
 use crate::ports::socket::Listener;
 use crate::registration::ApplicationReadiness;
 use crate::telemetry::access_log::AccessLog;
@@ -44,6 +45,8 @@ pub(crate) struct Admin {
     pub(crate) settings: Arc<RwLock<Value>>,
     /// The identity for mutual TLS, if there is one.
     pub(crate) mesh: Option<Mesh>,
+    /// The state of the edge, if there is one.
+    pub(crate) edge: Option<watch::Receiver<EdgeStatus>>,
 }
 
 impl Admin {
@@ -133,6 +136,11 @@ impl Admin {
         }
         let upstreams = self.directory.upstreams();
         reasons.extend(self.registration.unready());
+        reasons.extend(
+            self.edge
+                .as_ref()
+                .and_then(|edge| edge.borrow().unready.clone()),
+        );
         reasons.extend(upstreams.iter().filter_map(|upstream| upstream.unready()));
         reasons
     }
@@ -146,11 +154,13 @@ impl Admin {
     }
 
     fn certificates(&self) -> Vec<state::CertificateState> {
-        self.mesh
-            .iter()
-            .flat_map(Mesh::certificates)
-            .map(state::CertificateState::from)
-            .collect()
+        let of_mesh = self.mesh.iter().flat_map(Mesh::certificates);
+        let mut all: Vec<_> = of_mesh.map(state::CertificateState::from).collect();
+        if let Some(edge) = &self.edge {
+            let status = edge.borrow();
+            all.extend(status.certificates.iter().map(|(_, it)| (&**it).into()));
+        }
+        all
     }
 
     /// `GET /metrics`.

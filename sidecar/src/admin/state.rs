@@ -7,6 +7,7 @@ use callboard::mesh::Certificate;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::edge::certificates::{self, timestamp};
 use crate::telemetry::metrics::InstanceView;
 use crate::upstreams::targets::TargetState;
 use crate::upstreams::upstream::Upstream;
@@ -39,7 +40,7 @@ pub(crate) fn describe(upstream: &Upstream) -> UpstreamState {
     }
 }
 
-/// A certificate of the service, or a trusted root.
+/// A certificate of the service or of the edge, or a trusted root.
 #[derive(Serialize)]
 pub(crate) struct CertificateState {
     name: String,
@@ -62,6 +63,17 @@ impl From<Certificate> for CertificateState {
             issuer,
             valid_after,
             valid_before,
+        }
+    }
+}
+
+impl From<&certificates::Certificate> for CertificateState {
+    fn from(certificate: &certificates::Certificate) -> CertificateState {
+        CertificateState {
+            name: certificate.names.join(" "),
+            issuer: certificate.issuer.clone(),
+            valid_after: timestamp(certificate.not_before),
+            valid_before: timestamp(certificate.not_after),
         }
     }
 }

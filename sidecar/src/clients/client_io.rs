@@ -15,6 +15,8 @@ use callboard::mesh::{Caller, MeshStream};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
 
 use super::connection::ConnectionState;
 use super::half_close::HalfClosed;
@@ -41,13 +43,15 @@ pub(crate) enum ClientStream {
     Plain(Socket),
     /// A connection from another service, with mutual TLS.
     Mesh(MeshStream),
+    /// A connection from outside, with TLS.
+    Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl ClientStream {
     /// Returns the calling service, if its certificate was verified.
     pub(crate) fn caller(&self) -> Option<&Caller> {
         match self {
-            ClientStream::Plain(_) => None,
+            ClientStream::Plain(_) | ClientStream::Tls(_) => None,
             ClientStream::Mesh(stream) => Some(stream.peer()),
         }
     }
@@ -56,6 +60,7 @@ impl ClientStream {
         match self.get_mut() {
             ClientStream::Plain(socket) => Pin::new(socket),
             ClientStream::Mesh(stream) => Pin::new(stream),
+            ClientStream::Tls(stream) => Pin::new(&mut **stream),
         }
     }
 }

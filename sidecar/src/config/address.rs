@@ -1,11 +1,12 @@
 //! Addresses to listen on: TCP ports and Unix sockets.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
+use socket2::{Domain, Socket, Type};
 
 /// An address to listen on. Its text is `ADDRESS:PORT` or `unix:/PATH`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +37,16 @@ impl ListenAddress {
     }
 }
 
+/// Returns the address that stands for all of this host: those of IPv4 and IPv6, where one socket
+/// can have both.
+pub(super) fn all_addresses() -> IpAddr {
+    let socket = Socket::new(Domain::IPV6, Type::STREAM, None);
+    match socket.and_then(|socket| socket.only_v6()) {
+        Ok(false) => Ipv6Addr::UNSPECIFIED.into(),
+        Ok(true) | Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+    }
+}
+
 impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -54,7 +65,8 @@ impl From<SocketAddr> for ListenAddress {
 impl FromStr for ListenAddress {
     type Err = String;
 
-    /// Parses `ADDRESS:PORT`, a port alone or `auto` on the loopback address, or `unix:/PATH`.
+    /// Parses `ADDRESS:PORT`, a port alone or `auto` on the loopback address, `:PORT` on all
+    /// addresses, or `unix:/PATH`.
     fn from_str(text: &str) -> Result<ListenAddress, String> {
         if text == "auto" {
             return Ok(ListenAddress::AUTO);
@@ -73,6 +85,10 @@ impl FromStr for ListenAddress {
 
         if let Ok(port) = text.parse::<u16>() {
             return Ok(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port).into());
+        }
+
+        if let Some(Ok(port)) = text.strip_prefix(':').map(str::parse) {
+            return Ok(SocketAddr::new(all_addresses(), port).into());
         }
 
         // `localhost` is the only name that is accepted; none is resolved.

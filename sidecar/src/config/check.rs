@@ -6,6 +6,7 @@ use std::time::Duration;
 use callboard_proto::name::{NameError, ServiceName};
 
 use super::address::ListenAddress;
+use super::route::{RouteConfig, RouteMatch};
 use super::selection::InvalidFilter;
 use super::service::missing_port;
 use super::settings::{Config, OutboundConfig, Timeouts};
@@ -48,6 +49,9 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
             .map_err(|error| Error::usage(format!("calls.{error}")))?;
     }
     check_upstreams(&config.upstreams)?;
+    if let Some(edge) = &config.edge {
+        check_routes(&edge.routes)?;
+    }
     check_variables(config)?;
     check_addresses(config)
 }
@@ -72,7 +76,9 @@ fn check_ranges(config: &Config) -> Result<(), Error> {
 
 /// Checks that the sidecar has something to do, and an identity if it needs one.
 fn check_roles(config: &Config) -> Result<(), Error> {
-    if config.service.is_none() && config.upstreams.is_empty() && config.outbound.is_none() {
+    let has_port =
+        !config.upstreams.is_empty() || config.outbound.is_some() || config.edge.is_some();
+    if config.service.is_none() && !has_port {
         // A caller without anything to call is more likely an instance whose port was forgotten.
         if let Some(caller) = &config.caller {
             return Err(missing_port(&caller.name));
@@ -96,7 +102,7 @@ fn check_roles(config: &Config) -> Result<(), Error> {
 /// Allows the PROXY protocol only with raw TCP. Its header names one client, but HTTP clients share
 /// the connections to an instance.
 fn check_proxy_protocol(config: &Config) -> Result<(), Error> {
-    for upstream in &config.upstreams {
+    for upstream in config.upstreams.iter().chain(config.routed()) {
         if upstream.calls.send_proxy_protocol.is_some() && upstream.protocol != Protocol::Tcp {
             return Err(needs_tcp(&upstream.service));
         }
@@ -155,6 +161,19 @@ fn check_upstreams(upstreams: &[UpstreamConfig]) -> Result<(), Error> {
                 message: format!("upstream {label:?} is given twice"),
                 hint: Some("give one of them another `name`".to_owned()),
             });
+        }
+    }
+    Ok(())
+}
+
+/// Checks the service of each route, and that no two take the same requests.
+fn check_routes(routes: &[RouteConfig]) -> Result<(), Error> {
+    for (index, RouteConfig { from, to, .. }) in routes.iter().enumerate() {
+        check_upstream(to).map_err(|error| Error::usage(format!("route {from}: {error}")))?;
+
+        let is_http = matches!(from, RouteMatch::Http { .. });
+        if is_http && routes[..index].iter().any(|other| other.from == *from) {
+            return Err(Error::usage(format!("route {from} is given twice")));
         }
     }
     Ok(())
@@ -240,6 +259,20 @@ fn check_addresses(config: &Config) -> Result<(), Error> {
     }
     if let Some(inbound) = &config.inbound {
         ports.push(("inbound".to_owned(), inbound.listen.into()));
+    }
+    if let Some(edge) = &config.edge {
+        let named = [
+            ("edge.listen", edge.listen),
+            ("edge.listen_http", edge.listen_http),
+        ];
+        for (name, address) in named {
+            ports.extend(address.map(|address| (name.to_owned(), address.into())));
+        }
+        for route in &edge.routes {
+            if let RouteMatch::Tcp(address) = route.from {
+                ports.push((format!("the route to {}", route.to.label()), address.into()));
+            }
+        }
     }
     for upstream in &config.upstreams {
         ports.push((

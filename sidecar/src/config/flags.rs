@@ -8,12 +8,13 @@ use std::path::PathBuf;
 use clap::Parser;
 
 use super::calls::{CallsLayer, EjectionLayer};
+use super::edge_flags::EdgeFlags;
 use super::inbound::{InboundAddress, InboundLayer};
-use super::layer::{Layer, TimeoutsLayer, UpstreamLayer};
+use super::layer::{Layer, TimeoutsLayer};
 use super::log::{LogFormat, LogLayer, LoggedRequests};
 use super::service::{InvalidPort, Port, ServiceLayer};
 use super::upstream::{Policy, Protocol, UpstreamConfig};
-use super::value::{Listen, Parsed, Time};
+use super::value::{Listen, Parsed, TextOrTable, Time};
 use crate::error::Error;
 
 /// Run next to an application: register it, and provide a local port for each service it calls
@@ -406,6 +407,9 @@ pub struct Flags {
         help_heading = "Timeouts"
     )]
     handover: Option<Time>,
+
+    #[arg(skip)]
+    edge: Option<EdgeFlags>,
 }
 
 /// The value of `--port`. Kubernetes sets its variable to `tcp://ADDRESS:PORT` in every pod beside
@@ -425,6 +429,13 @@ impl std::str::FromStr for ApplicationPort {
 }
 
 impl Flags {
+    /// Makes the sidecar an edge.
+    #[must_use]
+    pub fn with_edge(self, edge: EdgeFlags) -> Flags {
+        let edge = Some(edge);
+        Flags { edge, ..self }
+    }
+
     /// Converts the command-line flags to a layer: a partial set of settings, which is merged with
     /// the settings file and takes precedence over it. Settings without a flag stay unset, so that
     /// the file can supply them.
@@ -490,10 +501,11 @@ impl Flags {
             cache_dir: self.cache_dir,
             service,
             inbound,
+            edge: self.edge.map(EdgeFlags::into_layer),
             upstreams: self
                 .upstreams
                 .into_iter()
-                .map(|upstream| UpstreamLayer::Short(Parsed(upstream)))
+                .map(|upstream| TextOrTable::Text(Parsed(upstream)))
                 .collect(),
             calls: CallsLayer::in_zone(zone),
             ejection: EjectionLayer::default(),

@@ -3,26 +3,24 @@
 //! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only
 //! place for defaults.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use callboard::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
 use schemars::JsonSchema;
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 use super::address::ListenAddress;
-use super::calls::{CallConfig, CallsLayer, EjectionLayer};
+use super::calls::{CallsLayer, EjectionLayer};
 use super::check::check;
+use super::edge::{self, EdgeLayer};
 use super::inbound::InboundLayer;
 use super::log::LogLayer;
-use super::selection::Selection;
 use super::service::{Role, ServiceLayer};
 use super::settings::{CallerConfig, Config, ControlConfig, OutboundConfig, Timeouts};
-use super::upstream::{Policy, Protocol, UpstreamConfig, UpstreamTls};
-use super::value::{Listen, Parsed, Time};
+use super::upstream::Policy;
+use super::upstream_layer::UpstreamLayer;
+use super::value::{Listen, Parsed, Time, non_empty_or};
 use crate::error::Error;
 
 const DEFAULT_DOMAIN: &str = "consul";
@@ -58,6 +56,9 @@ pub(crate) struct Layer {
     /// A port in front of that application, which is registered instead of the application's own.
     #[serde(default)]
     pub(crate) inbound: InboundLayer,
+    /// Ports for traffic from outside. With this table the sidecar is an edge, whose `service.name`
+    /// is `edge` by default.
+    pub(crate) edge: Option<EdgeLayer>,
     /// Services with a local port of their own.
     #[serde(default)]
     pub(crate) upstreams: Vec<UpstreamLayer>,
@@ -98,93 +99,6 @@ pub(crate) struct Layer {
     /// Time limits.
     #[serde(default)]
     pub(crate) timeouts: TimeoutsLayer,
-}
-
-/// A service with a local port: the text `NAME[=ADDRESS:PORT][,protocol=…][,policy=…][,tls]`, or a
-/// table.
-#[derive(Debug, JsonSchema)]
-#[schemars(untagged)]
-pub(crate) enum UpstreamLayer {
-    /// The short form.
-    Short(#[schemars(with = "String")] Parsed<UpstreamConfig>),
-    /// The long form.
-    Long(UpstreamLong),
-}
-
-/// A service with a local port.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct UpstreamLong {
-    /// Name of the service. With `query` it may be left out, unless `mesh` needs it to verify the
-    /// instances.
-    service: Option<String>,
-    /// Name in logs and metrics, which must be unique. Default: `SERVICE`, or `TAG.SERVICE` with a
-    /// tag.
-    name: Option<String>,
-    /// Tag that an instance must have. Default: any.
-    tag: Option<String>,
-    /// Filter expression that an instance must match, such as `Service.Meta.version == "2"`.
-    /// Default: none.
-    filter: Option<String>,
-    /// Name or id of a prepared query that supplies the instances. Default: none.
-    query: Option<String>,
-    /// Named port of the instances to call. Default: their default port.
-    port: Option<String>,
-    /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
-    /// Default: a free port on loopback, which `run` passes to the application.
-    #[schemars(with = "Option<String>")]
-    listen: Option<Listen>,
-    /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what
-    /// the service declares.
-    #[schemars(with = "Option<String>")]
-    protocol: Option<Parsed<Protocol>>,
-    /// Balancing policy: `round-robin`, `weighted`, `random`, `least-request`, `peak-ewma`,
-    /// `prequal`, or `hash`, `ring-hash` or `maglev` with `:header=NAME`, `:path` or
-    /// `:source`. Default: `prequal`.
-    #[schemars(with = "Option<String>")]
-    policy: Option<Parsed<Policy>>,
-    /// Whether the sidecar may be ready before the service has an instance. Default: false.
-    #[serde(default)]
-    start_empty: bool,
-    /// Whether the instances are called over TLS, with certificates of their own that are verified
-    /// by their addresses. Default: only with `tls_ca` or `tls_name`.
-    tls: Option<bool>,
-    /// File with the CAs of those certificates. Default: the CAs of the system.
-    tls_ca: Option<PathBuf>,
-    /// Name that those certificates must have, and the `Host` of requests. Default: the address of
-    /// each instance.
-    tls_name: Option<String>,
-    /// How calls to this service are balanced, repeated and limited.
-    #[serde(default)]
-    calls: CallsLayer,
-}
-
-impl<'de> Deserialize<'de> for UpstreamLayer {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        /// Tells the two forms apart by their type, so that an error is about the form that was
-        /// written.
-        struct Forms;
-
-        impl<'de> Visitor<'de> for Forms {
-            type Value = UpstreamLayer;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text such as \"payments=127.0.0.1:9101\" or a table with a service")
-            }
-
-            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<UpstreamLayer, E> {
-                text.parse()
-                    .map(|upstream| UpstreamLayer::Short(Parsed(upstream)))
-                    .map_err(E::custom)
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<UpstreamLayer, A::Error> {
-                UpstreamLong::deserialize(MapAccessDeserializer::new(map)).map(UpstreamLayer::Long)
-            }
-        }
-
-        deserializer.deserialize_any(Forms)
-    }
 }
 
 /// Time limits. None limits a whole exchange, because streams may be endless.
@@ -246,11 +160,6 @@ pub(crate) struct TimeoutsLayer {
     pub(crate) drain: Option<Time>,
 }
 
-/// Returns the upper list unless it is empty: lists replace each other, they are not merged.
-fn non_empty_or<T>(upper: Vec<T>, lower: Vec<T>) -> Vec<T> {
-    if upper.is_empty() { lower } else { upper }
-}
-
 impl Layer {
     /// The address from Consul's environment variable, which has lower precedence than Callboard's,
     /// and the token. The SDK reads the other variables of Consul's clients.
@@ -303,6 +212,10 @@ impl Layer {
             cache_dir: self.cache_dir.or(lower.cache_dir),
             service: self.service.or(lower.service),
             inbound: self.inbound.or(lower.inbound),
+            edge: match (self.edge, lower.edge) {
+                (Some(upper), Some(lower)) => Some(upper.or(lower)),
+                (upper, lower) => upper.or(lower),
+            },
             upstreams: non_empty_or(self.upstreams, lower.upstreams),
             calls: self.calls.or(lower.calls),
             // This can be set only in the file, which is the lowest layer.
@@ -323,7 +236,7 @@ impl Layer {
 
     /// Turns the merged flags, environment and settings file into the sidecar's `Config`: fills in
     /// the defaults, and validates the result. Reads the token file, if there is one.
-    pub(crate) fn finish(self) -> Result<Config, Error> {
+    pub(crate) fn finish(mut self) -> Result<Config, Error> {
         let defaults = Config::default();
 
         // A regular file stays a path, so that a rotated token is noticed. A pipe yields its token.
@@ -369,6 +282,16 @@ impl Layer {
                 .unwrap_or(DEFAULT_OUTBOUND_SERVICES),
         });
 
+        let connections_max = self.connections_max.unwrap_or(defaults.connections_max);
+        let edge = self
+            .edge
+            .map(|edge| edge.finish(&self.calls, &calls, connections_max));
+        if edge.is_some() {
+            self.service
+                .name
+                .get_or_insert(edge::DEFAULT_NAME.to_owned());
+        }
+
         let role = self.service.finish()?;
         let mesh = self.inbound.mesh;
         let inbound = self.inbound.finish(&role)?;
@@ -383,6 +306,7 @@ impl Layer {
             service,
             caller,
             inbound,
+            edge: edge.transpose()?,
             upstreams: self
                 .upstreams
                 .into_iter()
@@ -404,7 +328,7 @@ impl Layer {
             drain_hooks: self.drain_hooks,
             threads: self.threads.unwrap_or(defaults.threads),
             timeouts: self.timeouts.finish(),
-            connections_max: self.connections_max.unwrap_or(defaults.connections_max),
+            connections_max,
         };
         check(&config)?;
         Ok(config)
@@ -434,89 +358,6 @@ fn login(
             "bearer_token_file is given, but no auth_method",
         )),
         (None, None) => Ok(None),
-    }
-}
-
-impl UpstreamLayer {
-    /// Completes an upstream with the settings for all calls. `general` has them as they were
-    /// written, and `calls` has them with defaults.
-    fn finish(self, general: &CallsLayer, calls: &CallConfig) -> Result<UpstreamConfig, Error> {
-        match self {
-            UpstreamLayer::Short(Parsed(upstream)) => {
-                // The short form can set only the three times.
-                let calls = CallConfig {
-                    // An upstream with TLS of its own is outside the mesh.
-                    mesh: calls.mesh.filter(|_| upstream.tls.is_none()),
-                    idle_timeout: upstream.calls.idle_timeout.or(calls.idle_timeout),
-                    keepalive: upstream.calls.keepalive.or(calls.keepalive),
-                    removed_grace: upstream.calls.removed_grace.or(calls.removed_grace),
-                    ..calls.clone()
-                };
-                Ok(UpstreamConfig { calls, ..upstream })
-            }
-            UpstreamLayer::Long(long) => long.finish(general),
-        }
-    }
-}
-
-impl UpstreamLong {
-    /// Validates an upstream that is written as a table, and fills in its defaults. `general` is
-    /// the top-level `calls` table, which supplies what the upstream's own `calls` table leaves
-    /// unset.
-    fn finish(self, general: &CallsLayer) -> Result<UpstreamConfig, Error> {
-        let listen = self.listen.map_or(ListenAddress::AUTO, |listen| listen.0);
-        // An upstream with only a prepared query is named after that query.
-        let Some(service) = self.service.clone().or_else(|| self.query.clone()) else {
-            return Err(Error::usage(format!(
-                "the upstream at {listen} needs a service or a query"
-            )));
-        };
-
-        let has_tls_settings = self.tls_ca.is_some() || self.tls_name.is_some();
-        if has_tls_settings && self.tls == Some(false) {
-            return Err(Error::usage(format!(
-                "upstream {service}: tls_ca and tls_name contradict tls = false"
-            )));
-        }
-        let tls = self.tls.unwrap_or(has_tls_settings).then_some(UpstreamTls {
-            ca_file: self.tls_ca,
-            server_name: self.tls_name,
-        });
-
-        // An upstream with TLS of its own is outside the mesh, whatever applies to the others.
-        let mut general = general.clone();
-        if tls.is_some() {
-            general.mesh = None;
-        }
-        let table = format!("upstreams ({service}): calls");
-        let calls = self.calls.or(general).finish(&table)?;
-        // Mutual TLS verifies the service name in an instance's certificate. The name of a prepared
-        // query is no service name, so `service` must be set as well.
-        if calls.mesh == Some(true) && self.service.is_none() {
-            return Err(Error::usage(format!(
-                "upstream {service}: mesh needs the service that the query returns"
-            )));
-        }
-
-        Ok(UpstreamConfig {
-            calls,
-            service,
-            name: self.name,
-            selection: Selection {
-                tag: self.tag,
-                filter: self.filter,
-                query: self.query,
-                port: self.port,
-            },
-            listen,
-            protocol: self
-                .protocol
-                .map(|Parsed(protocol)| protocol)
-                .unwrap_or_default(),
-            policy: self.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
-            start_empty: self.start_empty,
-            tls,
-        })
     }
 }
 

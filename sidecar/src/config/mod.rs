@@ -1,30 +1,39 @@
 //! The settings of a sidecar.
 //!
 //! Flags override the environment, which overrides the file, which overrides the defaults: `layer`
-//! merges them, `flags` and `file` read them, `settings`, `upstream` and `calls` hold the result.
-//! The whole [`Config`] is only used to start things; the path of a request gets the small structs.
+//! merges them, `flags` and `file` read them, `settings`, `upstream`, `calls` and `edge` hold the
+//! result. The whole [`Config`] is only used to start things; the path of a request gets the small
+//! structs.
 
 mod address;
 mod calls;
 mod check;
+mod edge;
+mod edge_flags;
 mod file;
 mod flags;
 mod inbound;
 mod layer;
 mod load;
 mod log;
+mod route;
 mod selection;
 mod service;
 mod settings;
 mod to_json;
 mod upstream;
+mod upstream_layer;
 mod value;
 
 pub use address::ListenAddress;
 pub use calls::{CallConfig, EjectionConfig};
 pub(crate) use check::check;
+pub use edge::EdgeConfig;
+pub use edge_flags::EdgeFlags;
 pub use flags::Flags;
 pub use log::{LogConfig, LogFormat, LoggedRequests};
+pub(crate) use route::is_host_name;
+pub use route::{HostPattern, RouteConfig, RouteMatch};
 pub use selection::Selection;
 pub use settings::{
     CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::address::ListenAddress;
 use super::calls::{CallConfig, EjectionConfig};
+use super::edge::EdgeConfig;
 use super::log::LogConfig;
 use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::ProxyProtocol;
@@ -22,6 +23,8 @@ pub struct Config {
     pub caller: Option<CallerConfig>,
     /// A port in front of the registered application.
     pub inbound: Option<InboundConfig>,
+    /// Ports for traffic from outside.
+    pub edge: Option<EdgeConfig>,
     /// Services with a local port of their own.
     pub upstreams: Vec<UpstreamConfig>,
     /// The shared outbound port.
@@ -53,6 +56,7 @@ impl Default for Config {
             service: None,
             caller: None,
             inbound: None,
+            edge: None,
             upstreams: Vec::new(),
             outbound: None,
             ejection: EjectionConfig::default(),
@@ -91,9 +95,27 @@ impl Config {
                 .as_ref()
                 .is_some_and(|outbound| outbound.calls.mesh == Some(true))
             || self
+                .edge
+                .as_ref()
+                .is_some_and(|edge| edge.calls.mesh == Some(true))
+            || self
                 .upstreams
                 .iter()
+                .chain(self.routed())
                 .any(|upstream| upstream.calls.mesh == Some(true))
+    }
+
+    /// Returns the services to which the routes of the edge lead.
+    pub(super) fn routed(&self) -> impl Iterator<Item = &UpstreamConfig> {
+        let routes = self.edge.iter().flat_map(|edge| &edge.routes);
+        routes.map(|route| &route.to)
+    }
+
+    /// Returns whether a reload can give the edge the settings of `new`: both have one, and take
+    /// its routes from the same source.
+    pub(crate) fn can_reload_edge(&self, new: &Config) -> bool {
+        let source = |config: &Config| config.edge.as_ref().map(EdgeConfig::follows_entry);
+        source(self) == source(new)
     }
 
     /// Returns the names of the settings that differ in `new` but that a reload cannot apply, so
@@ -114,6 +136,7 @@ impl Config {
                 self.service != new.service || self.caller != new.caller,
             ),
             ("inbound", self.inbound != new.inbound),
+            ("edge (with or without routes)", !self.can_reload_edge(new)),
             ("outbound", self.outbound != new.outbound),
             ("ejection", self.ejection != new.ejection),
             ("access_log", self.access_log != new.access_log),

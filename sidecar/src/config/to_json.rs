@@ -6,7 +6,9 @@ use callboard_proto::duration::GoDuration;
 use serde_json::{Map, Value, json};
 
 use super::calls::{CallConfig, EjectionConfig};
+use super::edge::EdgeConfig;
 use super::log::{LogConfig, LogFormat, LoggedRequests};
+use super::route::RouteConfig;
 use super::settings::{Config, InboundConfig, ServiceConfig, Timeouts};
 use super::upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
 
@@ -28,7 +30,8 @@ impl Config {
         let outbound_policy = outbound.map(|outbound| policy(&outbound.policy));
         let outbound_services_max = outbound.map(|outbound| outbound.services_max);
         let domain = outbound.map(|outbound| outbound.domain.as_str());
-        let outbound_calls = outbound.map(|outbound| calls(&outbound.calls));
+        let general_calls = outbound.map(|outbound| &outbound.calls);
+        let general_calls = general_calls.or(self.edge.as_ref().map(|edge| &edge.calls));
         let pass_outside = outbound.map(|outbound| outbound.pass_outside);
 
         // A mere caller has only its name and `mesh` in these tables.
@@ -49,13 +52,14 @@ impl Config {
             ("cache_dir", json!(self.control.cache_dir)),
             ("service", service_table.into()),
             ("inbound", inbound_table.into()),
+            ("edge", self.edge.as_ref().map(edge).into()),
             ("upstreams", upstreams),
             ("outbound", json!(outbound.map(|outbound| &outbound.listen))),
             ("outbound_policy", outbound_policy.into()),
             ("outbound_pass_outside", pass_outside.into()),
             ("outbound_services_max", outbound_services_max.into()),
             ("domain", domain.into()),
-            ("calls", outbound_calls.into()),
+            ("calls", general_calls.map(calls).into()),
             ("ejection", ejection(&self.ejection)),
             ("access_log", access_log(&self.access_log)),
             ("trace_sample", self.trace_sample.into()),
@@ -141,6 +145,32 @@ fn upstream(upstream: &UpstreamConfig) -> Value {
         ("tls_name", json!(tls.map(|tls| &tls.server_name))),
         ("calls", calls(&upstream.calls)),
     ])
+}
+
+fn edge(edge: &EdgeConfig) -> Value {
+    let networks = |list: &[ipnet::IpNet]| list.iter().map(ToString::to_string).collect();
+    let listen_http = edge
+        .listen_http
+        .map_or("off".to_owned(), |it| it.to_string());
+    object([
+        ("listen", json!(edge.listen)),
+        ("listen_http", listen_http.into()),
+        ("cert_dir", json!(edge.cert_dir)),
+        ("routes", edge.routes.iter().map(route).collect()),
+        ("bind", json!(edge.follows_entry().then_some(edge.bind))),
+        ("trusted_proxies", networks(&edge.trusted_proxies)),
+        ("proxy_protocol_from", networks(&edge.proxy_protocol_from)),
+        ("client_connections_max", edge.client_connections_max.into()),
+        ("client_requests_max", edge.client_requests_max.into()),
+    ])
+}
+
+fn route(route: &RouteConfig) -> Value {
+    let mut to = upstream(&route.to);
+    if let Some(table) = to.as_object_mut() {
+        table.remove("listen");
+    }
+    json!({"from": route.from.to_string(), "strip": route.strip, "to": to})
 }
 
 fn protocol(protocol: Protocol) -> Value {
@@ -283,7 +313,11 @@ mod tests {
         let auto = "service = { name = 'web', port = 'auto', weight = 3 }";
         let caller = "service = { name = 'worker' }\ninbound = { mesh = true }\nupstreams = \
                       ['a,tls-name=a.test']\noutbound = 'auto'\noutbound_pass_outside = true";
+        let edge = "calls = { attempts = 2 }\n[edge]\ncert_dir = '/c'\ntrusted_proxies = ['10.0.0.1']\nroutes = \
+                    ['*.a.test/b=b,strip', { from = ':1', to = { service = 'db', tag = 'a' } }]";
         for text in [
+            edge,
+            "edge = { bind = '::1' }",
             all,
             tcp,
             auto,

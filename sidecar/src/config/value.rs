@@ -1,10 +1,15 @@
 //! Values of a settings file that are written as text: durations, addresses, and whatever else is
 //! read by its `FromStr`.
 
+use std::fmt;
+use std::marker::PhantomData;
+use std::str::FromStr;
 use std::time::Duration;
 
 use callboard_proto::duration::{DurationError, GoDuration};
 use schemars::JsonSchema;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::address::ListenAddress;
@@ -23,7 +28,7 @@ pub enum ProxyProtocol {
 #[derive(Debug, Clone)]
 pub(crate) struct Parsed<T>(pub(crate) T);
 
-impl<'de, T: std::str::FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
+impl<'de, T: FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?
             .parse()
@@ -32,12 +37,57 @@ impl<'de, T: std::str::FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
     }
 }
 
+/// A value with a short form `T`, which is a text, and a long form `L`.
+#[derive(Debug, JsonSchema)]
+#[schemars(untagged, inline, bound = "L: JsonSchema")]
+pub(crate) enum TextOrTable<T, L> {
+    /// The short form.
+    Text(#[schemars(with = "String")] Parsed<T>),
+    /// The long form.
+    Table(L),
+}
+
+impl<'de, T, L> Deserialize<'de> for TextOrTable<T, L>
+where
+    T: FromStr<Err = String>,
+    L: Deserialize<'de>,
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Forms(PhantomData))
+    }
+}
+
+/// Tells the two forms apart by their type, so that an error is about the form that was written.
+struct Forms<T, L>(PhantomData<(T, L)>);
+
+impl<'de, T: FromStr<Err = String>, L: Deserialize<'de>> Visitor<'de> for Forms<T, L> {
+    type Value = TextOrTable<T, L>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a text as its flag takes it, or a table with a service")
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Self::Value, E> {
+        let parsed = text.parse().map_err(E::custom)?;
+        Ok(TextOrTable::Text(Parsed(parsed)))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+        L::deserialize(MapAccessDeserializer::new(map)).map(TextOrTable::Table)
+    }
+}
+
+/// Returns the upper list unless it is empty: lists replace each other, they are not merged.
+pub(super) fn non_empty_or<T>(upper: Vec<T>, lower: Vec<T>) -> Vec<T> {
+    if upper.is_empty() { lower } else { upper }
+}
+
 /// An address to listen on, or a port alone.
 #[derive(Debug, Clone)]
 pub(crate) struct Listen(pub(crate) ListenAddress);
 
-impl std::str::FromStr for Listen {
-    type Err = <ListenAddress as std::str::FromStr>::Err;
+impl FromStr for Listen {
+    type Err = <ListenAddress as FromStr>::Err;
 
     fn from_str(text: &str) -> Result<Listen, Self::Err> {
         text.parse().map(Listen)
@@ -91,7 +141,7 @@ impl Time {
     }
 }
 
-impl std::str::FromStr for Time {
+impl FromStr for Time {
     type Err = InvalidTime;
 
     fn from_str(text: &str) -> Result<Time, InvalidTime> {

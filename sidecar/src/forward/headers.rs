@@ -14,12 +14,20 @@ use http::header::{
 
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
 /// Tells the local application who calls: appends the address to `X-Forwarded-For`, and removes
 /// `X-Forwarded-Client-Cert` unless the caller's certificate was verified.
 pub(crate) fn identify_caller(headers: &mut HeaderMap, address: IpAddr, is_verified: bool) {
+    append_forwarded_for(headers, address);
+    if !is_verified {
+        remove_header(headers, &CLIENT_CERT);
+    }
+}
+
+/// Appends an address to `X-Forwarded-For`, and joins its lines.
+pub(crate) fn append_forwarded_for(headers: &mut HeaderMap, address: IpAddr) {
     let address = address.to_canonical().to_string();
     let earlier = headers
         .get_all(&FORWARDED_FOR)
@@ -35,10 +43,6 @@ pub(crate) fn identify_caller(headers: &mut HeaderMap, address: IpAddr, is_verif
         &FORWARDED_FOR,
         HeaderValue::try_from(list).expect("header values and an address form a value"),
     );
-
-    if !is_verified {
-        remove_header(headers, &CLIENT_CERT);
-    }
 }
 
 /// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade
@@ -164,6 +168,39 @@ fn is_hop_protocol(protocol: &str) -> bool {
 /// Removes the headers that `Connection` names, and those that are always hop-by-hop. Returns the
 /// protocols of `Upgrade`, which counts only if `Connection` names it.
 fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
+    let mut upgrade = None;
+    for name in named_by_connection(headers) {
+        let value = headers.remove(&name);
+        if name == UPGRADE {
+            upgrade = value.and_then(end_to_end_protocols);
+        }
+    }
+
+    while let Some(name) = headers.keys().find(|name| is_hop(name)).cloned() {
+        headers.remove(name);
+    }
+    upgrade
+}
+
+/// Removes the headers that `Connection` names ahead of [`strip_request`], which then leaves alone
+/// the headers that are added in between.
+pub(crate) fn remove_named_by_connection(headers: &mut HeaderMap) {
+    let named = named_by_connection(headers);
+    if named.iter().all(is_hop) {
+        return;
+    }
+
+    for name in named.iter().filter(|name| !is_hop(name)) {
+        headers.remove(name);
+    }
+    headers.remove(CONNECTION);
+    if named.contains(&UPGRADE) {
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    }
+}
+
+/// Returns the headers that `Connection` names and may remove.
+fn named_by_connection(headers: &HeaderMap) -> Vec<HeaderName> {
     let mut named = Vec::new();
     // The two common values need no parsing: `Keep-Alive` is removed below, and `close` is not a
     // header.
@@ -177,18 +214,8 @@ fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
         );
     }
 
-    let mut upgrade = None;
-    for name in named.into_iter().filter(|name| !is_end_to_end(name)) {
-        let value = headers.remove(&name);
-        if name == UPGRADE {
-            upgrade = value.and_then(end_to_end_protocols);
-        }
-    }
-
-    while let Some(name) = headers.keys().find(|name| is_hop(name)).cloned() {
-        headers.remove(name);
-    }
-    upgrade
+    named.retain(|name| !is_end_to_end(name));
+    named
 }
 
 /// Headers that `Connection` cannot remove: without them the message itself would change, which

@@ -385,7 +385,10 @@ impl Exchange<'_> {
         let worker = Arc::clone(&self.client.worker);
         // Track the tunnel, so that a shutdown can close it.
         let state = worker.connections.add(ConnectionKind::Tunnel);
+        let outside = self.client.outside.clone();
         self.client.worker.tasks.spawn(async move {
+            // At the edge, the connection still counts against the limits.
+            let _outside = outside;
             // This task keeps the empty `body`, because the balancer counts a request in flight at
             // the instance until that body is dropped.
             match tokio::try_join!(client_upgrade, server_upgrade) {

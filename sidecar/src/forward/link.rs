@@ -10,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
 
 use crate::clients::client_io::{ClientIo, ClientStream};
 use crate::ports::socket::Socket;
@@ -59,6 +60,12 @@ impl Duplex for callboard::mesh::MeshStream {
     }
 }
 
+impl Duplex for TlsStream<TcpStream> {
+    fn socket(&self) -> Option<&TcpStream> {
+        Some(self.get_ref().0)
+    }
+}
+
 impl Duplex for TokioIo<Upgraded> {
     fn socket(&self) -> Option<&TcpStream> {
         None
@@ -71,6 +78,7 @@ impl Link {
         let transport = match stream {
             ClientStream::Plain(socket) => Transport::Plain(socket),
             ClientStream::Mesh(stream) => Transport::Layered(Box::new(stream)),
+            ClientStream::Tls(stream) => Transport::Layered(stream),
         };
         Link {
             transport,

@@ -7,7 +7,7 @@ use std::fmt::{Display, Write as _};
 
 use bytes::Bytes;
 use callboard::call::is_grpc;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Response};
 
 use super::response_body::ResponseBody;
@@ -54,6 +54,26 @@ impl Failure {
     }
 }
 
+/// Replaces the text in the response of a sidecar, this one or that of an instance.
+pub(crate) fn replace_text(response: &mut Response<ResponseBody>, text: impl Display) {
+    let (body, message) = match ReplyFormat::of(response.headers()) {
+        ReplyFormat::Http => (Bytes::from(format!("{text}\n")), None),
+        ReplyFormat::Grpc => (Bytes::new(), grpc_message(text)),
+    };
+
+    let headers = response.headers_mut();
+    headers.remove(GRPC_MESSAGE);
+    match message {
+        Some(message) => headers.insert(GRPC_MESSAGE, message),
+        None => {
+            // An application may have compressed the text that it passes on.
+            headers.remove(CONTENT_ENCODING);
+            headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()))
+        }
+    };
+    response.body_mut().replace_with_text(body);
+}
+
 fn http_response(failure: Failure, text: impl Display) -> Response<ResponseBody> {
     let text = format!("{text}\n");
     let length = text.len();
@@ -72,10 +92,14 @@ fn grpc_response(failure: Failure, text: impl Display) -> Response<ResponseBody>
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     headers.insert(GRPC_STATUS, HeaderValue::from(failure.grpc_status()));
-    if let Ok(message) = HeaderValue::from_str(&percent_encoded(&text.to_string())) {
+    if let Some(message) = grpc_message(text) {
         headers.insert(GRPC_MESSAGE, message);
     }
     response
+}
+
+fn grpc_message(text: impl Display) -> Option<HeaderValue> {
+    HeaderValue::from_str(&percent_encoded(&text.to_string())).ok()
 }
 
 /// Encodes a text as the gRPC protocol requires for `grpc-message`.

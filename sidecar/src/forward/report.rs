@@ -16,6 +16,7 @@ use callboard::load::Serving;
 use http::{HeaderMap, Request, Response, StatusCode};
 use parking_lot::Mutex;
 
+use crate::clients::usage::RequestSlot;
 use crate::outcome::{CallOutcome, ERROR_HEADER, Failure, GRPC_MESSAGE, GRPC_STATUS};
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::record::{Ending, Record, Subject};
@@ -34,6 +35,8 @@ pub(crate) struct Report {
     last_attempt: Mutex<Option<Arc<Member>>>,
     /// On the inbound port: counts the request in the load that is reported to callers.
     load_guard: Option<Serving>,
+    /// At the edge: counts the request against the limits of its client.
+    client_slot: Option<RequestSlot>,
     /// On the inbound port: the request for the traffic summary, unless its caller reports it. In a
     /// box, because most requests have none.
     served: Option<Box<ServedCall>>,
@@ -75,6 +78,7 @@ impl Report {
             trace: None,
             last_attempt: Mutex::new(None),
             load_guard: None,
+            client_slot: None,
             served: None,
             status: None,
             outcome: None,
@@ -161,6 +165,11 @@ impl Report {
     /// Keeps the request in the application's reported load until the request ends.
     pub(crate) fn hold_load_guard(&mut self, load_guard: Serving) {
         self.load_guard = Some(load_guard);
+    }
+
+    /// Counts the request against the limits of its client until it ends.
+    pub(crate) fn hold_client_slot(&mut self, slot: RequestSlot) {
+        self.client_slot = Some(slot);
     }
 
     /// Records the status and the outcome of a request from its response head, for the metrics and
@@ -289,6 +298,10 @@ impl Report {
             if self.status.is_none() {
                 service.counters().failed(Failure::Cancelled);
             }
+        }
+
+        if let Some(slot) = self.client_slot.take_if(|_| self.status.is_none()) {
+            slot.cancel();
         }
 
         // Failures are often fast, and would make a broken instance attract calls.

@@ -139,6 +139,11 @@ impl ResponseBody {
         })
     }
 
+    /// Sends a text in place of what the body had.
+    pub(super) fn replace_with_text(&mut self, text: Bytes) {
+        self.0.kind = Kind::Text((!text.is_empty()).then_some(text));
+    }
+
     /// States the outcome of a failure that the sidecar itself reports.
     pub(super) fn set_outcome(&mut self, outcome: CallOutcome) {
         self.0.outcome = Some(outcome);

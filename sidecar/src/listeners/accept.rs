@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connection;
+use super::connection::{self, Accepted};
 use crate::clients::connection::{SWEEP, ShutdownSignal};
 use crate::ports::socket::{BoundSocket, Listener, Socket};
 use crate::routing::listener_target::ListenerTarget;
@@ -239,9 +239,13 @@ fn spawn_connection(
     tasks.spawn(async move {
         let guard = ConnectionGuard {
             worker: Arc::clone(&worker),
-            _permit: permit,
         };
-        let served = connection::serve(worker, socket, address, target, expects_proxy_header).await;
+        let accepted = Accepted {
+            socket,
+            address,
+            permit,
+        };
+        let served = connection::serve(worker, accepted, target, expects_proxy_header).await;
         if let Err(error) = served {
             tracing::debug!(
                 error = &error as &dyn std::error::Error,
@@ -256,7 +260,6 @@ fn spawn_connection(
 /// Counts a connection as open until it is dropped.
 struct ConnectionGuard {
     worker: Arc<Worker>,
-    _permit: OwnedSemaphorePermit,
 }
 
 impl Drop for ConnectionGuard {

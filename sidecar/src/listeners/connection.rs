@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::request;
 use crate::clients::client_io::{ClientIo, ClientProtocol, ClientStream};
@@ -25,7 +26,7 @@ use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
 use crate::forward::tcp::{self, TcpClient};
 use crate::ports::socket::Socket;
-use crate::routing::listener_target::ListenerTarget;
+use crate::routing::listener_target::{ListenerTarget, Opened};
 use crate::worker::{Client, Worker};
 
 /// How long a connection accepted during the shutdown may take to send its first bytes.
@@ -36,16 +37,27 @@ const STREAMS_MAX: u32 = 1_024;
 const STREAM_WINDOW: u32 = 256 * 1024;
 /// How much of a response is buffered for an HTTP/2 client that does not read it.
 const SEND_BUFFER: usize = 128 * 1024;
-/// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it.
+/// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it. At the
+/// edge it applies to HTTP/1 too.
 const HEADERS_MAX: u32 = 64 * 1024;
 /// The maximum number of headers of an HTTP/1 request.
 const HEADER_COUNT_MAX: usize = 1_024;
+/// At the edge: concurrent streams on one HTTP/2 connection.
+const EDGE_STREAMS_MAX: u32 = 128;
+
+/// A new connection.
+pub(super) struct Accepted {
+    pub(super) socket: Socket,
+    pub(super) address: IpAddr,
+    /// Its share of `connections_max`.
+    pub(super) permit: OwnedSemaphorePermit,
+}
 
 /// Serves one accepted client connection until it ends: as raw TCP, HTTP/1 or HTTP/2. `target` says
-/// where its listener leads: to one upstream, to the shared outbound port, or to the local
-/// application.
+/// where its listener leads: to one upstream, to the shared outbound port, to the local
+/// application, or to the routes of the edge.
 ///
-/// After the PROXY protocol header and the mutual TLS handshake, where the port has them, the first
+/// After the PROXY protocol header and the TLS handshake, where the port has them, the first
 /// case that applies decides the protocol:
 /// 1. The upstream is known to be raw TCP. The client's first bytes are not awaited, because the
 ///    server may speak first.
@@ -57,23 +69,35 @@ const HEADER_COUNT_MAX: usize = 1_024;
 /// this one small.
 pub(super) async fn serve(
     worker: Arc<Worker>,
-    mut socket: Socket,
-    address: IpAddr,
+    accepted: Accepted,
     target: Arc<ListenerTarget>,
     expects_proxy_header: bool,
 ) -> io::Result<()> {
+    let Accepted {
+        mut socket,
+        address,
+        permit,
+    } = accepted;
+
     // Behind a load balancer, only the PROXY protocol header has the address of the real client.
     let proxy_addresses = if expects_proxy_header {
         Box::pin(proxy_protocol::read(&mut socket)).await?
     } else {
         None
     };
+
+    // `open` performs the TLS handshake.
+    let Opened {
+        stream,
+        tcp_upstream,
+        outside,
+        permit: _permit,
+    } = Box::pin(target.open(socket, permit, &worker)).await?;
+    let proxy_addresses = proxy_addresses.or(outside.as_ref().map(|outside| outside.ends));
     let address = proxy_addresses.map_or(address, |addresses| addresses.source.ip());
 
-    // `open` performs the mutual TLS handshake.
-    let (stream, known_tcp_upstream) = Box::pin(target.open(socket, &worker)).await?;
     let caller = stream.caller().cloned();
-    if let Some(upstream) = known_tcp_upstream {
+    if let Some(upstream) = tcp_upstream {
         let client = TcpClient {
             link: Link::accepted(stream, Bytes::new()),
             proxy_addresses,
@@ -86,6 +110,11 @@ pub(super) async fn serve(
 
     // Until its protocol is known, the connection has the time limits of HTTP/1.
     let state = worker.connections.add(ConnectionKind::Http1);
+    let is_edge = outside.is_some();
+    if is_edge {
+        // The time for the first request head begins now, also for a client that sends nothing.
+        state.received();
+    }
     let Some((protocol, io)) = detect_protocol(stream, &state).await? else {
         log_silent_client(&target, &state);
         return Ok(());
@@ -125,6 +154,7 @@ pub(super) async fn serve(
     let client = Arc::new(Client {
         address,
         caller,
+        outside,
         worker,
         state: Arc::clone(&state),
     });
@@ -132,11 +162,15 @@ pub(super) async fn serve(
     let service = service_fn(|request| request::start(&client, &target, request));
     let result = match protocol {
         ClientProtocol::Http1 | ClientProtocol::Other => {
-            let connection = pin!(http1_server().serve_connection(io, service).with_upgrades());
+            let connection = pin!(
+                http1_server(is_edge)
+                    .serve_connection(io, service)
+                    .with_upgrades()
+            );
             drive(connection, &state).await
         }
         ClientProtocol::Http2 => {
-            let mut connection = Box::pin(http2_server().serve_connection(io, service));
+            let mut connection = Box::pin(http2_server(is_edge).serve_connection(io, service));
             drive(connection.as_mut(), &state).await
         }
     };
@@ -196,7 +230,7 @@ fn log_silent_client(target: &ListenerTarget, state: &ConnectionState) {
 
 /// Returns hyper's settings for an HTTP/1 client. By default, hyper adds a date only where the
 /// instance has set none (RFC 9110 section 6.6.1).
-fn http1_server() -> http1::Builder {
+fn http1_server(is_edge: bool) -> http1::Builder {
     let mut builder = http1::Builder::new();
     builder
         // `ConnectionTracker` enforces the time limits, instead of a timer for each connection.
@@ -204,20 +238,28 @@ fn http1_server() -> http1::Builder {
         .max_headers(HEADER_COUNT_MAX)
         // `ClientIo` finds out whether a client that sends no more has left.
         .half_close(true);
+    if is_edge {
+        builder.max_header_size(HEADERS_MAX as usize);
+    }
     builder
 }
 
 /// Returns hyper's settings for an HTTP/2 client.
-fn http2_server() -> http2::Builder<TokioExecutor> {
+fn http2_server(is_edge: bool) -> http2::Builder<TokioExecutor> {
+    let streams_max = if is_edge {
+        EDGE_STREAMS_MAX
+    } else {
+        STREAMS_MAX
+    };
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
-        .max_concurrent_streams(STREAMS_MAX)
+        .max_concurrent_streams(streams_max)
         .max_header_list_size(HEADERS_MAX)
         .max_send_buf_size(SEND_BUFFER)
         .initial_stream_window_size(STREAM_WINDOW)
         // Uploads that an instance does not read cannot stop the others.
-        .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX);
+        .initial_connection_window_size(STREAM_WINDOW * streams_max);
     builder
 }
 

@@ -14,12 +14,14 @@ use hyper::body::Incoming;
 
 use crate::clients::connection::RequestGuard;
 use crate::clients::request_body::RequestBody;
+use crate::edge::concealment;
+use crate::edge::rules::Route;
 use crate::forward::http as forward_http;
 use crate::forward::local_reply::ReplyFormat;
 use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
-use crate::routing::listener_target::ListenerTarget;
-use crate::routing::outbound::{self, FindError};
+use crate::routing::listener_target::{ListenerTarget, Unrouted};
+use crate::routing::outbound;
 use crate::telemetry::record::Subject;
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::worker::Client;
@@ -34,13 +36,16 @@ pub(super) fn start(
 ) -> Pin<Box<impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<>>> {
     let request = RequestBody::of(request, Some(&client.state));
     let busy = RequestGuard::new(&client.state);
-    let client = Arc::clone(client);
+    let client = target.client_of(client, request.headers());
     let target = Arc::clone(target);
     let mut request = Box::new(request);
 
     // The report begins outside of the future, which is never polled if the client has closed
     // already.
-    let routed = target.find(&mut request, client.address);
+    let (routed, admitted) = match target.find(&mut request, &client) {
+        Ok((upstream, admitted)) => (Ok(upstream), admitted),
+        Err(unrouted) => (Err(unrouted), None),
+    };
     let mut report = Report::begin(&client, routed.as_ref().ok().cloned(), || {
         Subject::Request {
             method: request.method().clone(),
@@ -48,26 +53,32 @@ pub(super) fn start(
         }
     });
     report.begin_served(&client, &mut *request);
+    let edge_route = admitted.map(|admitted| {
+        report.hold_client_slot(admitted.slot);
+        admitted.route
+    });
 
     // Allocating first lets the compiler build the future in place; `Box::pin` would copy its
     // kilobytes.
     Box::into_pin(Box::write(
         Box::new_uninit(),
-        respond(client, target, routed, request, busy, report),
+        respond(client, target, routed, edge_route, request, busy, report),
     ))
 }
 
 /// Produces the response to one HTTP request: an instance's, or an error response of the sidecar.
 ///
-/// `routed` is the upstream that the request is for, or why there is none. `busy` keeps the
-/// connection from counting as idle. `report` counts and logs the request when it ends.
+/// `routed` is the upstream that the request is for, or why there is none. At the edge,
+/// `edge_route` has led there. `busy` keeps the connection from counting as idle. `report` counts and
+/// logs the request when it ends.
 ///
 /// Keep this future below 7 KB. A larger one shares the allocator's pages with hyper's read
 /// buffers, which makes each idle connection hold 2 KB more.
 async fn respond(
     client: Arc<Client>,
     target: Arc<ListenerTarget>,
-    routed: Result<Arc<WorkerUpstream>, Box<FindError>>,
+    routed: Result<Arc<WorkerUpstream>, Box<Unrouted>>,
+    edge_route: Option<Arc<Route>>,
     mut request: Box<Request<RequestBody>>,
     busy: RequestGuard,
     mut report: Box<Report>,
@@ -77,7 +88,7 @@ async fn respond(
 
     let mut response = match (&*target, routed) {
         (_, Err(error)) => error.local_reply(&client, ReplyFormat::of(request.headers())),
-        (ListenerTarget::Upstream(_), Ok(upstream)) => {
+        (ListenerTarget::Upstream(_) | ListenerTarget::Edge(_), Ok(upstream)) => {
             // The metadata of the instances may decide between HTTP/1.1 and HTTP/2.
             upstream.wait_for_protocol().await;
             forward_http::forward(&upstream, &client, request, &report).await
@@ -104,6 +115,10 @@ async fn respond(
 
     // The request lasts until its response body ends, so the body takes the report and the guard.
     ResponseBody::attach(&mut response, report);
+    // After the report, which needs the headers and the text that a client from outside must not see.
+    if client.outside.is_some() {
+        concealment::clean_response(&mut response, edge_route.as_deref());
+    }
     response.body_mut().hold_request_guard(busy, is_http1);
     if is_http1 {
         // Fetch the first chunk if it has arrived, so that a short response needs only one write.
@@ -124,8 +139,8 @@ mod tests {
 
     #[test]
     fn the_future_of_a_request_is_small() {
-        let size = future_size(|(client, target, service, request, busy, report)| {
-            respond(client, target, service, request, busy, report)
+        let size = future_size(|(client, target, service, route, request, busy, report)| {
+            respond(client, target, service, route, request, busy, report)
         });
         assert!(size <= 7 * 1024, "{size} bytes");
     }

@@ -50,7 +50,7 @@ impl Inherited {
     }
 
     /// Adds a socket. The name is that of a port, or empty.
-    fn add(&mut self, name: String, socket: BoundSocket) {
+    pub(crate) fn add(&mut self, name: String, socket: BoundSocket) {
         self.sockets.push((name, socket));
     }
 
@@ -64,6 +64,11 @@ impl Inherited {
                 .is_ok_and(|address| is_at(&address, wanted, is_named))
         });
         taken.map(|(_, socket)| socket).collect()
+    }
+
+    /// Takes all sockets that are left in `other`.
+    pub(crate) fn take_rest_of(&mut self, other: &mut Inherited) {
+        self.sockets.append(&mut other.sockets);
     }
 
     /// Closes the sockets that no port has taken.

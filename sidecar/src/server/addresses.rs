@@ -21,6 +21,9 @@ pub struct Addresses {
     /// The port that was chosen for the local application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub application_port: Option<u16>,
+    /// The ports in the settings of the edge: `https`, `http`, and `tcp:SERVICE`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub edge: BTreeMap<String, ListenAddress>,
     /// The addresses of the upstreams, by name.
     pub upstreams: BTreeMap<String, ListenAddress>,
 }

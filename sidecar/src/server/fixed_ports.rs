@@ -153,7 +153,7 @@ fn warn_if_callers_look_local(inbound: &InboundConfig, address: SocketAddr) {
 
 /// Gives the sockets of a port to the workers, of which each has a target. There may be more
 /// sockets than workers. Returns the token that closes the port.
-fn distribute(
+pub(super) fn distribute(
     bound: Vec<BoundSocket>,
     targets: impl Iterator<Item = ListenerTarget>,
     expects_proxy_header: bool,

@@ -1,11 +1,14 @@
 //! Starts the sidecar, applies new settings, and stops it without losing requests.
 //!
 //! `start` builds the parts, `running` follows the events of the `lifecycle`, and `stop` ends the
-//! workers. `fixed_ports` and `upstream_ports` connect the bound sockets with their targets.
-//! `mesh_identity` holds up the start until there is a certificate.
+//! workers. `fixed_ports` and `upstream_ports` connect the bound sockets with their targets, and
+//! `edge` with its `edge_ports` does so for traffic from outside. `mesh_identity` holds up the start
+//! until there is a certificate.
 
 pub(crate) mod addresses;
 mod control_client;
+mod edge;
+mod edge_ports;
 mod fixed_ports;
 pub(crate) mod lifecycle;
 mod mesh_identity;

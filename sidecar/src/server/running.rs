@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::edge::Edge;
 use super::fixed_ports::OpenInbound;
 use super::lifecycle::Lifecycle;
 use super::stop::Stop;
@@ -45,6 +46,7 @@ pub(super) struct Running {
     /// Cancelling it ends the streams of user events.
     pub(super) event_streams: CancellationToken,
     pub(super) upstream_ports: Ports,
+    pub(super) edge: Option<Edge>,
     pub(super) inbound: Option<OpenInbound>,
     pub(super) threads: RunningWorkers,
     pub(super) workers: Vec<Arc<Worker>>,
@@ -80,6 +82,8 @@ impl Running {
                 error = self.registration.monitor_until_refused(&lifecycle.in_service) => {
                     return Err(error);
                 }
+
+                never = Edge::follow(&mut self.edge, &self.config) => match never {},
 
                 Some(new) = lifecycle.reloads.recv() => {
                     // A reload also reopens the access log, for log rotation.
@@ -126,15 +130,17 @@ impl Running {
             .fixed_sockets
             .iter()
             .map(|(name, socket)| (name.clone(), socket));
-        match Successor::start(fixed_sockets.chain(self.upstream_ports.sockets())) {
+        let edge_sockets = self.edge.iter().flat_map(|edge| edge.ports.sockets());
+        let sockets = fixed_sockets.chain(self.upstream_ports.sockets());
+        match Successor::start(sockets.chain(edge_sockets)) {
             Ok(successor) => self.successor = Some(successor),
             Err(error) => tracing::error!(%error, "could not start a new process; continuing"),
         }
     }
 
-    /// Applies reloaded settings to the running sidecar. Only the upstreams and most timeouts can
-    /// change; other changes are logged as needing a restart. The change is atomic: after an error,
-    /// all old settings stay in effect.
+    /// Applies reloaded settings to the running sidecar. Only the upstreams, the edge and most
+    /// timeouts can change; other changes are logged as needing a restart. The change is atomic: after
+    /// an error, all old settings stay in effect.
     fn reload(&mut self, new: Config) {
         let needs_restart = self.config.needs_restart(&new);
 
@@ -145,17 +151,19 @@ impl Running {
             discover: self.config.timeouts.discover,
             ..new.timeouts
         };
+        let edge = if self.config.can_reload_edge(&new) {
+            new.edge
+        } else {
+            self.config.edge.clone()
+        };
         let merged = Config {
+            edge,
             upstreams: new.upstreams,
             timeouts,
             ..self.config.clone()
         };
 
-        // `new` was valid by itself, but `merged` mixes it with old settings, so validate it again.
-        // Then open and close the ports of the upstreams to match it.
-        let applied =
-            check(&merged).and_then(|()| self.upstream_ports.reload(&merged.upstreams, timeouts));
-        if let Err(error) = applied {
+        if let Err(error) = self.apply(&merged) {
             let cause = std::error::Error::source(&error).map(tracing::field::display);
             tracing::error!(
                 %error,
@@ -176,6 +184,23 @@ impl Running {
         self.config = merged;
     }
 
+    /// Opens, changes and closes ports so that they match the settings. An error changes nothing.
+    fn apply(&mut self, merged: &Config) -> Result<(), Error> {
+        // The new settings were valid by themselves, but these mix them with old ones.
+        check(merged)?;
+
+        let (Some(edge), Some(settings)) = (&mut self.edge, &merged.edge) else {
+            return self
+                .upstream_ports
+                .reload(&merged.upstreams, merged.timeouts);
+        };
+        let prepared = edge.prepare(merged, settings)?;
+        self.upstream_ports
+            .reload(&merged.upstreams, merged.timeouts)?;
+        edge.commit(prepared, settings);
+        Ok(())
+    }
+
     /// Stops the sidecar gracefully. In a hot restart, it leaves the ports and the registration to
     /// the new process, the successor. Otherwise it drains and deregisters the application. Then it
     /// ends the background tasks.
@@ -191,6 +216,9 @@ impl Running {
         // keep the ports open after the workers have closed their listeners.
         self.fixed_sockets.clear();
         self.upstream_ports.release_sockets();
+        if let Some(edge) = &mut self.edge {
+            edge.ports.release_sockets();
+        }
 
         let timeouts = self.config.timeouts;
         let mut stop = Stop {
@@ -217,7 +245,8 @@ impl Running {
             .await;
         } else {
             // A mere caller that the sidecar has started has no clients that must notice the stop.
-            let has_clients = self.config.caller.is_none() || lifecycle.before_close.is_none();
+            let is_mere_caller = self.config.caller.is_some() && self.edge.is_none();
+            let has_clients = !is_mere_caller || lifecycle.before_close.is_none();
             let settle = if has_clients {
                 timeouts.settle
             } else {

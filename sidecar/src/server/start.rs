@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::Addresses;
 use super::control_client::client_builder;
+use super::edge::{BoundEdge, Edge, open_certificates};
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
 use super::lifecycle::Lifecycle;
 use super::mesh_identity;
@@ -51,6 +52,7 @@ pub struct Server {
     outbound: Vec<BoundSocket>,
     inbound: Vec<BoundSocket>,
     upstreams: Vec<Vec<BoundSocket>>,
+    edge: Option<BoundEdge>,
     predecessor: Option<Predecessor>,
 }
 
@@ -60,6 +62,16 @@ const OUTBOUND: &str = "outbound";
 const INBOUND: &str = "inbound";
 
 impl Server {
+    /// Reads the files that a start would read beside the settings: the certificates of an edge.
+    /// Call it on a runtime.
+    ///
+    /// # Errors
+    /// When the start would fail for them.
+    pub fn check_files(config: &Config) -> Result<(), Error> {
+        config.edge.as_ref().map(open_certificates).transpose()?;
+        Ok(())
+    }
+
     /// Binds the ports. The settings name the control nodes.
     ///
     /// # Errors
@@ -122,6 +134,10 @@ impl Server {
         // The admin port is served by the main thread alone, so it needs one socket.
         let (admin_address, admin) = bind(ADMIN, &config.admin.into(), 1, &mut inherited)?;
 
+        let edge = config.edge.as_ref();
+        let edge = edge.map(|edge| BoundEdge::bind(edge, config.threads, &mut inherited));
+        let edge = edge.transpose()?;
+
         // Keep the link to the old process, and close inherited sockets that no port has taken.
         let predecessor = inherited.predecessor.take();
         inherited.close_rest();
@@ -134,6 +150,10 @@ impl Server {
             outbound: outbound_address,
             inbound: inbound_address,
             application_port,
+            edge: edge
+                .as_ref()
+                .map(|edge| edge.addresses.clone())
+                .unwrap_or_default(),
             upstreams: upstream_addresses,
         };
         Ok(Server {
@@ -144,6 +164,7 @@ impl Server {
             outbound,
             inbound,
             upstreams,
+            edge,
             predecessor,
         })
     }
@@ -254,6 +275,7 @@ impl Server {
             &pool.listeners,
         )
         .await?;
+        let edge = Edge::start(self.edge, &config, &directory, &pool.listeners).await?;
         let mut upstream_ports =
             Ports::new(Arc::clone(&directory), pool.listeners, config.timeouts);
         upstream_ports.start(&config.upstreams, self.upstreams)?;
@@ -263,7 +285,7 @@ impl Server {
         let inherited = match self.predecessor {
             None => None,
             Some(predecessor) => tokio::select! {
-                inherited = take_over(predecessor, &upstream_ports, &phase) => Some(inherited?),
+                inherited = take_over(predecessor, &upstream_ports, edge.as_ref(), &phase) => Some(inherited?),
                 () = &mut lifecycle.shutdown => return Ok(None),
             },
         };
@@ -287,6 +309,7 @@ impl Server {
             hooks: config.drain_hooks.then(|| hooks.clone()),
             settings: Arc::clone(&settings_json),
             mesh,
+            edge: edge.as_ref().map(Edge::status),
         });
         let admin_task = tokio::spawn(admin.serve(admin_port));
 
@@ -309,6 +332,7 @@ impl Server {
             event_streams,
             upstream_ports,
             inbound,
+            edge,
             threads: pool.threads,
             workers: pool.workers,
             fixed_sockets,
@@ -407,12 +431,16 @@ fn admin_listener(bound: Vec<BoundSocket>) -> Result<Listener, Error> {
 async fn take_over(
     predecessor: Predecessor,
     ports: &Ports,
+    edge: Option<&Edge>,
     phase: &watch::Sender<ShutdownPhase>,
 ) -> Result<InheritedRegistration, Error> {
     ports
         .wait_for_discovery()
         .await
         .map_err(|error| Error::Replace(io::Error::other(error)))?;
+    if let Some(edge) = edge {
+        edge.wait_until_complete().await.map_err(Error::Replace)?;
+    }
 
     phase.send_replace(ShutdownPhase::Serving);
     let instance = predecessor.take_over().await.unwrap_or_else(|error| {
@@ -449,7 +477,7 @@ fn log_started(addresses: &Addresses, config: &Config) {
         threads = config.threads,
         "sidecar started"
     );
-    if let Some(caller) = &config.caller {
+    if let (Some(caller), None) = (&config.caller, &config.edge) {
         tracing::info!(
             service = caller.name,
             "the application has no port, so it only calls and is not registered"

@@ -27,6 +27,19 @@ pub(crate) struct Undiscovered {
     service: String,
 }
 
+impl Undiscovered {
+    /// Waits until the catalog has reported the service of each worker's part, and the rules for it.
+    pub(super) async fn check(parts: &[Arc<WorkerUpstream>]) -> Result<(), Undiscovered> {
+        for part in parts {
+            if !part.discover().await {
+                let service = part.shared.label.clone();
+                return Err(Undiscovered { service });
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The open ports.
 pub(crate) struct Ports {
     directory: Arc<Directory>,
@@ -100,13 +113,12 @@ impl Ports {
     /// Waits until the catalog has reported every service, and the rules for it.
     pub(crate) async fn wait_for_discovery(&self) -> Result<(), Undiscovered> {
         for port in &self.open {
-            for target in &port.targets {
-                let upstream = Arc::clone(&target.read());
-                if !upstream.discover().await {
-                    let service = port.config.label();
-                    return Err(Undiscovered { service });
-                }
-            }
+            let parts: PerWorker = port
+                .targets
+                .iter()
+                .map(|target| Arc::clone(&target.read()))
+                .collect();
+            Undiscovered::check(&parts).await?;
         }
         Ok(())
     }

@@ -95,6 +95,10 @@ pub(crate) struct WorkerCounters {
     pub(crate) accept_errors: AtomicU64,
     /// Requests and TCP connections that only permissive mode has admitted.
     pub(crate) plaintext: AtomicU64,
+    /// Connections that the edge has closed, because their client had too many.
+    pub(crate) over_limit: AtomicU64,
+    /// TLS handshakes at the edge that failed or took too long.
+    pub(crate) failed_handshakes: AtomicU64,
     /// Requests refused before an upstream was selected.
     pub(super) failures: [AtomicU64; Failure::ALL.len()],
 }

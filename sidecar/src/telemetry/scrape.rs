@@ -90,13 +90,23 @@ impl Scrape {
         self.family(page, "callboard_sidecar_plaintext_total", help)?
             .single(self.sum_of_workers(|worker| &worker.plaintext))?;
 
+        let help = "Connections that the edge has closed before their first request: for \
+                    client_connections_max, or in the TLS handshake.";
+        let mut refused = self.family(page, "callboard_sidecar_edge_refused_total", help)?;
+        let over_limit = self.sum_of_workers(|worker| &worker.over_limit);
+        refused.sample(&[("reason", "client-limit")], over_limit)?;
+        let failed_handshakes = self.sum_of_workers(|worker| &worker.failed_handshakes);
+        refused.sample(&[("reason", "handshake")], failed_handshakes)?;
+
         // Only these kinds of failure occur before a request has an upstream.
-        let help = "Requests refused because they named no available service.";
+        let help = "Requests refused because they named no available service, or for a limit of \
+                    their client at the edge.";
         let mut unrouted = self.family(page, "callboard_sidecar_unrouted_total", help)?;
         for failure in [
             Failure::BadRequest,
             Failure::NoRoute,
             Failure::TooManyServices,
+            Failure::RateLimited,
         ] {
             let count = self.sum_of_workers(|worker| &worker.failures[failure as usize]);
             unrouted.sample(&[("reason", failure.name())], count)?;

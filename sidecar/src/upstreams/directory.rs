@@ -91,6 +91,8 @@ pub(crate) type PerWorker = Vec<Arc<WorkerUpstream>>;
 struct Open {
     /// The upstreams of the settings.
     configured: Vec<PerWorker>,
+    /// The upstreams of the edge's routes.
+    routed: Vec<PerWorker>,
     /// The upstreams that were opened because a request on the shared port named them.
     on_demand: HashMap<Named, PerWorker>,
     timeouts: Timeouts,
@@ -111,6 +113,7 @@ impl Directory {
             clients: Mutex::default(),
             open: Mutex::new(Open {
                 configured: Vec::new(),
+                routed: Vec::new(),
                 on_demand: HashMap::new(),
                 timeouts,
             }),
@@ -211,6 +214,11 @@ impl Directory {
         }
         open.configured = configured;
         open.timeouts = timeouts;
+    }
+
+    /// Replaces the upstreams of the edge's routes, which [`Directory::prepare`] has opened.
+    pub(crate) fn set_routed(&self, routed: Vec<PerWorker>) {
+        self.open.lock().routed = routed;
     }
 
     /// Builds the upstream through which the inbound port calls the local application. It is an
@@ -501,7 +509,11 @@ impl Directory {
     /// All open upstreams, by name.
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
         let open = self.open.lock();
-        let upstreams = open.configured.iter().chain(open.on_demand.values());
+        let upstreams = open
+            .configured
+            .iter()
+            .chain(&open.routed)
+            .chain(open.on_demand.values());
         let mut all: Vec<_> = upstreams
             .map(|per_worker| Arc::clone(&per_worker[0].shared))
             .collect();

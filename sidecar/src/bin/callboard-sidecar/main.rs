@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use application::{Application, OwnSignal};
-use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
+use callboard_sidecar::{Config, EdgeFlags, Error, Flags, Inherited, Lifecycle, Server};
 use clap::{CommandFactory, Parser, Subcommand};
 use sd_notify::NotifyState;
 use tokio::runtime::Runtime;
@@ -38,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 #[command(after_help = "\
 Examples:
   callboard-sidecar run --service api --port auto --upstream users -- npm start
+  callboard-sidecar edge --cert-dir /etc/certs --route shop.example.com=web
   callboard-sidecar --upstream payments=127.0.0.1:9101
   callboard-sidecar --service web --port 8080 --check-http /health
   callboard-sidecar --config /etc/callboard/sidecar.toml")]
@@ -67,6 +68,19 @@ Examples:
         /// Command that starts the application, such as -- ./server --port {port}
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
+    },
+    /// Accept traffic from outside, with TLS, and route it to services by host, path or port
+    #[command(mut_args = adapt_to_edge, after_help = "\
+Examples:
+  callboard-sidecar edge --cert-dir /etc/certs --route shop.example.com=web
+  callboard-sidecar edge --listen :8080 --route '*=web' --route /api=api,strip
+  callboard-sidecar edge --route :5432=db
+  callboard-sidecar edge --service public --cert-dir /etc/certs   follows the ingress-gateway entry public")]
+    Edge {
+        #[command(flatten)]
+        flags: Box<Flags>,
+        #[command(flatten)]
+        edge: Box<EdgeFlags>,
     },
     /// Check the settings and exit
     #[command(
@@ -139,8 +153,10 @@ fn execute(arguments: Arguments) -> anyhow::Result<ExitCode> {
             forward_signal,
             command,
         } => return start(*flags, &command, &forward_signal),
+        Command::Edge { flags, edge } => return start(flags.with_edge(*edge), &[], &[]),
         Command::Check { flags } => {
-            Config::load(*flags)?;
+            let config = Config::load(*flags)?;
+            single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
         }
         Command::Drain { port } => drain(port)?,
         Command::Tail(tail) => single_thread_runtime()?.block_on(tail.run())?,
@@ -151,6 +167,25 @@ fn execute(arguments: Arguments) -> anyhow::Result<ExitCode> {
             .with_context(|| format!("writing to {}", directory.display()))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Leaves the flags for a local application out of the help of `edge`, which rarely has one.
+fn adapt_to_edge(flag: clap::Arg) -> clap::Arg {
+    if flag.get_id() == "service" {
+        let help = "Name of the edge in certificates, intentions and top [default: edge]";
+        return flag.help(help).help_heading("Edge");
+    }
+
+    let heading = flag.get_help_heading();
+    let is_for_application = matches!(
+        heading,
+        Some("Local application" | "Inbound port" | "Calls")
+    );
+    if is_for_application {
+        flag.hide(true)
+    } else {
+        flag
+    }
 }
 
 /// Prints an error with its causes and its hint, and returns the exit code for it.

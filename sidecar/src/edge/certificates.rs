@@ -1,0 +1,315 @@
+//! The certificates of the edge: chooses one for each handshake, and follows their files.
+//!
+//! A file that has become unusable leaves its earlier certificate in use.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
+
+use parking_lot::RwLock;
+use rustls::ServerConfig;
+use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::server::{ClientHello, ProducesTickets, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::version::{TLS12, TLS13};
+
+pub(crate) use super::certificate_files::Certificate;
+use super::certificate_files::{Contents, Listing};
+use super::plan::TlsVersions;
+use crate::error::Error;
+
+/// The time between two looks at the files.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The certificates in one directory.
+#[derive(Debug)]
+pub(crate) struct Certificates {
+    directory: PathBuf,
+    current: RwLock<Arc<Loaded>>,
+    /// Shared by all ports, so that clients resume their sessions after a reload.
+    tickets: Arc<dyn ProducesTickets>,
+}
+
+/// The certificates at one time.
+#[derive(Debug, Default)]
+struct Loaded {
+    /// In the order of their files.
+    all: Vec<Arc<Certificate>>,
+    /// The certificates for each name or wildcard, the one that expires last first.
+    by_name: HashMap<String, Vec<Arc<Certificate>>>,
+    faults: Vec<String>,
+}
+
+impl Certificates {
+    /// Reads a directory, and follows it for as long as the result is held. With `may_be_empty`,
+    /// the first certificate may come later.
+    pub(crate) fn open(directory: &Path, may_be_empty: bool) -> Result<Arc<Certificates>, Error> {
+        let listing = Listing::of(directory).map_err(|source| Error::ReadFile {
+            path: directory.to_owned(),
+            source,
+        })?;
+        let loaded = Loaded::default().after(&listing, listing.read(), now());
+        let awaits_first = may_be_empty && loaded.faults.is_empty();
+        if loaded.all.is_empty() && !awaits_first {
+            let hint = "it needs a certificate and its key, in files named *.pem, *.crt or *.key";
+            return Err(Error::Usage {
+                message: format!("{} has no usable certificate", directory.display()),
+                hint: Some(
+                    loaded
+                        .faults
+                        .first()
+                        .map_or(hint, String::as_str)
+                        .to_owned(),
+                ),
+            });
+        }
+
+        let tickets = Ticketer::new().map_err(|error| Error::usage(format!("TLS: {error}")))?;
+        let certificates = Arc::new(Certificates {
+            directory: directory.to_owned(),
+            current: RwLock::default(),
+            tickets,
+        });
+        certificates.replace(loaded);
+        tokio::spawn(follow(Arc::downgrade(&certificates), listing));
+        Ok(certificates)
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Returns the TLS settings of a port. With `speaks_http`, it offers HTTP/2.
+    pub(super) fn server_config(
+        self: &Arc<Certificates>,
+        versions: TlsVersions,
+        speaks_http: bool,
+    ) -> Arc<ServerConfig> {
+        let versions: &[_] = match versions {
+            TlsVersions::Both => &[&TLS13, &TLS12],
+            TlsVersions::Only12 => &[&TLS12],
+            TlsVersions::Only13 => &[&TLS13],
+        };
+        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_protocol_versions(versions)
+            .expect("the provider has cipher suites for both versions")
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::clone(self) as _);
+
+        config.ticketer = Arc::clone(&self.tickets);
+        if speaks_http {
+            config.alpn_protocols = ["h2", "http/1.1", "http/1.0"].map(Vec::from).into();
+        }
+        Arc::new(config)
+    }
+
+    /// Returns the certificates that handshakes get, each with the first name for which it is
+    /// chosen. One that a later one has replaced for all its names is left out.
+    pub(crate) fn in_use(&self) -> Vec<(String, Arc<Certificate>)> {
+        let loaded = Arc::clone(&self.current.read());
+        let now = now();
+
+        let mut chosen = BTreeMap::new();
+        for name in loaded.all.iter().flat_map(|it| &it.names) {
+            if let Some(best) = best(loaded.by_name[name].iter(), now) {
+                let identity = (&best.path, best.not_after);
+                chosen
+                    .entry(identity)
+                    .or_insert((name.clone(), Arc::clone(best)));
+            }
+        }
+        chosen.into_values().collect()
+    }
+
+    /// Returns the files that cannot be used, each with the reason.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        let loaded = self.current.read();
+        let mut faults = loaded.faults.clone();
+        if loaded.all.is_empty() {
+            let directory = self.directory.display();
+            faults.push(format!("{directory} has no usable certificate"));
+        }
+        faults
+    }
+
+    /// Puts other certificates into use, and logs what has changed.
+    fn replace(&self, loaded: Loaded) {
+        let earlier_faults = self.current.read().faults.clone();
+        let earlier = self.in_use();
+        *self.current.write() = Arc::new(loaded);
+
+        for (_, certificate) in self.in_use() {
+            if !earlier
+                .iter()
+                .any(|(_, it)| it.key.cert == certificate.key.cert)
+            {
+                tracing::info!(
+                    names = certificate.names.join(" "),
+                    file = %certificate.path.display(),
+                    until = timestamp(certificate.not_after),
+                    "using a certificate"
+                );
+            }
+        }
+        for fault in self.faults() {
+            if !earlier_faults.contains(&fault) {
+                tracing::warn!(
+                    fault,
+                    "could not use a TLS file; keeping the earlier certificates"
+                );
+            }
+        }
+    }
+
+    /// Looks at the files, and reads them if they differ from those that were `read`. `seen` is the
+    /// result of the previous look.
+    fn look(&self, read: &mut Option<Listing>, seen: &mut Option<Listing>) {
+        let loaded = Arc::clone(&self.current.read());
+        let listing = match Listing::of(&self.directory) {
+            Ok(listing) => listing,
+            Err(error) => {
+                let faults = vec![format!("{}: {error}", self.directory.display())];
+                *read = None;
+                return self.replace(Loaded::new(loaded.all.clone(), faults));
+            }
+        };
+        if read.as_ref() == Some(&listing) {
+            return;
+        }
+
+        // A renewal writes several files, so they must be the same at two looks.
+        if seen.as_ref() == Some(&listing) {
+            self.replace(loaded.after(&listing, listing.read(), now()));
+            *read = seen.take();
+        } else {
+            *seen = Some(listing);
+        }
+    }
+}
+
+/// Follows the files until the certificates are dropped.
+async fn follow(certificates: Weak<Certificates>, listing: Listing) {
+    let mut listings = (Some(listing), None);
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let Some(certificates) = certificates.upgrade() else {
+            return;
+        };
+
+        let looking = tokio::task::spawn_blocking(move || {
+            certificates.look(&mut listings.0, &mut listings.1);
+            listings
+        });
+        listings = looking.await.unwrap_or_else(|error| {
+            tracing::error!(%error, "could not look at the TLS files; retrying");
+            (None, None)
+        });
+    }
+}
+
+impl Loaded {
+    fn new(mut all: Vec<Arc<Certificate>>, faults: Vec<String>) -> Loaded {
+        all.sort_by(|a, b| a.path.cmp(&b.path));
+
+        let mut by_name: HashMap<String, Vec<_>> = HashMap::new();
+        for certificate in &all {
+            for name in &certificate.names {
+                let of_name = by_name.entry(name.clone()).or_default();
+                of_name.push(Arc::clone(certificate));
+            }
+        }
+        // certbot has each certificate twice: alone, and with its chain.
+        for of_name in by_name.values_mut() {
+            of_name.sort_by_key(|it| Reverse((it.not_after, it.key.cert.len())));
+        }
+        Loaded {
+            all,
+            by_name,
+            faults,
+        }
+    }
+
+    /// Returns the certificates after a change of the files. An earlier one stays unless its file
+    /// is gone or has a replacement that is as good.
+    fn after(&self, listing: &Listing, contents: Contents, now: i64) -> Loaded {
+        let Contents {
+            mut certificates,
+            mut faults,
+        } = contents;
+        // Without any certificate no client could be served.
+        let keeps_all = certificates.is_empty();
+
+        for earlier in &self.all {
+            let file = earlier.path.display();
+            match certificates.iter().find(|it| it.path == earlier.path) {
+                Some(new) if is_valid(new, now) || !is_valid(earlier, now) => continue,
+                Some(_) => faults.push(format!("{file}: it has expired, or is not valid yet")),
+                None if !keeps_all && !listing.has(&earlier.path) => continue,
+                None if faults.is_empty() => faults.push(format!("{file}: it is empty or gone")),
+                None => {}
+            }
+            certificates.push(Arc::clone(earlier));
+        }
+        Loaded::new(certificates, faults)
+    }
+
+    /// Chooses the certificate for a name, among those that the client `accepts`. A client that
+    /// names no host or an unknown one gets the first, and can then tell its user what is wrong.
+    fn choose(
+        &self,
+        name: Option<&str>,
+        accepts: impl Fn(&Certificate) -> bool,
+        now: i64,
+    ) -> Option<&Arc<Certificate>> {
+        let best_for = |name: &str| {
+            let parent = name
+                .split_once('.')
+                .map(|(_, parent)| format!("*.{parent}"));
+            let exact = self.by_name.get(name);
+            let wildcard = parent.and_then(|parent| self.by_name.get(&parent));
+            let candidates = exact.into_iter().chain(wildcard).flatten();
+            best(candidates.filter(|it| accepts(it)), now)
+        };
+
+        let name = name.map(|name| name.trim_end_matches('.'));
+        name.and_then(best_for)
+            .or_else(|| best_for(&self.all.first()?.names[0]))
+    }
+}
+
+/// Returns the first candidate that is valid now, or else the first.
+fn best<'a>(
+    mut candidates: impl Iterator<Item = &'a Arc<Certificate>> + Clone,
+    now: i64,
+) -> Option<&'a Arc<Certificate>> {
+    let valid = candidates.clone().find(|it| is_valid(it, now));
+    valid.or_else(|| candidates.next())
+}
+
+fn is_valid(certificate: &Certificate, now: i64) -> bool {
+    (certificate.not_before..certificate.not_after).contains(&now)
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let loaded = Arc::clone(&self.current.read());
+        let schemes = hello.signature_schemes();
+        let accepts = |it: &Certificate| it.key.key.choose_scheme(schemes).is_some();
+        let chosen = loaded.choose(hello.server_name(), accepts, now())?;
+        Some(Arc::clone(&chosen.key))
+    }
+}
+
+/// The time in seconds since 1970.
+fn now() -> i64 {
+    let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    elapsed.as_secs().cast_signed()
+}
+
+/// Formats a time of a certificate as in RFC 3339.
+pub(crate) fn timestamp(seconds: i64) -> String {
+    let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.max(0).cast_unsigned());
+    humantime::format_rfc3339_seconds(time).to_string()
+}

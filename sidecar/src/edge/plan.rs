@@ -1,0 +1,106 @@
+//! The ports that an edge should have, each with its routes. Pure.
+
+use std::net::SocketAddr;
+
+use callboard::route::HeaderChanges;
+
+use crate::config::{EdgeConfig, HostPattern, RouteMatch, UpstreamConfig};
+
+/// One port.
+#[derive(Debug, Clone)]
+pub(crate) struct PortPlan {
+    /// For messages, and for a process that takes its sockets.
+    pub(crate) name: String,
+    pub(crate) listen: SocketAddr,
+    /// None if it speaks no TLS.
+    pub(crate) tls: Option<TlsVersions>,
+    pub(crate) traffic: Traffic,
+}
+
+/// What a port carries.
+#[derive(Debug, Clone)]
+pub(crate) enum Traffic {
+    Http(Vec<RoutePlan>),
+    /// Plain HTTP for the routes of all ports with TLS, to which it redirects.
+    Redirect,
+    Tcp(Box<UpstreamConfig>),
+}
+
+/// One HTTP route.
+#[derive(Debug, Clone)]
+pub(crate) struct RoutePlan {
+    pub(crate) host: HostPattern,
+    /// Without a slash at the end; empty for all paths.
+    pub(crate) path: String,
+    pub(crate) strip: bool,
+    pub(crate) to: UpstreamConfig,
+    pub(crate) request_headers: HeaderChanges,
+    pub(crate) response_headers: HeaderChanges,
+}
+
+/// The versions of TLS that a port accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TlsVersions {
+    Both,
+    Only12,
+    Only13,
+}
+
+impl PortPlan {
+    /// Returns the services to which it leads.
+    pub(crate) fn upstreams(&self) -> Vec<&UpstreamConfig> {
+        match &self.traffic {
+            Traffic::Http(routes) => routes.iter().map(|route| &route.to).collect(),
+            Traffic::Redirect => Vec::new(),
+            Traffic::Tcp(upstream) => vec![upstream],
+        }
+    }
+
+    /// Returns whether both are the same socket, whatever they carry.
+    pub(crate) fn has_socket_of(&self, other: &PortPlan) -> bool {
+        self.listen == other.listen && (self.listen.port() != 0 || self.name == other.name)
+    }
+}
+
+/// Returns the ports of the settings. The ports of an `ingress-gateway` entry come in addition.
+pub(crate) fn of_settings(config: &EdgeConfig) -> Vec<PortPlan> {
+    let mut ports = Vec::new();
+    let mut routes = Vec::new();
+    for route in &config.routes {
+        match &route.from {
+            RouteMatch::Http { host, path } => routes.push(RoutePlan {
+                host: host.clone(),
+                path: path.clone(),
+                strip: route.strip,
+                to: route.to.clone(),
+                request_headers: HeaderChanges::default(),
+                response_headers: HeaderChanges::default(),
+            }),
+            RouteMatch::Tcp(listen) => ports.push(PortPlan {
+                name: format!("tcp:{}", route.to.label()),
+                listen: *listen,
+                tls: None,
+                traffic: Traffic::Tcp(Box::new(route.to.clone())),
+            }),
+        }
+    }
+
+    if let Some(listen) = config.listen {
+        let has_tls = config.cert_dir.is_some();
+        ports.push(PortPlan {
+            name: if has_tls { "https" } else { "http" }.to_owned(),
+            listen,
+            tls: has_tls.then_some(TlsVersions::Both),
+            traffic: Traffic::Http(routes),
+        });
+    }
+    if let Some(listen) = config.listen_http {
+        ports.push(PortPlan {
+            name: "http".to_owned(),
+            listen,
+            tls: None,
+            traffic: Traffic::Redirect,
+        });
+    }
+    ports
+}

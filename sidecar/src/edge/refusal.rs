@@ -1,0 +1,72 @@
+//! Why the edge does not pass a request on, and its response.
+
+use http::header::{CONTENT_LENGTH, LOCATION, RETRY_AFTER};
+use http::{HeaderValue, Response, StatusCode};
+
+use super::path::AmbiguousPath;
+use crate::clients::connection::ShutdownSignal;
+use crate::clients::usage::OverLimit;
+use crate::forward::local_reply::ReplyFormat;
+use crate::forward::response_body::ResponseBody;
+use crate::forward::target::InvalidTarget;
+use crate::outcome::Failure;
+use crate::worker::Client;
+
+/// The texts are for the access log. A client gets only the kind of failure.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error(transparent)]
+    Target(#[from] InvalidTarget),
+    #[error(transparent)]
+    Path(#[from] AmbiguousPath),
+    #[error("the edge is no forward proxy, and accepts no CONNECT")]
+    Connect,
+    #[error("no route takes this path of the host {0:?}")]
+    NoRoute(String),
+    #[error(transparent)]
+    OverLimit(#[from] OverLimit),
+    #[error("the route needs HTTPS")]
+    Redirect(HeaderValue),
+}
+
+impl Refusal {
+    /// Counts the request, and builds its response.
+    pub(crate) fn local_reply(
+        self,
+        client: &Client,
+        format: ReplyFormat,
+    ) -> Response<ResponseBody> {
+        let failure = match self {
+            Refusal::Redirect(location) => return redirect(location),
+            Refusal::Target(_) | Refusal::Path(_) | Refusal::Connect => Failure::BadRequest,
+            Refusal::NoRoute(_) => Failure::NoRoute,
+            Refusal::OverLimit(_) => Failure::RateLimited,
+        };
+        client.worker.counters.failed(failure);
+        let mut response = failure.local_reply(format, &self);
+
+        if let Refusal::OverLimit(limit) = self {
+            let headers = response.headers_mut();
+            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+
+            // A flood of HTTP/2 resets costs its client nothing until it has to connect again. The
+            // connection of a proxy has other clients too.
+            let is_direct = client.outside.as_ref().is_some_and(|it| !it.is_proxy());
+            if limit == OverLimit::Cancelled && is_direct {
+                client.state.send(ShutdownSignal::Finish);
+            }
+        }
+        response
+    }
+}
+
+/// Status 308 keeps the method and the body, which 301 does not.
+fn redirect(location: HeaderValue) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::empty());
+    *response.status_mut() = StatusCode::PERMANENT_REDIRECT;
+
+    let headers = response.headers_mut();
+    headers.insert(LOCATION, location);
+    headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+    response
+}

@@ -1,0 +1,157 @@
+//! What one port of the edge does, with its services open and its TLS ready.
+//!
+//! `server` builds the rules from a plan, and replaces them while the port stays open. Connections
+//! stay too, and their next requests follow the new rules.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use callboard::route::HeaderChanges;
+use ipnet::IpNet;
+use parking_lot::RwLock;
+use rustls::ServerConfig;
+
+use super::certificates::Certificates;
+use super::plan::{PortPlan, RoutePlan, Traffic};
+use super::routes::RouteTable;
+use crate::clients::usage::Clients;
+use crate::config::{EdgeConfig, UpstreamConfig};
+use crate::upstreams::directory::PerWorker;
+
+/// One worker's part of a port.
+pub(crate) struct EdgePort {
+    pub(super) worker: usize,
+    /// Shared by all ports and workers.
+    pub(super) clients: Arc<Clients>,
+    rules: RwLock<Arc<PortRules>>,
+}
+
+/// The rules of a port, shared by all workers.
+pub(crate) struct PortRules {
+    pub(super) tls: Option<Arc<ServerConfig>>,
+    /// The service of a TCP port, which has no HTTP routes.
+    pub(super) tcp: Option<PerWorker>,
+    pub(super) routes: RouteTable<Arc<Route>>,
+    pub(super) trusted_proxies: Networks,
+    pub(super) proxy_protocol_from: Networks,
+    pub(super) client_connections_max: u32,
+    pub(super) client_requests_max: u32,
+}
+
+/// An HTTP route.
+pub(crate) struct Route {
+    /// The beginning of the path, if it is removed.
+    pub(super) stripped: Option<String>,
+    /// The port to which plain HTTP is redirected; none if the route needs no TLS.
+    pub(super) https_port: Option<u16>,
+    pub(super) upstream: PerWorker,
+    pub(super) request_headers: HeaderChanges,
+    pub(super) response_headers: HeaderChanges,
+}
+
+pub(super) struct Networks(Vec<IpNet>);
+
+impl Networks {
+    pub(super) fn contains(&self, address: IpAddr) -> bool {
+        self.0.iter().any(|network| network.contains(&address))
+    }
+}
+
+/// What the rules of all ports are built from.
+pub(crate) struct Parts<'a> {
+    pub(crate) config: &'a EdgeConfig,
+    pub(crate) certificates: Option<&'a Arc<Certificates>>,
+    /// Every port, with the number that it has bound.
+    pub(crate) ports: &'a [(&'a PortPlan, u16)],
+    /// Returns the open upstream for each one in the plans.
+    pub(crate) upstream: &'a dyn Fn(&UpstreamConfig) -> PerWorker,
+}
+
+impl Parts<'_> {
+    /// Builds the rules of one port, which has bound the number `port`.
+    pub(crate) fn rules(&self, plan: &PortPlan, port: u16) -> PortRules {
+        let mut rules = PortRules::closed(self.config);
+        let speaks_http = !matches!(plan.traffic, Traffic::Tcp(_));
+        if let (Some(versions), Some(certificates)) = (plan.tls, self.certificates) {
+            rules.tls = Some(certificates.server_config(versions, speaks_http));
+        }
+
+        let routes = match &plan.traffic {
+            Traffic::Tcp(upstream) => {
+                rules.tcp = Some((self.upstream)(upstream));
+                Vec::new()
+            }
+            Traffic::Http(_) => http_routes(plan, port),
+            Traffic::Redirect => {
+                let with_tls = self.ports.iter().filter(|(plan, _)| plan.tls.is_some());
+                with_tls
+                    .flat_map(|(plan, port)| http_routes(plan, *port))
+                    .collect()
+            }
+        };
+        rules.routes = RouteTable::new(routes.into_iter().map(|(plan, https_port)| {
+            let route = Arc::new(self.route(plan, https_port));
+            (plan.host.clone(), plan.path.clone(), route)
+        }));
+        rules
+    }
+
+    fn route(&self, plan: &RoutePlan, https_port: Option<u16>) -> Route {
+        Route {
+            stripped: plan.strip.then(|| plan.path.clone()),
+            https_port,
+            upstream: (self.upstream)(&plan.to),
+            request_headers: plan.request_headers.clone(),
+            response_headers: plan.response_headers.clone(),
+        }
+    }
+}
+
+/// Returns the HTTP routes of a port, each with the number of that port if it has TLS.
+fn http_routes(plan: &PortPlan, port: u16) -> Vec<(&RoutePlan, Option<u16>)> {
+    let Traffic::Http(routes) = &plan.traffic else {
+        return Vec::new();
+    };
+    let https_port = plan.tls.map(|_| port);
+    routes.iter().map(|route| (route, https_port)).collect()
+}
+
+impl PortRules {
+    /// The rules of a port that leads nowhere, for the connections that outlast it.
+    pub(crate) fn closed(config: &EdgeConfig) -> PortRules {
+        PortRules {
+            tls: None,
+            tcp: None,
+            routes: RouteTable::new([]),
+            trusted_proxies: Networks(config.trusted_proxies.clone()),
+            proxy_protocol_from: Networks(config.proxy_protocol_from.clone()),
+            client_connections_max: config.client_connections_max,
+            client_requests_max: config.client_requests_max,
+        }
+    }
+}
+
+impl EdgePort {
+    pub(crate) fn new(worker: usize, clients: Arc<Clients>, rules: Arc<PortRules>) -> EdgePort {
+        EdgePort {
+            worker,
+            clients,
+            rules: RwLock::new(rules),
+        }
+    }
+
+    pub(super) fn rules(&self) -> Arc<PortRules> {
+        Arc::clone(&self.rules.read())
+    }
+
+    pub(crate) fn set_rules(&self, rules: Arc<PortRules>) {
+        *self.rules.write() = rules;
+    }
+
+    /// Closes unused HTTP connections to removed instances.
+    pub(crate) fn close_stale_connections(&self) {
+        for route in self.rules().routes.routes() {
+            route.upstream[self.worker].close_stale_connections();
+        }
+    }
+}
