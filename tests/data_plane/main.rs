@@ -23,6 +23,7 @@ mod certificate_files;
 mod chaos;
 mod cold_start;
 mod contract;
+mod edge;
 mod examples;
 mod failover;
 mod https_collector;

@@ -28,13 +28,22 @@ impl Visit<'_> for Constants {
     }
 }
 
-/// The constants of the control node, by `path#NAME`.
+/// The files of the sidecar with the limits of its edge.
+const EDGE: [&str; 4] = [
+    "sidecar/src/clients/usage.rs",
+    "sidecar/src/config/edge.rs",
+    "sidecar/src/edge/",
+    "sidecar/src/listeners/connection.rs",
+];
+
+/// The constants of the control node and of the edge, by `path#NAME`.
 fn constants() -> BTreeMap<String, ItemConst> {
     let mut all = BTreeMap::new();
     for (path, text) in sources("rs") {
         let is_product = (path.starts_with("proto/") || path.starts_with("control/"))
             && !path.contains("simulator");
-        if is_product && path.contains("/src/") && text.contains("const ") {
+        let is_of_edge = EDGE.iter().any(|start| path.starts_with(start));
+        if (is_product || is_of_edge) && path.contains("/src/") && text.contains("const ") {
             let mut found = Constants(Vec::new());
             found.visit_file(&syn::parse_file(&text).expect("the source is valid"));
             all.extend(

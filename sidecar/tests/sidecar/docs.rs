@@ -42,6 +42,7 @@ fn kind(setting: &Value, schema: &Value) -> String {
                 kind(&setting["items"], schema)
                     .replace("text", "texts")
                     .replace("number", "numbers")
+                    .replace("table", "tables")
             )
         }
         "object" => "table".into(),
@@ -68,7 +69,7 @@ fn the_configuration_reference_is_up_to_date() {
         "# Configuration\n\nThe file of `--config` is TOML, or JSON if its name ends with `.json`. Flags and environment variables, which\n\
          `callboard-sidecar --help` lists, take precedence over it. `callboard-sidecar check --config FILE` checks a file, and\n\
          `callboard-sidecar schema` prints its JSON schema for editors.\n\n\
-         The file is read again when it changes, and on SIGHUP. Upstreams, `calls` and the time limits of calls take effect at once;\n\
+         The file is read again when it changes, and on SIGHUP. Upstreams, `edge`, `calls` and the time limits of calls take effect at once;\n\
          the log names other settings that changed, which need a restart. A file with an error changes nothing.\n\n\
          ```toml\ncontrol = [\"http://10.0.0.1:8500\"]\n\n[service]\nname = \"web\"\nport = 8080\ncheck_http = \"/health\"\n\n\
          [[upstreams]]\nservice = \"payments\"\nlisten = \"127.0.0.1:9101\"\ncalls = { attempts = 2, response_timeout = \"5s\" }\n```\n\n\
@@ -78,6 +79,8 @@ fn the_configuration_reference_is_up_to_date() {
     for (title, name) in [
         ("`service`", "ServiceLayer"),
         ("`inbound`", "InboundLayer"),
+        ("`edge`", "EdgeLayer"),
+        ("`edge.routes`", "RouteLong"),
         ("`upstreams`", "UpstreamLong"),
         ("`calls`, also in each upstream", "CallsLayer"),
         ("`ejection`", "EjectionLayer"),

@@ -8,6 +8,7 @@ mod by_name;
 mod common;
 mod delivery;
 mod docs;
+mod edge;
 mod exchanges;
 mod faults;
 mod http;

@@ -170,6 +170,21 @@ async fn messages_are_forwarded_as_the_rules_say() {
     );
 }
 
+#[tokio::test]
+async fn the_edge_forwards_as_the_rules_say() {
+    for case in CASES {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let web = endpoint("web-1", listener.local_addr().unwrap());
+        let edge = crate::edge::start("routes = ['*=web']", vec![("web", vec![web])]).await;
+
+        // The edge does not tell a client the sidecar's reasons.
+        let port = crate::edge::port(&edge, "http");
+        let wrong = play(port, listener, case, Subject::Other(PATIENCE)).await;
+        assert!(wrong.is_empty(), "{}: {wrong:#?}", case.name);
+        edge.end().await.unwrap();
+    }
+}
+
 /// Plays a case through another proxy; returns how it behaves if that is not known.
 async fn attempt(
     kind: &'static proxies::Kind,

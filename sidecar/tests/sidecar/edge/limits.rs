@@ -1,0 +1,145 @@
+//! One client cannot use up what the others need.
+
+use std::future::pending;
+use std::time::Duration;
+
+use callboard::catalog::Catalog;
+use callboard_sidecar::{Config, Source};
+use http::Request;
+use tokio::time::timeout;
+
+use super::{connect_from, get_from, port, send, start};
+use crate::common::program::PATIENCE;
+use crate::common::{Instance, Raw, Sidecar, reply, until};
+
+/// Never responds at `/hang`, and switches the protocol at `/upgrade`.
+async fn instance() -> Instance {
+    Instance::http1(|request| async move {
+        let mut response = reply("");
+        match request.uri().path() {
+            "/hang" => pending().await,
+            "/upgrade" => {
+                *response.status_mut() = http::StatusCode::SWITCHING_PROTOCOLS;
+                let headers = response.headers_mut();
+                headers.insert("connection", "upgrade".parse().unwrap());
+                headers.insert("upgrade", "websocket".parse().unwrap());
+                tokio::spawn(async move {
+                    let upgraded = hyper::upgrade::on(request).await.unwrap();
+                    let io = hyper_util::rt::TokioIo::new(upgraded);
+                    let (mut from, mut to) = tokio::io::split(io);
+                    tokio::io::copy(&mut from, &mut to).await
+                });
+            }
+            _ => {}
+        }
+        Some(response)
+    })
+    .await
+}
+
+async fn edge_with(limit: &str) -> (Sidecar, Instance) {
+    let web = instance().await;
+    let settings = format!("routes = ['*=web']\n{limit}");
+    let edge = start(&settings, vec![("web", vec![web.endpoint("web-1")])]).await;
+    (edge, web)
+}
+
+#[tokio::test]
+async fn a_client_has_a_limit_of_connections_that_counts_its_websockets() {
+    let (edge, _web) = edge_with("client_connections_max = 1").await;
+    let mut socket = Raw::connect(port(&edge, "http")).await;
+    let upgrade = "GET /upgrade HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: websocket";
+    socket.write(&format!("{upgrade}\r\n\r\n")).await;
+    assert!(socket.answer().await.0.starts_with("HTTP/1.1 101"));
+    socket.write("ping").await;
+    socket.until("ping").await;
+
+    let mut second = Raw::connect(port(&edge, "http")).await;
+    assert_eq!(timeout(PATIENCE, second.rest()).await.unwrap(), "");
+    let refused = "callboard_sidecar_edge_refused_total{reason=\"client-limit\"}";
+    assert_eq!(edge.metric(refused).await, 1);
+    assert_eq!(get_from(2, &edge, "/").await, 200);
+
+    drop(socket);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_has_a_limit_of_requests_in_flight() {
+    let (edge, web) = edge_with("client_requests_max = 1").await;
+    let mut waiting = Raw::connect(port(&edge, "http")).await;
+    waiting.write("GET /hang HTTP/1.1\r\nhost: a\r\n\r\n").await;
+    until(async || web.requests() == 1).await;
+
+    assert_eq!(get_from(1, &edge, "/").await, 429);
+    assert_eq!(get_from(2, &edge, "/").await, 200);
+    drop(waiting);
+    until(async || get_from(1, &edge, "/").await == 200).await;
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_flood_of_resets_ends_the_connection_of_its_client_only() {
+    let (edge, web) = edge_with("").await;
+    let socket = connect_from(2, port(&edge, "http")).await;
+    let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
+    let connection = tokio::spawn(connection);
+
+    // Each round waits until its requests have arrived, so that h2's own limit is not reached.
+    let flood = async {
+        while !connection.is_finished() {
+            let arrived = web.requests() + 15;
+            let mut responses = Vec::new();
+            for _ in 0..15 {
+                let request = Request::get("http://a/hang").body(()).unwrap();
+                std::future::poll_fn(|cx| client.poll_ready(cx))
+                    .await
+                    .ok()?;
+                responses.push(client.send_request(request, true).ok()?.0);
+            }
+            tokio::select! {
+                () = until(async || web.requests() >= arrived) => {}
+                _refusal = futures_util::future::select_all(responses) => {}
+            }
+        }
+        Some(())
+    };
+    timeout(3 * PATIENCE, flood).await.unwrap();
+
+    let limited = "callboard_sidecar_unrouted_total{reason=\"rate-limited\"}";
+    assert!(edge.metric(limited).await > 0);
+    assert_eq!(get_from(3, &edge, "/").await, 200);
+    drop(client);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_large_head_is_refused() {
+    let (edge, web) = edge_with("").await;
+    let cookie = |length| format!("host: a\r\ncookie: {}", "c".repeat(length));
+    assert_eq!(send(&edge, "GET /", &cookie(60_000)).await.0, 200);
+
+    let mut client = Raw::connect(port(&edge, "http")).await;
+    client
+        .write(&format!("GET / HTTP/1.1\r\n{}\r\n\r\n", cookie(66_000)))
+        .await;
+    assert!(client.rest().await.starts_with("HTTP/1.1 431"));
+    assert_eq!(web.requests(), 1);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_silent_client_and_a_slow_head_are_disconnected() {
+    let mut config = Config::from_toml("edge = { listen = 0, routes = ['*=web'] }").unwrap();
+    config.timeouts.request_header = Duration::from_secs(1);
+    config.timeouts.settle = Duration::ZERO;
+    let catalog = Catalog::fixed([("web", Vec::new())]);
+    let edge = Sidecar::start(config, Source::Fixed(catalog)).await;
+
+    let mut silent = Raw::connect(port(&edge, "http")).await;
+    let mut slow = Raw::connect(port(&edge, "http")).await;
+    slow.write("GET / HTTP/1.1\r\nhost: a\r\n").await;
+    let closed = async { (silent.rest().await, slow.rest().await) };
+    assert_eq!(timeout(PATIENCE, closed).await.unwrap(), Default::default());
+    edge.end().await.unwrap();
+}

@@ -1,0 +1,81 @@
+//! Only a service that a route names is reached, and it sees the path by which it was chosen.
+
+use super::{port, send, start};
+use crate::common::{Instance, Raw, Sidecar, get};
+
+async fn shop() -> (Sidecar, [Instance; 3]) {
+    let web = Instance::named("web").await;
+    let api = Instance::named("api").await;
+    let hidden = Instance::named("hidden").await;
+    let routes = "routes = ['shop.test=web', 'shop.test/api=api,strip', '*.b.test/public=api', \
+                  '127.0.0.1:0=api']";
+    let services = vec![
+        ("web", vec![web.endpoint("web-1")]),
+        ("api", vec![api.endpoint("api-1")]),
+        ("hidden", vec![hidden.endpoint("hidden-1")]),
+    ];
+    (start(routes, services).await, [web, api, hidden])
+}
+
+#[tokio::test]
+async fn a_path_is_normalized_before_its_route_is_chosen() {
+    let (edge, _instances) = shop().await;
+    for (host, target, seen) in [
+        ("shop.test", "/a?b=/../c", "web\nGET /a?b=/../c\n"),
+        ("SHOP.test.:8080", "/apix", "web\nGET /apix\n"),
+        ("shop.test", "/api", "api\nGET /\n"),
+        ("shop.test", "//%61pi//x?y", "api\nGET /x?y\n"),
+        ("shop.test", "/api/%2e%2e/x", "web\nGET /x\n"),
+        ("shop.test", "/api/a%2Fb", "api\nGET /a%2Fb\n"),
+        ("a.b.test", "/public/x", "api\nGET /public/x\n"),
+        ("other", "http://shop.test/api/x", "api\nGET /x\n"),
+    ] {
+        let (status, body) = send(&edge, &format!("GET {target}"), &format!("host: {host}")).await;
+        assert!(status == 200 && body.starts_with(seen), "{target}: {body}");
+    }
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn no_form_of_a_request_reaches_what_no_route_names() {
+    let (edge, instances) = shop().await;
+    for (line, host, expected) in [
+        ("GET /", "hidden", 404),
+        ("GET /", "hidden.service.consul", 404),
+        ("GET /hidden/", "localhost", 404),
+        ("GET http://hidden/", "shop.test", 404),
+        ("GET http://shop.test@hidden/", "shop.test", 400),
+        ("CONNECT hidden:80", "shop.test", 400),
+        ("CONNECT shop.test:80", "shop.test", 400),
+        ("GET /public", "other;.b.test", 400),
+        ("GET /public/../private", "a.b.test", 404),
+        ("GET /public/..%2Fprivate", "a.b.test", 400),
+        ("GET /public/..;/private", "a.b.test", 400),
+        ("GET /api%2Fx", "shop.test", 400),
+    ] {
+        let (status, body) = send(&edge, line, &format!("host: {host}")).await;
+        assert_eq!(status, expected, "{line} at {host}: {body}");
+    }
+    assert_eq!(instances.map(|it| it.requests()), [0; 3]);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_tcp_route_passes_bytes_unchanged() {
+    let (edge, _instances) = shop().await;
+    let mut client = Raw::connect(port(&edge, "tcp:api")).await;
+    client
+        .write("GET /a/../b HTTP/1.1\r\nhost: c\r\n\r\n")
+        .await;
+    assert_eq!(client.answer().await.1, "api\nGET /a/../b\nhost: c\n");
+    drop(client);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_service_without_instances_leaves_the_edge_ready() {
+    let edge = start("routes = ['*=web']", Vec::new()).await;
+    assert_eq!(send(&edge, "GET /", "host: a").await.0, 503);
+    assert_eq!(get(edge.addresses.admin, "x", "/ready").await.0, 200);
+    edge.end().await.unwrap();
+}
