@@ -68,7 +68,8 @@ fn an_edge_follows_its_entry_and_keeps_its_routes_when_that_is_refused() {
     until_problem(&node, "Listeners[0].Services[0].Name");
     assert_eq!(status(port, "shop.test"), Some(200));
 
-    node.http.delete("/v1/config/ingress-gateway/edge").ok();
+    let deleted = node.http.delete("/v1/config/ingress-gateway/edge");
+    assert_eq!(deleted.status, 200);
     wait::until_true("the closed port", LIMIT, || {
         status(port, "shop.test").is_none()
     });

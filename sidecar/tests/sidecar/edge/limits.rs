@@ -88,9 +88,9 @@ async fn a_flood_of_resets_ends_the_connection_of_its_client_only() {
     // Each round waits until its requests have arrived, so that h2's own limit is not reached.
     let flood = async {
         while !connection.is_finished() {
-            let arrived = web.requests() + 15;
+            let arrived = web.requests() + 60;
             let mut responses = Vec::new();
-            for _ in 0..15 {
+            for _ in 0..60 {
                 let request = Request::get("http://a/hang").body(()).unwrap();
                 std::future::poll_fn(|cx| client.poll_ready(cx))
                     .await
