@@ -97,7 +97,9 @@ fn every_write_refuses_or_names_a_misspelt_field() {
     {
         assert_eq!(data(&http), before, "before {method} {path}");
         let content = &operation["requestBody"]["content"];
-        if content.is_object() && content["application/json"].is_null() {
+        // The bodies of the bridge are JSON, although they have no schema.
+        let is_of_bridge = path.starts_with("/v1/operator/bridge/");
+        if content.is_object() && content["application/json"].is_null() && !is_of_bridge {
             free.push(path.replace(ID, ""));
             continue;
         }
