@@ -412,4 +412,5 @@ def main():
         shutil.rmtree(processes.directory, ignore_errors=True)
 
 
-main()
+if __name__ == "__main__":
+    main()
