@@ -55,7 +55,7 @@ mod worker;
 pub use config::{
     CallConfig, CallerConfig, Config, ControlConfig, EdgeConfig, EdgeFlags, EjectionConfig, Flags,
     Hash, HashBy, HostPattern, InboundConfig, ListenAddress, LogConfig, LogFormat, LoggedRequests,
-    OutboundConfig, Policy, Protocol, ProxyProtocol, RouteConfig, RouteMatch, Selection,
+    OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol, RouteConfig, RouteMatch, Selection,
     ServiceConfig, Timeouts, UpstreamConfig, UpstreamTls,
 };
 pub use error::Error;

@@ -7,6 +7,7 @@
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
 //! | `one_command` | `run` with chosen ports, callers without a port, outside services, and a start that waits |
+//! | `login`, `pod` | logins, the hooks of a pod, and what the sidecar takes from one |
 //! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
@@ -34,6 +35,7 @@ mod login;
 mod matrix;
 mod mesh_calls;
 mod one_command;
+mod pod;
 mod presence;
 mod rate_limits;
 mod release;

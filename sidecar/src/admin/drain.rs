@@ -27,6 +27,11 @@ impl DrainHooks {
         self.requested.cancelled().await;
     }
 
+    /// Returns whether a hook has asked for the drain.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requested.is_cancelled()
+    }
+
     /// Lets the waiting hooks respond. Then ends the application if the sidecar has started it, and
     /// otherwise waits for `signal`.
     ///

@@ -3,6 +3,7 @@
 
 pub(crate) mod drain;
 mod events;
+mod live;
 mod port;
 mod requests;
 mod response;

@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text, with_type};
-use super::{port, requests, state};
+use super::{live, port, requests, state};
 use crate::clients::request_body::RequestBody;
 use crate::edge::status::EdgeStatus;
 use crate::ports::socket::Listener;
-use crate::registration::ApplicationReadiness;
+use crate::registration::{ApplicationReadiness, Liveness};
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
@@ -33,6 +33,8 @@ pub(crate) struct Admin {
     pub(crate) workers: Vec<Arc<Worker>>,
     /// The local application's registration.
     pub(crate) registration: ApplicationReadiness,
+    /// The probe of that application.
+    pub(crate) liveness: Liveness,
     /// The phase of the shutdown.
     pub(crate) phase: watch::Receiver<ShutdownPhase>,
     /// User events, for the local application.
@@ -83,7 +85,7 @@ impl Admin {
         }
 
         match path {
-            "/live" => text(StatusCode::OK, "live\n"),
+            "/live" => live::respond(&self.liveness, query).await,
             "/ready" => self.ready(query),
             "/" => self.status_page(),
             "/upstreams" => json(&self.upstreams()),

@@ -130,6 +130,15 @@ pub struct Flags {
     )]
     check_http: Option<String>,
 
+    /// Path of the application that /live?application probes [default: that of --check-http]
+    #[arg(
+        long,
+        value_name = "PATH",
+        env = "CALLBOARD_SIDECAR_LIVE_HTTP",
+        help_heading = "Local application"
+    )]
+    live_http: Option<String>,
+
     /// Require the application's port to accept connections
     #[arg(long, help_heading = "Local application")]
     check_tcp: bool,
@@ -231,6 +240,11 @@ pub struct Flags {
         help_heading = "Inbound port"
     )]
     requests_max: Option<u32>,
+
+    /// In Kubernetes: take the name, node, address and login from the pod, and use the ports 21000
+    /// and 9102 with --drain-hooks, unless other settings say otherwise
+    #[arg(long, help_heading = "Local application")]
+    pod: bool,
 
     /// Serve /drain and /drained at the admin port, for the preStop hooks of a pod
     #[arg(long, help_heading = "Local application")]
@@ -453,6 +467,7 @@ impl Flags {
             weight: self.weight,
             zone: zone.clone(),
             check_http: self.check_http,
+            live_http: self.live_http,
             // An absent flag must not override `true` in the file.
             check_tcp: self.check_tcp.then_some(true),
             check_interval: self.check_interval,
@@ -496,6 +511,7 @@ impl Flags {
             token_file: self.token_file,
             auth_method: self.auth_method,
             bearer_token_file: self.bearer_token_file,
+            pod: self.pod,
             drain_hooks: self.drain_hooks,
             datacenter: self.datacenter,
             cache_dir: self.cache_dir,

@@ -41,6 +41,9 @@ pub(crate) struct Layer {
     pub(crate) auth_method: Option<String>,
     /// File with the bearer token for that login. Default: the token of the pod's service account.
     pub(crate) bearer_token_file: Option<PathBuf>,
+    /// Whether the settings that are not set come from the Kubernetes pod. Default: false.
+    #[serde(default)]
+    pub(crate) pod: bool,
     /// Whether the admin port serves `/drain` and `/drained`, for the hooks of a pod. Default:
     /// false.
     #[serde(default)]
@@ -207,6 +210,7 @@ impl Layer {
             token_file,
             auth_method: self.auth_method.or(lower.auth_method),
             bearer_token_file: self.bearer_token_file.or(lower.bearer_token_file),
+            pod: self.pod || lower.pod,
             drain_hooks: self.drain_hooks || lower.drain_hooks,
             datacenter: self.datacenter.or(lower.datacenter),
             cache_dir: self.cache_dir.or(lower.cache_dir),
@@ -325,6 +329,7 @@ impl Layer {
                     )));
                 }
             },
+            pod: None,
             drain_hooks: self.drain_hooks,
             threads: self.threads.unwrap_or(defaults.threads),
             timeouts: self.timeouts.finish(),

@@ -4,6 +4,7 @@
 use super::file;
 use super::flags::Flags;
 use super::layer::Layer;
+use super::pod;
 use super::settings::Config;
 use crate::error::Error;
 
@@ -25,7 +26,7 @@ impl Config {
         })?;
 
         // After the merge, the layer that an invalid value came from is not known.
-        let finished = flags.or(consul).or(file).finish();
+        let finished = finish(flags.or(consul).or(file));
         finished.map_err(|error| match (error, path) {
             (Error::Usage { message, hint }, Some(path)) => Error::Usage {
                 message: format!(
@@ -49,6 +50,15 @@ impl Config {
     /// # Errors
     /// [`Error::Usage`] as for [`Config::load`].
     pub fn from_toml(text: &str) -> Result<Config, Error> {
-        file::parse(text, file::Format::Toml)?.finish()
+        finish(file::parse(text, file::Format::Toml)?)
     }
+}
+
+/// Fills in the defaults: first those of a pod, if the settings ask for them.
+fn finish(mut layer: Layer) -> Result<Config, Error> {
+    let pod = layer.pod.then(|| pod::complete(&mut layer)).transpose()?;
+    Ok(Config {
+        pod,
+        ..layer.finish()?
+    })
 }

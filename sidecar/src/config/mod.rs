@@ -16,6 +16,7 @@ mod inbound;
 mod layer;
 mod load;
 mod log;
+mod pod;
 mod route;
 mod selection;
 mod service;
@@ -36,7 +37,8 @@ pub(crate) use route::is_host_name;
 pub use route::{HostPattern, RouteConfig, RouteMatch};
 pub use selection::Selection;
 pub use settings::{
-    CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts,
+    CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, PodConfig, ServiceConfig,
+    Timeouts,
 };
 pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig, UpstreamTls};
 pub use value::ProxyProtocol;

@@ -45,6 +45,9 @@ pub(crate) struct ServiceLayer {
     pub(crate) zone: Option<String>,
     /// Path of the application that must respond with a 2xx status, such as `/health`.
     pub(crate) check_http: Option<String>,
+    /// Path of the application that `/live?application` probes. Default: `check_http`; without it,
+    /// the port must accept a connection.
+    pub(crate) live_http: Option<String>,
     /// Whether the port must accept connections. Default: only with `port = "auto"` and without
     /// `check_http`.
     pub(crate) check_tcp: Option<bool>,
@@ -140,6 +143,7 @@ impl ServiceLayer {
             weight: self.weight.or(lower.weight),
             zone: self.zone,
             check_http: self.check_http.or(lower.check_http),
+            live_http: self.live_http.or(lower.live_http),
             check_tcp: self.check_tcp.or(lower.check_tcp),
             check_interval: self.check_interval.or(lower.check_interval),
             check_timeout: self.check_timeout.or(lower.check_timeout),
@@ -151,7 +155,8 @@ impl ServiceLayer {
 
     /// Validates the `service` table, and fills in its defaults.
     pub(super) fn finish(mut self) -> Result<Role, Error> {
-        let has_check = self.check_http.is_some() || self.check_tcp.is_some();
+        let has_check =
+            self.check_http.is_some() || self.live_http.is_some() || self.check_tcp.is_some();
         let Some(name) = self.name.take() else {
             if self.port.is_some() || has_check {
                 return Err(Error::usage(
@@ -182,12 +187,17 @@ impl ServiceLayer {
     }
 
     fn into_instance(self, name: String, port: u16) -> Result<ServiceConfig, Error> {
-        if let Some(path) = &self.check_http
-            && !path.starts_with('/')
-        {
-            return Err(Error::usage(format!(
-                "check_http must be a path such as /health, not {path:?}"
-            )));
+        for (key, path) in [
+            ("check_http", &self.check_http),
+            ("live_http", &self.live_http),
+        ] {
+            if let Some(path) = path
+                && !path.starts_with('/')
+            {
+                return Err(Error::usage(format!(
+                    "{key} must be a path such as /health, not {path:?}"
+                )));
+            }
         }
         let ttl = self.ttl.map_or(DEFAULT_TTL, Time::duration);
         if ttl < Duration::from_secs(1) {
@@ -220,6 +230,7 @@ impl ServiceLayer {
             meta,
             weight: self.weight,
             check_http: self.check_http,
+            live_http: self.live_http,
             check_tcp: self.check_tcp.unwrap_or(needs_check),
             check_interval,
             check_timeout: self

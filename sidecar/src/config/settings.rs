@@ -38,6 +38,8 @@ pub struct Config {
     pub trace_sample: Option<u8>,
     /// Where `/ready`, `/live` and `/metrics` are served.
     pub admin: SocketAddr,
+    /// What a Kubernetes pod adds, if the defaults are those of one.
+    pub pod: Option<PodConfig>,
     /// Whether the admin port serves `/drain` and `/drained`.
     pub drain_hooks: bool,
     /// Worker threads, each with its own listeners and connections.
@@ -63,6 +65,7 @@ impl Default for Config {
             access_log: LogConfig::default(),
             trace_sample: None,
             admin: SocketAddr::from(([127, 0, 0, 1], 0)),
+            pod: None,
             drain_hooks: false,
             threads: 1,
             timeouts: Timeouts::default(),
@@ -76,6 +79,21 @@ impl Config {
     pub(crate) fn name(&self) -> Option<&str> {
         let registered = self.service.as_ref().map(|service| &*service.name);
         registered.or(self.caller.as_ref().map(|caller| &*caller.name))
+    }
+
+    /// Returns whether the name of the application is to be replaced by that of its login.
+    pub(crate) fn is_named_by_login(&self) -> bool {
+        self.pod.as_ref().is_some_and(|pod| pod.is_named_by_login)
+    }
+
+    /// Replaces the name of the local application.
+    pub(crate) fn rename(&mut self, name: &str) {
+        if let Some(service) = &mut self.service {
+            name.clone_into(&mut service.name);
+        }
+        if let Some(caller) = &mut self.caller {
+            name.clone_into(&mut caller.name);
+        }
     }
 
     /// Returns whether the sidecar chooses the port of the application.
@@ -193,6 +211,16 @@ impl Default for ControlConfig {
     }
 }
 
+/// What a Kubernetes pod adds to the other settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PodConfig {
+    /// Whether the application gets its name from the login. Until then, it has that of the service
+    /// account.
+    pub is_named_by_login: bool,
+    /// The CA of the control nodes, unless the environment names one.
+    pub ca_file: Option<PathBuf>,
+}
+
 /// The local application, as it is registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceConfig {
@@ -212,6 +240,8 @@ pub struct ServiceConfig {
     pub weight: Option<u16>,
     /// A path that must respond with a 2xx status.
     pub check_http: Option<String>,
+    /// The path that `/live?application` probes instead.
+    pub live_http: Option<String>,
     /// Whether the port must accept connections.
     pub check_tcp: bool,
     /// Time between two runs of a check.

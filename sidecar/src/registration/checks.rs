@@ -31,28 +31,12 @@ pub(super) fn all(
     initial_status: CheckStatus,
     leaving: &CancellationToken,
 ) -> Vec<InProcessCheck> {
-    // A URL needs a host even if the check connects to a Unix socket.
-    let (host, context) = match application {
-        ListenAddress::Tcp(address) => (address.to_string(), Context::new()),
-        ListenAddress::Unix(path) => ("localhost".to_owned(), Context::new().unix_socket(path)),
-    };
-
     let mut probes = Vec::new();
     if let Some(path) = &config.check_http {
-        let http = HttpProbe {
-            url: format!("http://{host}{path}").into(),
-            method: "GET".into(),
-            header: Vec::new(),
-            body: "".into(),
-            follow_redirects: true,
-            tls: Tls::default(),
-        };
-        probes.push((format!("http {path}"), Probe::Http(http)));
+        probes.push((format!("http {path}"), http_probe(application, path)));
     }
     if config.check_tcp {
-        let address = application.to_string().into();
-        let tcp = Probe::Tcp { address, tls: None };
-        probes.push((format!("tcp {application}"), tcp));
+        probes.push((format!("tcp {application}"), tcp_probe(application)));
     }
 
     // Without a check, an instance passes as long as its sidecar lives, unless it is out of reach.
@@ -68,7 +52,7 @@ pub(super) fn all(
     // One verdict on the address is enough, so only the first check gives it.
     let mut reach = Some(Arc::clone(reach));
     let checks = probes.into_iter().map(|(name, kind)| {
-        let probe = Some((definition(config, kind), context.clone()));
+        let probe = Some((definition(config, kind), context(application)));
         let check = Check::new(name, probe, reach.take());
         check
             .schedule(config, leaving.clone())
@@ -77,7 +61,40 @@ pub(super) fn all(
     checks.collect()
 }
 
-fn definition(config: &ServiceConfig, kind: Probe) -> CheckDefinition {
+pub(super) fn http_probe(application: &ListenAddress, path: &str) -> Probe {
+    // A URL needs a host even if the check connects to a Unix socket.
+    let host = match application {
+        ListenAddress::Tcp(address) => address.to_string(),
+        ListenAddress::Unix(_) => "localhost".to_owned(),
+    };
+    Probe::Http(HttpProbe {
+        url: format!("http://{host}{path}").into(),
+        method: "GET".into(),
+        header: Vec::new(),
+        body: "".into(),
+        follow_redirects: true,
+        tls: Tls::default(),
+    })
+}
+
+pub(super) fn tcp_probe(application: &ListenAddress) -> Probe {
+    let address = application.to_string().into();
+    Probe::Tcp { address, tls: None }
+}
+
+pub(super) fn context(application: &ListenAddress) -> Context {
+    match application {
+        ListenAddress::Tcp(_) => Context::new(),
+        ListenAddress::Unix(path) => Context::new().unix_socket(path),
+    }
+}
+
+/// Returns the output of a probe without the body of the response.
+pub(super) fn reason(output: &str) -> &str {
+    output.split(" Output:").next().unwrap_or_default()
+}
+
+pub(super) fn definition(config: &ServiceConfig, kind: Probe) -> CheckDefinition {
     CheckDefinition {
         probe: kind,
         interval: config.check_interval,
@@ -165,7 +182,7 @@ impl Check {
 
     fn log_change(&self, status: CheckStatus, output: &str) {
         // The body of a response may differ in every run, and would fill the log.
-        let reason = output.split(" Output:").next().unwrap_or_default();
+        let reason = reason(output);
         let check = &self.name;
         let mut logged = self.logged.lock();
 

@@ -2,6 +2,7 @@
 
 use callboard::config::ClientBuilder;
 use callboard::endpoint::{Ejection, Outliers};
+use callboard::http::TlsOptions;
 
 use crate::config::{Config, EjectionConfig};
 
@@ -27,6 +28,12 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(name) = config.name() {
         // The name in the caller's certificate, and in its summaries for the control nodes.
         builder = builder.caller(name);
+    }
+    if let Some(pod) = &config.pod {
+        builder = builder.tls(TlsOptions {
+            ca_file: pod.ca_file.clone(),
+            ..TlsOptions::default()
+        });
     }
 
     // Consul's environment variables supply the TLS options, and the token if the sidecar's

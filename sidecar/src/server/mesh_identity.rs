@@ -14,6 +14,7 @@ use crate::admin::serve_while_waiting;
 use crate::config::Config;
 use crate::error::Error;
 use crate::ports::socket::Listener;
+use crate::registration::Liveness;
 use crate::upstreams::directory::Directory;
 
 /// The pause after a failed attempt. An attempt itself waits for a control node for some seconds.
@@ -46,6 +47,7 @@ pub(super) async fn wait_for(
     service: &str,
     directory: &Directory,
     admin: &Listener,
+    liveness: Liveness,
 ) -> Result<Mesh, Error> {
     let servers = config.control.servers.join(", ");
     let waiting_for = format!("waiting for the certificate of {service} from {servers}");
@@ -81,6 +83,6 @@ pub(super) async fn wait_for(
 
     tokio::select! {
         obtained = attempts => obtained,
-        never = serve_while_waiting(admin, reason.subscribe()) => match never {},
+        never = serve_while_waiting(admin, reason.subscribe(), liveness) => match never {},
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! `start` builds the parts, `running` follows the events of the `lifecycle`, and `stop` ends the
 //! workers. `fixed_ports` and `upstream_ports` connect the bound sockets with their targets, and
-//! `edge` with its `edge_ports` does so for traffic from outside. `mesh_identity` holds up the start
-//! until there is a certificate.
+//! `edge` with its `edge_ports` does so for traffic from outside. `pod_name` and `mesh_identity`
+//! hold up the start until there are a name and a certificate.
 
 pub(crate) mod addresses;
 mod control_client;
@@ -12,6 +12,7 @@ mod edge_ports;
 mod fixed_ports;
 pub(crate) mod lifecycle;
 mod mesh_identity;
+mod pod_name;
 mod running;
 pub(crate) mod start;
 mod stop;

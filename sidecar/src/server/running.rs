@@ -141,7 +141,10 @@ impl Running {
     /// Applies reloaded settings to the running sidecar. Only the upstreams, the edge and most
     /// timeouts can change; other changes are logged as needing a restart. The change is atomic: after
     /// an error, all old settings stay in effect.
-    fn reload(&mut self, new: Config) {
+    fn reload(&mut self, mut new: Config) {
+        if let Some(name) = self.config.name().filter(|_| new.is_named_by_login()) {
+            new.rename(name);
+        }
         let needs_restart = self.config.needs_restart(&new);
 
         // These three timeouts are read only at startup, so keep their old values.
@@ -231,6 +234,7 @@ impl Running {
                 .as_ref()
                 .map(|inbound| inbound.close_signal.clone()),
             drain: timeouts.drain,
+            kubelet_has_deadline: self.hooks.is_requested(),
         };
         // A successor that is not ready yet is dropped here, which kills it.
         if let Some(successor) = self.successor.filter(Successor::is_ready) {

@@ -20,9 +20,9 @@ use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
 use super::lifecycle::Lifecycle;
-use super::mesh_identity;
 use super::running::Running;
 use super::upstream_ports::Ports;
+use super::{mesh_identity, pod_name};
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
 use crate::config::{CallConfig, Config, Policy, Protocol};
@@ -32,7 +32,7 @@ use crate::ports::bind::{bind, free_port};
 use crate::ports::handover::Predecessor;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
-use crate::registration::{InheritedRegistration, Registration};
+use crate::registration::{InheritedRegistration, Liveness, Registration};
 use crate::telemetry::access_log::AccessLog;
 use crate::upstreams::directory::{Directory, Source};
 use crate::upstreams::ejection_log;
@@ -213,9 +213,21 @@ impl Server {
         Box::pin(self.serve(lifecycle))
     }
 
-    async fn serve(self, mut lifecycle: Lifecycle) -> Result<(), Error> {
+    async fn serve(mut self, mut lifecycle: Lifecycle) -> Result<(), Error> {
         let drain = self.config.timeouts.drain;
-        let Some(mut running) = self.start(&mut lifecycle).await? else {
+        if self.config.is_named_by_login() && !self.take_name_from_login(&mut lifecycle).await? {
+            end_application(&mut lifecycle, drain).await;
+            return Ok(());
+        }
+
+        // The directory holds the upstreams, and the clients of the control nodes.
+        let directory = Arc::new(new_directory(&self.config, self.source.clone()));
+        let started = self.start(Arc::clone(&directory), &mut lifecycle).await;
+        if !matches!(started, Ok(Some(_))) {
+            // Otherwise every failed start would leave the token of its login behind.
+            directory.shutdown().await;
+        }
+        let Some(mut running) = started? else {
             end_application(&mut lifecycle, drain).await;
             return Ok(());
         };
@@ -226,16 +238,36 @@ impl Server {
         outcome
     }
 
+    /// Gives the application of a pod the name that its login grants. Returns false if the shutdown
+    /// signal arrives first.
+    async fn take_name_from_login(&mut self, lifecycle: &mut Lifecycle) -> Result<bool, Error> {
+        let sockets = clone_sockets(&[(ADMIN, &self.admin)])?;
+        let admin = admin_listener(sockets.into_iter().map(|(_, socket)| socket).collect())?;
+        let liveness = Liveness::new(&self.config, self.addresses.application_port);
+        let named = pod_name::wait_for(&self.config, &admin, liveness, &mut lifecycle.shutdown);
+        let Some(name) = named.await? else {
+            return Ok(false);
+        };
+
+        self.config.rename(&name);
+        if let Source::Control(builder) = &mut self.source {
+            **builder = builder.clone().caller(name);
+        }
+        Ok(true)
+    }
+
     /// Starts the workers, the ports, the registration and the admin port, in this order.
     ///
     /// In a hot restart, `self.predecessor` is the old process, which this one takes over from.
     /// Returns `None` if the shutdown signal arrives during that takeover, or while the sidecar waits
     /// for its certificate.
-    async fn start(self, lifecycle: &mut Lifecycle) -> Result<Option<Running>, Error> {
+    async fn start(
+        self,
+        directory: Arc<Directory>,
+        lifecycle: &mut Lifecycle,
+    ) -> Result<Option<Running>, Error> {
         let config = self.config;
         let addresses = self.addresses;
-        // The directory holds the upstreams, and the clients of the control nodes.
-        let directory = Arc::new(new_directory(&config, self.source));
         let span_source = config.name().unwrap_or("callboard-sidecar");
         let log = Arc::new(AccessLog::start(&config.access_log, span_source)?);
         // Keep duplicates of these sockets, to pass them on in a later hot restart.
@@ -246,8 +278,10 @@ impl Server {
         ])?;
 
         let admin_port = admin_listener(self.admin)?;
+        let liveness = Liveness::new(&config, addresses.application_port);
+        let is_hot_restart = self.predecessor.is_some();
         let mesh = tokio::select! {
-            mesh = join_mesh(&config, &directory, &admin_port, self.predecessor.is_some()) => mesh?,
+            mesh = join_mesh(&config, &directory, &admin_port, &liveness, is_hot_restart) => mesh?,
             () = &mut lifecycle.shutdown => return Ok(None),
         };
 
@@ -303,6 +337,7 @@ impl Server {
             directory: Arc::clone(&directory),
             workers: pool.workers.clone(),
             registration: registration.state(),
+            liveness,
             phase: phase.subscribe(),
             events,
             log: Arc::clone(&log),
@@ -375,6 +410,7 @@ async fn join_mesh(
     config: &Config,
     directory: &Directory,
     admin: &Listener,
+    liveness: &Liveness,
     is_hot_restart: bool,
 ) -> Result<Option<Mesh>, Error> {
     let Some(service) = config.name().filter(|_| config.uses_mesh()) else {
@@ -387,7 +423,7 @@ async fn join_mesh(
         let obtained = mesh_identity::obtain(config, service, directory).await;
         obtained.map_err(Error::Mesh)?
     } else {
-        mesh_identity::wait_for(config, service, directory, admin).await?
+        mesh_identity::wait_for(config, service, directory, admin, liveness.clone()).await?
     };
     directory.use_mesh(mesh.clone());
     Ok(Some(mesh))

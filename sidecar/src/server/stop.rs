@@ -42,6 +42,9 @@ pub(crate) struct Stop<'a> {
     pub(crate) inbound: Option<CancellationToken>,
     /// How long requests in flight may take to finish.
     pub(crate) drain: Duration,
+    /// Whether a hook has begun the drain. The application may then take the whole grace period of
+    /// its pod, which the sidecar does not know.
+    pub(crate) kubelet_has_deadline: bool,
 }
 
 impl Stop<'_> {
@@ -55,7 +58,11 @@ impl Stop<'_> {
         self.phase.send_replace(ShutdownPhase::Draining);
 
         // `close_ports` enforces its own time limits; this one only has to be longer.
-        let grace = self.drain + ABORT_MAX * 2;
+        let grace = if self.kubelet_has_deadline {
+            Duration::MAX
+        } else {
+            self.drain + ABORT_MAX * 2
+        };
         registration
             .leave(settle, grace, self.close_ports(end_application))
             .await;
@@ -63,12 +70,12 @@ impl Stop<'_> {
 
     /// Shuts down in the order that loses no request: drains the inbound port, stops the
     /// application, and then drains the outbound ports. The three steps share one timeout,
-    /// `self.drain`.
+    /// `self.drain`, unless the kubelet has the deadline for the application.
     ///
     /// `end_application` resolves when the application has ended. It is `None` if the sidecar does
     /// not wait for the application.
     async fn close_ports(&mut self, end_application: Option<impl Future<Output = ()>>) {
-        let deadline = Instant::now() + self.drain;
+        let mut deadline = Instant::now() + self.drain;
 
         // Reserve a part of the time for the application's own shutdown. Otherwise an endless
         // inbound stream would use all of it.
@@ -89,8 +96,10 @@ impl Stop<'_> {
         // The outbound ports are still open here, because the application may call its upstreams
         // while it shuts down.
         if let Some(end_application) = end_application {
-            let application_ended = timeout_at(deadline, end_application).await;
-            if application_ended.is_err() {
+            if self.kubelet_has_deadline {
+                end_application.await;
+                deadline = Instant::now() + self.drain;
+            } else if timeout_at(deadline, end_application).await.is_err() {
                 tracing::warn!(
                     after = ?self.drain,
                     "drain time exceeded by the application; killing it if it is a child process"
