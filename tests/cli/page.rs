@@ -152,6 +152,8 @@ const LINES: &[(&str, &str)] = &[
     ("", "operator autopilot state"),
     ("", "snapshot save {folder}/snap"),
     ("", "snapshot inspect {folder}/snap"),
+    ("", "snapshot list {folder}"),
+    ("", "snapshot cat {folder}"),
     ("", "snapshot restore {folder}/snap"),
     ("", "snapshot inspect {folder}/agent.hcl"),
     ("", "export {folder}/all.json"),

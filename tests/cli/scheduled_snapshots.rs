@@ -10,6 +10,7 @@ use callboard_tests::wait;
 use serde_json::json;
 
 use crate::datacenters::{check, until_printed};
+use crate::run::{command_at, finish};
 
 fn start(name: &str, directory: &Path, interval: &str) -> Member {
     let settings = json!({
@@ -110,4 +111,34 @@ fn a_directory_that_cannot_be_written_is_reported_and_tried_again() {
     );
     std::fs::remove_file(directory.path().join("saved")).unwrap();
     next(&server, &[]);
+}
+
+#[test]
+fn the_newest_snapshot_of_a_directory_is_listed_last_and_written_out_if_it_is_whole() {
+    let directory = tempfile::tempdir().unwrap();
+    let command = |line: &str| {
+        let mut command = command_at("unix:///nonexistent", line);
+        command.current_dir(&directory);
+        command
+    };
+    let missing = finish(&mut command("snapshot cat saved"));
+    assert!(
+        missing.stderr.contains("only while it leads"),
+        "{missing:?}"
+    );
+
+    let newest = next(&start("s1", directory.path(), "1h"), &[]);
+    let damaged = std::fs::File::create(directory.path().join("saved/z.snap")).unwrap();
+    damaged.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    let listed = finish(&mut command("snapshot list saved")).stdout;
+    let lines: Vec<_> = listed.lines().collect();
+    assert!(
+        lines.len() == 3 && lines[1].contains("1970-01-01T00:00:00Z"),
+        "{listed}"
+    );
+
+    let written = command("snapshot cat saved").output().unwrap().stdout;
+    assert_eq!(written, std::fs::read(newest).unwrap());
+    let refused = finish(&mut command("snapshot cat saved/z.snap"));
+    assert_eq!((refused.code, refused.stdout.as_str()), (1, ""));
 }

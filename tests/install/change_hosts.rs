@@ -78,7 +78,12 @@ fn init_adds_removes_and_replaces_servers() {
     site.check(OWN, replace, "");
     install(&mut site, "h3");
     site.check(OWN, VOTERS, "h1 h3 h5");
+
+    let named = "callboard init -renew -additional-dnsname lb.example";
+    site.check(OWN, named, "Renewed h5 …");
+    // A node refuses a renewal that loses a name.
     site.check(OWN, "callboard init -renew", "Renewed h5 …");
+    site.check(OWN, "callboard members -tls-server-name lb.example", "h5 …");
 }
 
 /// Three running servers, and a shell in their directory.

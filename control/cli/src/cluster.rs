@@ -1,9 +1,9 @@
 //! `join`, `leave`, `force-leave` and `reload`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use callboard_node::kubernetes::Kubernetes;
+use callboard_node::kubernetes::{Departure, Kubernetes};
 use clap::Args;
 use http::Method;
 
@@ -13,6 +13,10 @@ use crate::output::{print_error, print_line};
 
 /// The timeout of `leave`, which waits until the other nodes know.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(120);
+/// How often a pod that the other servers need asks whether they still do.
+const NEEDED_POLL: Duration = Duration::from_secs(2);
+/// How long that pod goes on without an answer. An uninstalled chart has taken its rights away.
+const NEEDED_WITHOUT_ANSWER: Duration = Duration::from_secs(30);
 
 /// Make an agent join a cluster
 #[derive(Debug, Args)]
@@ -30,7 +34,8 @@ pub(crate) struct Join {
 /// Make an agent leave the cluster and stop
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
-    /// In a pod: leave only if its StatefulSet was scaled down and goes on without it
+    /// In a pod: leave only if its StatefulSet was scaled down and goes on without it. Otherwise
+    /// wait while the other servers have no majority without it
     #[arg(long)]
     if_scaled_down: bool,
     #[command(flatten)]
@@ -96,10 +101,7 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
     api.require_own_datacenter("leave").await?;
     if leave.if_scaled_down {
         let pod = &api.agent("Error reading the node's name").await?.node_name;
-        let is_scaled_away = async { Kubernetes::own()?.is_scaled_away(pod).await }.await;
-        if !is_scaled_away
-            .map_err(|error| Failure::caused_by(Kind::Failed, "Error leaving", &error))?
-        {
+        if wait_until_spared(pod).await? != Departure::ScaledAway {
             return print_line(format!("{pod} will return, and stays a member")).map(|()| 0);
         }
     }
@@ -109,6 +111,23 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
     success("Error leaving", answer)?;
     print_line("Graceful leave complete")?;
     Ok(0)
+}
+
+/// Holds the `preStop` hook of a server, and with it SIGTERM, while its stop would cost the others
+/// their majority. The rolling update of a StatefulSet does not wait for a pod that is down, and
+/// ignores the disruption budget.
+async fn wait_until_spared(pod: &str) -> Result<Departure, Failure> {
+    let mut last_needed: Option<Instant> = None;
+    loop {
+        // A new client each time, because the kubelet rotates the token.
+        match async { Kubernetes::own()?.departure(pod).await }.await {
+            Ok(Departure::BreaksMajority) => last_needed = Some(Instant::now()),
+            Ok(departure) => return Ok(departure),
+            Err(_) if last_needed.is_some_and(|at| at.elapsed() < NEEDED_WITHOUT_ANSWER) => {}
+            Err(error) => return Err(Failure::caused_by(Kind::Failed, "Error leaving", &error)),
+        }
+        tokio::time::sleep(NEEDED_POLL).await;
+    }
 }
 
 /// Runs `force-leave`.

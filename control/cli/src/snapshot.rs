@@ -1,12 +1,12 @@
-//! `snapshot`: saves, inspects and restores the registry.
+//! `snapshot`: saves and restores the registry, and reads the files.
 //!
 //! A snapshot is saved under a temporary name until its checksums are verified. Only a verified
 //! file is sent to a server. It contains every secret, so only its owner can read it.
 
-use std::fs::File;
-use std::io::{Read as _, Seek as _, Write as _};
+use std::fs::{self, File};
+use std::io::{IsTerminal as _, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use callboard::http::ApiResponse;
@@ -21,6 +21,7 @@ use http::Method;
 use http::header::CONTENT_LENGTH;
 use http_body::Frame;
 use http_body_util::StreamBody;
+use time::OffsetDateTime;
 
 use crate::client::{Api, ClientFlags, PATIENCE, Target, decode, success};
 use crate::confirm::Consent;
@@ -47,6 +48,18 @@ enum SnapshotCommand {
     Restore(Restore),
     /// Verify a file and show its metadata
     Inspect(Inspect),
+    /// List the snapshots in a directory, the newest last
+    List {
+        #[command(flatten)]
+        shape: ShapeFlag,
+        /// Directory of the snapshots
+        directory: PathBuf,
+    },
+    /// Verify a file and write it to standard output, to fetch it from a container without a shell
+    Cat {
+        /// Path of the snapshot, or of a directory for its newest one
+        path: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -71,6 +84,8 @@ pub(crate) async fn run(snapshot: Snapshot) -> CommandResult {
         SnapshotCommand::Save(flags) => save(flags).await,
         SnapshotCommand::Restore(flags) => restore(flags).await,
         SnapshotCommand::Inspect(flags) => inspect(&flags),
+        SnapshotCommand::List { shape, directory } => list(&shape, &directory),
+        SnapshotCommand::Cat { path } => cat(&path),
     }
 }
 
@@ -286,5 +301,85 @@ fn inspect(flags: &Inspect) -> CommandResult {
         cells(["State".to_owned(), meta.size.to_string()]),
     ];
     write(table(&rows).as_bytes())?;
+    Ok(0)
+}
+
+/// A file that is named as a snapshot. It is not verified.
+struct Stored {
+    path: PathBuf,
+    saved: SystemTime,
+    size: u64,
+}
+
+/// The snapshots of a directory, the newest last.
+fn stored_in(directory: &Path) -> Result<Vec<Stored>, Failure> {
+    let read = || -> std::io::Result<Vec<Stored>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(directory)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|end| end == "snap") && path.is_file() {
+                let metadata = path.metadata()?;
+                files.push(Stored {
+                    path,
+                    saved: metadata.modified()?,
+                    size: metadata.len(),
+                });
+            }
+        }
+        Ok(files)
+    };
+
+    let mut files = match read() {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            return Err(no_snapshot(directory));
+        }
+        other => other.map_err(failed("reading", directory))?,
+    };
+    files.sort_by(|a, b| (a.saved, &a.path).cmp(&(b.saved, &b.path)));
+    Ok(files)
+}
+
+fn no_snapshot(path: &Path) -> Failure {
+    let text = format!("there is no snapshot at {}", path.display());
+    Failure::new(Kind::NotFound, text)
+        .hint("a server saves scheduled snapshots only while it leads, so try the other servers")
+}
+
+fn list(shape: &ShapeFlag, directory: &Path) -> CommandResult {
+    let mut objects = Vec::new();
+    let mut rows = vec![cells(["File", "Saved", "Size"])];
+    for Stored { path, saved, size } in stored_in(directory)? {
+        let file = path.display().to_string();
+        let saved = OffsetDateTime::from(saved);
+        let (hour, minute, second) = saved.to_hms();
+        let saved = format!("{}T{hour:02}:{minute:02}:{second:02}Z", saved.date());
+
+        objects.push(serde_json::json!({"File": file, "Saved": saved, "Size": size}));
+        rows.push(cells([file, saved, size.to_string()]));
+    }
+
+    if shape.is_data() {
+        shape.print(&objects)?;
+    } else {
+        write(table(&rows).as_bytes())?;
+    }
+    Ok(0)
+}
+
+fn cat(path: &Path) -> CommandResult {
+    // `kubectl exec -t` is a terminal too, and would change the bytes.
+    if std::io::stdout().is_terminal() {
+        return Err(Failure::usage("a snapshot cannot be written to a terminal")
+            .hint("end the command with > backup.snap, and call kubectl exec without -t"));
+    }
+
+    let path = if path.is_file() {
+        path.to_owned()
+    } else {
+        let newest = stored_in(path)?.pop();
+        newest.ok_or_else(|| no_snapshot(path))?.path
+    };
+    let Verified { mut file, .. } = verified(&path)?;
+    std::io::copy(&mut file, &mut std::io::stdout().lock()).map_err(failed("copying", &path))?;
     Ok(0)
 }

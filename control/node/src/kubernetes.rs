@@ -1,5 +1,5 @@
-//! The two questions that Callboard asks a Kubernetes API server: whose token is this, and is this
-//! pod scaled away?
+//! The questions that Callboard asks a Kubernetes API server: whose token is this, and may the
+//! server in this pod stop?
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use callboard_cluster::acl::login::ServiceAccount;
 use callboard_cluster::tls::Certificate;
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::escape;
-use http::Method;
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -55,6 +55,17 @@ impl Settings {
             _ => Err(Error(NEEDS.to_owned())),
         }
     }
+}
+
+/// What the stop of a pod means for the servers of its stateful set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Departure {
+    /// The set goes on without the pod.
+    ScaledAway,
+    /// The pod will return, and nothing is gained by keeping it meanwhile.
+    Harmless,
+    /// The pod will return, but the others have a majority only with it.
+    BreaksMajority,
 }
 
 /// An API server.
@@ -242,25 +253,113 @@ impl Kubernetes {
             .ok_or_else(|| format!("it belongs to the user {user:?}"))
     }
 
-    /// Whether the stateful set of a pod in this namespace goes on without it. With no replica, the
-    /// set only pauses.
+    /// Judges the stop of a pod in this namespace. With no replica, its stateful set only pauses.
     ///
     /// # Errors
-    /// When the pod does not belong to a stateful set that this process may read.
-    pub async fn is_scaled_away(&self, pod: &str) -> Result<bool, Error> {
+    /// When the pod does not belong to a stateful set that this process may read, with its pods.
+    pub async fn departure(&self, pod: &str) -> Result<Departure, Error> {
         let parts = pod
             .rsplit_once('-')
             .and_then(|(set, ordinal)| Some((set, ordinal.parse::<u64>().ok()?)));
         let (set, ordinal) =
             parts.ok_or_else(|| Error(format!("{pod} is not a pod of a StatefulSet")))?;
-        let path = format!(
-            "/apis/apps/v1/namespaces/{}/statefulsets/{}/scale",
-            pod_file("namespace")?.trim(),
-            escape(set)
-        );
+        let set = escape(set);
+        let namespace = pod_file("namespace")?;
+        let namespace = namespace.trim();
+
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{set}/scale");
         let scale = self.ask(Method::GET, &path, String::new()).await?;
-        Ok(scale["spec"]["replicas"]
-            .as_u64()
-            .is_some_and(|replicas| (1..=ordinal).contains(&replicas)))
+        let replicas = scale["spec"]["replicas"].as_u64().unwrap_or_default();
+        if (1..=ordinal).contains(&replicas) {
+            return Ok(Departure::ScaledAway);
+        }
+
+        let mut pods = Vec::new();
+        for other in 0..replicas {
+            let path = format!("/api/v1/namespaces/{namespace}/pods/{set}-{other}");
+            pods.push(self.read_if_any(&path).await?);
+        }
+        Ok(judge_restart(&pods, ordinal))
+    }
+
+    /// Reads an object; `null` if it does not exist.
+    async fn read_if_any(&self, path: &str) -> Result<Value, Error> {
+        let response = self.client.raw().request(Method::GET, path, "").await?;
+        if response.status == StatusCode::NOT_FOUND {
+            return Ok(Value::Null);
+        }
+        let body = response.success(path)?.body;
+        serde_json::from_slice(&body).map_err(|error| Error(format!("{path}: {error}")))
+    }
+}
+
+/// Judges the restart of the pod with the ordinal `own`. `pods` are those of its set, in order.
+fn judge_restart(pods: &[Value], own: u64) -> Departure {
+    let mut is_serving = false;
+    let mut others = 0;
+    for (ordinal, pod) in (0..).zip(pods).filter(|(_, pod)| is_ready(pod)) {
+        // Of two pods that stop together, the higher one goes first. Otherwise each would wait for
+        // the other.
+        let goes_first = ordinal > own && pod["metadata"]["deletionTimestamp"].is_string();
+        if ordinal == own {
+            is_serving = true;
+        } else if !goes_first {
+            others += 1;
+        }
+    }
+
+    // A single server can never be spared, so waiting would not help it.
+    let majority = pods.len() / 2 + 1;
+    if is_serving && pods.len() > 2 && others + 1 == majority {
+        Departure::BreaksMajority
+    } else {
+        Departure::Harmless
+    }
+}
+
+fn is_ready(pod: &Value) -> bool {
+    let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `r` is ready, `s` ready and stopping, `d` down, and `-` absent.
+    fn pod(state: char) -> Value {
+        let ready = if "rs".contains(state) {
+            "True"
+        } else {
+            "False"
+        };
+        let deleted = (state == 's').then_some("2026-01-01T00:00:00Z");
+        let pod = json!({
+            "metadata": {"deletionTimestamp": deleted},
+            "status": {"conditions": [{"type": "Ready", "status": ready}]},
+        });
+        if state == '-' { Value::Null } else { pod }
+    }
+
+    #[test]
+    fn a_server_stays_only_while_the_majority_depends_on_it() {
+        for (states, own, stays) in [
+            ("rrs", 2, false),
+            ("drs", 2, true),
+            ("-rs", 2, true),
+            ("dds", 2, false),
+            ("rrd", 2, false),
+            ("drd", 2, false),
+            ("rss", 2, false),
+            ("rss", 1, true),
+            ("drrrs", 4, false),
+            ("ddrrs", 4, true),
+            ("s", 0, false),
+            ("", 0, false),
+        ] {
+            let pods: Vec<_> = states.chars().map(pod).collect();
+            let judged = judge_restart(&pods, own);
+            assert_eq!(judged == Departure::BreaksMajority, stays, "{states} {own}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use super::application::{Application, Port, Upstream};
 use super::directory::{self, Directory, MANAGEMENT_TOKEN, Node};
 use super::files::Cluster;
 use super::host::{Host, Service};
+use super::names::{Names, label};
 use super::{creation, kubernetes, prometheus, removal, renewal, servers};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
@@ -94,6 +95,10 @@ pub(crate) struct Init {
     /// Directory in which the command runs [default: /var/lib/callboard-app-NAME]
     #[arg(long, value_name = "DIR", value_parser = absolute, help_heading = SERVICES)]
     workdir: Option<String>,
+    #[command(flatten)]
+    names: Names,
+    #[command(flatten)]
+    release: kubernetes::Release,
     /// Directory to create or to change [default: the current one if it is a cluster's, else
     /// cluster]
     #[arg(value_name = "DIR")]
@@ -102,18 +107,6 @@ pub(crate) struct Init {
     /// {port}
     #[arg(last = true)]
     command: Vec<String>,
-}
-
-/// Names become parts of DNS names, paths and scripts.
-fn label(text: &str) -> Result<String, String> {
-    let is_plain = text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    if is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
-        Ok(text.to_ascii_lowercase())
-    } else {
-        Err("a name has 1 to 63 letters, digits and inner hyphens".to_owned())
-    }
 }
 
 fn node(text: &str) -> Result<Node, String> {
@@ -187,6 +180,7 @@ pub(crate) async fn run(mut init: Init) -> CommandResult {
     let default = if is_here { "." } else { "cluster" };
     let folder = init.folder.take().unwrap_or_else(|| default.into());
 
+    check_names(&init, &folder, changes)?;
     if changes {
         change(init, &folder).await
     } else if init.primary.is_none() && directory::is_of_a_cluster(&folder) {
@@ -196,10 +190,29 @@ pub(crate) async fn run(mut init: Init) -> CommandResult {
     }
 }
 
+/// Refuses names for the servers' certificates where the command would not use them.
+fn check_names(init: &Init, folder: &Path, changes: bool) -> Result<(), Failure> {
+    let is_for_pods = init.kubernetes || (init.renew && folder.join(kubernetes::SECRET).exists());
+    if init.release.is_given() && !is_for_pods {
+        return Err(Failure::usage(
+            "-helm-namespace and -helm-release belong to -kubernetes, or to -renew of its directory",
+        ));
+    }
+
+    let exists = changes || (init.primary.is_none() && directory::is_of_a_cluster(folder));
+    if !init.names.is_empty() && exists && !init.renew {
+        return Err(Failure::usage(
+            "the servers of an existing cluster get further names by a renewal",
+        )
+        .hint("callboard init -renew -additional-dnsname NAME"));
+    }
+    Ok(())
+}
+
 fn create(init: Init, folder: &Path) -> CommandResult {
     let datacenter = init.datacenter.unwrap_or_else(|| DATACENTER.to_owned());
     if init.kubernetes {
-        return kubernetes::create(&datacenter, init.days, folder);
+        return kubernetes::create(&datacenter, init.days, &init.release, init.names, folder);
     }
 
     let hint =
@@ -218,6 +231,7 @@ fn create(init: Init, folder: &Path) -> CommandResult {
         datacenter,
         primary,
         days: init.days,
+        names: init.names,
     };
     creation::create(&cluster, folder)
 }
@@ -252,7 +266,7 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
     let service = single(&mut init.service, "-service", hint)?;
     if folder.join(kubernetes::SECRET).exists() {
         return if init.renew {
-            kubernetes::renew(init.days, folder)
+            kubernetes::renew(init.days, &init.release, init.names, folder)
         } else {
             Err(Failure::usage(
                 "-client, -host and -prometheus need servers with fixed addresses, which pods lack",
@@ -264,7 +278,7 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
     let cluster = Directory::read(folder).map_err(|failure| failure.hint(hint))?;
 
     if init.renew {
-        return renewal::run(&cluster, init.days).await;
+        return renewal::run(&cluster, init.days, init.names).await;
     }
     if init.prometheus {
         return print_line(prometheus::add(&cluster).await?).map(|()| 0);

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::directory::{
     CA, CA_KEY, Directory, GOSSIP_PORT, HTTPS_PORT, LINK_PORT, MANAGEMENT_TOKEN, Node, urls,
 };
+use super::names::{self, Names};
 use crate::error::{Failure, Kind};
 use crate::keygen::gossip_key;
 
@@ -25,6 +26,7 @@ pub(super) struct Cluster {
     pub(super) primary: Option<Directory>,
     /// The lifetime of the servers' certificates.
     pub(super) days: u32,
+    pub(super) names: Names,
 }
 
 /// The parts of the templates in which a primary and a secondary differ.
@@ -54,6 +56,9 @@ impl Cluster {
         } = self.role_parts(&management_token);
         let urls = urls(self.servers.iter().map(|server| server.address));
         let mut files = common(&ca, &management_token, dns_token, &urls, &prepare);
+        if !self.names.is_empty() {
+            files.push((names::FILE.to_owned(), self.names.text()));
+        }
         for server in &self.servers {
             let others = self
                 .servers
@@ -61,6 +66,7 @@ impl Cluster {
                 .filter(|other| other.name != server.name);
             let own = NodeFiles {
                 node: server,
+                names: &self.names,
                 role: Role::Server,
                 datacenter: &self.datacenter,
                 join: others.map(|other| other.address).collect(),
@@ -113,6 +119,8 @@ impl Cluster {
 /// What differs between the parts of control nodes.
 pub(super) struct NodeFiles<'a> {
     pub(super) node: &'a Node,
+    /// The further names in its certificate.
+    pub(super) names: &'a Names,
     pub(super) role: Role,
     pub(super) datacenter: &'a str,
     /// The servers that it joins.
@@ -128,7 +136,15 @@ pub(super) struct NodeFiles<'a> {
 impl NodeFiles<'_> {
     /// The names and contents of the files, with a new key and its certificate.
     pub(super) fn make(&self, ca: &Issued, days: u32) -> Result<Vec<(String, String)>, Failure> {
-        let issued = issue(self.node, self.role, self.datacenter, days, ca, None)?;
+        let issued = issue(
+            self.node,
+            self.names,
+            self.role,
+            self.datacenter,
+            days,
+            ca,
+            None,
+        )?;
         let role = self.role.as_str();
         let others: Vec<_> = self
             .join
@@ -227,6 +243,7 @@ pub(super) fn common(
 /// Issues the certificate of a node, for its `key` or else a new one.
 pub(super) fn issue(
     node: &Node,
+    names: &Names,
     role: Role,
     datacenter: &str,
     days: u32,
@@ -238,8 +255,8 @@ pub(super) fn issue(
         datacenter: datacenter.to_owned(),
         domain: "consul".to_owned(),
         node: Some(node.name.clone()),
-        names: Vec::new(),
-        addresses: vec![node.address],
+        names: names.dns.clone(),
+        addresses: [&[node.address], &names.addresses[..]].concat(),
         days,
         revocation_list: None,
     };

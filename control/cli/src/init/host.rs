@@ -9,6 +9,7 @@ use serde_json::json;
 use super::addition::Addition;
 use super::directory::{Directory, NODE_PORTS, Node};
 use super::files::NodeFiles;
+use super::names::Names;
 use super::tokens::Holder;
 use super::{intentions, joining};
 use crate::error::{CommandResult, Failure};
@@ -100,6 +101,7 @@ Copy the directory to {address}, and run there:
 
         let files = NodeFiles {
             node: &self.node,
+            names: &Names::default(),
             role: Role::Client,
             datacenter,
             join: cluster.addresses.clone(),

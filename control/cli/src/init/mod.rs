@@ -4,6 +4,7 @@
 //! `creation` writes the `files` of a new cluster, and `kubernetes` the Secret for the Helm chart.
 //! Once the cluster runs, `servers`, `host`, `application` and `prometheus` each make an `addition`
 //! with its `tokens`, `removal` undoes one, and `renewal` replaces the certificates.
+//! `names` keeps the further names of the servers.
 
 mod addition;
 mod application;
@@ -15,6 +16,7 @@ mod host;
 mod intentions;
 mod joining;
 mod kubernetes;
+mod names;
 mod prometheus;
 mod removal;
 mod renewal;

@@ -6,14 +6,22 @@ use time::OffsetDateTime;
 
 use super::directory::{self, Directory, Node};
 use super::files::issue;
+use super::names::Names;
 use crate::certificate::{Certificate, Validity};
 use crate::client::Target;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::input::file_text;
 use crate::output::{print_line, print_note};
 
-/// Renews every certificate. A node that fails does not stop the others.
-pub(super) async fn run(cluster: &Directory, days: u32) -> CommandResult {
+/// Renews every certificate. A node that fails does not stop the others. The servers' get the
+/// `added` names too.
+pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> CommandResult {
+    let mut names = Names::read(&cluster.path)?.unwrap_or_default();
+    if !added.is_empty() {
+        names.add(added);
+        names.save(&cluster.path)?;
+    }
+
     let now = OffsetDateTime::now_utc().unix_timestamp();
     let end = now + i64::from(days) * 86_400;
     if let Some(ca) = Certificate::from_pem(&cluster.ca.certificate)
@@ -26,7 +34,7 @@ pub(super) async fn run(cluster: &Directory, days: u32) -> CommandResult {
     }
     let mut failed = Vec::new();
     for node in &cluster.nodes {
-        match renew(cluster, node, days).await {
+        match renew(cluster, node, &names, days).await {
             Ok(()) => print_line(format!("Renewed {} for {days} days", node.name))?,
             Err(failure) => {
                 print_note(format!("{}: {}", node.name, failure.line()));
@@ -42,11 +50,16 @@ pub(super) async fn run(cluster: &Directory, days: u32) -> CommandResult {
     Err(Failure::new(Kind::Failed, format!("not renewed: {}", failed.join(", "))).hint(hint))
 }
 
-async fn renew(cluster: &Directory, node: &Node, days: u32) -> Result<(), Failure> {
-    let role = if cluster.is_server(node) {
-        Role::Server
+async fn renew(
+    cluster: &Directory,
+    node: &Node,
+    server_names: &Names,
+    days: u32,
+) -> Result<(), Failure> {
+    let (role, names) = if cluster.is_server(node) {
+        (Role::Server, server_names)
     } else {
-        Role::Client
+        (Role::Client, &Names::default())
     };
     let path = |suffix: &str| {
         cluster
@@ -57,6 +70,7 @@ async fn renew(cluster: &Directory, node: &Node, days: u32) -> Result<(), Failur
     let key = file_text(&path("-key").to_string_lossy())?;
     let certificate = issue(
         node,
+        names,
         role,
         &cluster.datacenter,
         days,

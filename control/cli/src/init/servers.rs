@@ -7,6 +7,7 @@ use callboard_cluster::tls::issue::Role;
 use super::addition::Addition;
 use super::directory::{self, Directory, Node, urls};
 use super::files::{NodeFiles, link_settings, replication_setting, server_settings};
+use super::names::Names;
 use super::{creation, joining, prometheus};
 use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
@@ -45,6 +46,7 @@ async fn add_one(cluster: &Directory, server: &Node, days: u32) -> Result<(), Fa
     let dns_token = joining::dns_token(cluster, server, &mut addition);
     let files = NodeFiles {
         node: server,
+        names: &Names::read(&cluster.path)?.unwrap_or_default(),
         role: Role::Server,
         datacenter: &cluster.datacenter,
         join: cluster.addresses.clone(),
