@@ -22,9 +22,9 @@ const KEY: &str = "-----BEGIN PUBLIC \
                    -----END PUBLIC KEY-----\n";
 /// Signed by it, for the pod `web-1` of the namespace `shop`, with the service account `account`.
 const BEARER: &str = "eyJhbGciOiJFZERTQSJ9.\
-    eyJleHAiOjk5OTk5OTk5OTksImt1YmVybmV0ZXMuaW8iOnsibmFtZXNwYWNlIjoic2hvcCIsInBvZCI6eyJuYW1lIjoid2V\
-    iLTEifSwic2VydmljZWFjY291bnQiOnsibmFtZSI6ImFjY291bnQifX19.\
-    DA53U_mvvrj0oFY9w53EgpQzb6TrTh11OXwLLNd3R-lFfRHWXJAvmfHQkuW7s4HfhRYEkqRX68v8Apn5yPAaAA";
+    eyJpYXQiOjEsImV4cCI6OTk5OTk5OTk5OSwia3ViZXJuZXRlcy5pbyI6eyJuYW1lc3BhY2UiOiJzaG9wIiwicG9kIj\
+    p7Im5hbWUiOiJ3ZWItMSJ9LCJzZXJ2aWNlYWNjb3VudCI6eyJuYW1lIjoiYWNjb3VudCJ9fX0.\
+    dqk5hMehrstsdKr4TWihA-SIQgA48Lv_es8y_EB_wpFKgrXVe0YBbGjWAoOh53uxauC0-E4WQGcSdxUmrSDEBw";
 
 /// A control node whose binding rules make the pod the service `web`, and the volumes of the pod.
 struct Pod {
