@@ -14,6 +14,10 @@ use crate::needs;
 pub const CONSUL: Tool = Tool::new("consul", Source::Conda("1.7.3"));
 /// The API server and the controllers of Kubernetes.
 pub const KUBERNETES: Tool = Tool::new("kubernetes-server", Source::Conda("1.34.3"));
+/// The kubelet and kube-proxy.
+pub const KUBELET: Tool = Tool::new("kubernetes-node", Source::Conda("1.34.3"));
+/// The plugins that give pods their network.
+pub const CNI_PLUGINS: Tool = Tool::new("cni-plugins", Source::Conda("1.3.0"));
 /// kubectl.
 pub const KUBECTL: Tool = Tool::new("kubernetes-client", Source::Conda("1.34.3"));
 /// Helm.

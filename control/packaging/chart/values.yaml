@@ -1,3 +1,8 @@
+# For a parent chart. If false, the chart has no resources.
+enabled: true
+# What the names of the resources begin with. Empty for the name of the release.
+fullnameOverride: ""
+
 # The number of servers: 1, 3, 5 or 7. Change it with Helm, not with `kubectl scale`.
 replicas: 3
 # The Secret that `callboard init -kubernetes` wrote.
@@ -17,11 +22,33 @@ storage:
   # Empty for the default class.
   className: ""
 
-# The Service for the API and DNS.
+# The Service NAME, for the API. As a ClusterIP it also has DNS; published, it never does.
 service:
   type: ClusterIP
   clusterIP: ""
   annotations: {}
+
+# The Service NAME-dns. DNS needs no token, so keep it inside your network.
+dnsService:
+  type: ClusterIP
+  clusterIP: ""
+  annotations: {}
+
+# The leader saves snapshots beside its data. Allow for them in storage.size.
+snapshots:
+  enabled: true
+  interval: 1h
+  retain: 6
+  # Another directory needs extraVolumes and extraVolumeMounts.
+  directory: /var/lib/callboard/snapshots
+
+# A ServiceMonitor for the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  # A Secret whose key `token` has agent:read.
+  tokenSecretName: callboard-metrics
+  interval: 30s
+  labels: {}
 
 # Further settings of the servers, with the keys of their configuration files.
 config: {}
@@ -39,3 +66,10 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
+# Replaces the default as a whole, which has user, group and fsGroup 65532, and passes Pod Security `restricted`.
+podSecurityContext: {}
+extraVolumes: []
+extraVolumeMounts: []
+# How long a server that is to stop stays, while the others have no majority without it.
+terminationGracePeriodSeconds: 3600

@@ -1,10 +1,13 @@
+{{- if include "callboard.enabled" . }}
+{{- $name := include "callboard.name" . }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}-server
+  name: {{ $name }}-server
   namespace: {{ .Release.Namespace }}
   labels: {{ include "callboard.labels" . }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{ include "callboard.labels" . }}
+{{- end }}

@@ -1,7 +1,9 @@
+{{- if include "callboard.enabled" . }}
+{{- $name := include "callboard.name" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-server
+  name: {{ $name }}-server
   namespace: {{ .Release.Namespace }}
   labels: {{ include "callboard.labels" . }}
 data:
@@ -9,7 +11,7 @@ data:
     server           = true
     bootstrap_expect = {{ .Values.replicas }}
     data_dir         = "/var/lib/callboard/data"
-    retry_join       = ["{{ .Release.Name }}-server.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}"]
+    retry_join       = ["{{ $name }}-server.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}"]
     retry_interval   = "1s"
     ports {
       https = 8501
@@ -29,4 +31,6 @@ data:
       enabled        = true
       default_policy = "deny"
     }
+  snapshots.json: {{ include "callboard.snapshots" . | quote }}
   values.json: {{ toJson .Values.config | quote }}
+{{- end }}

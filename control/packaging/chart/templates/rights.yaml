@@ -1,36 +1,45 @@
+{{- if include "callboard.enabled" . }}
+{{- $name := include "callboard.name" . }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Release.Name }}-server
+  name: {{ $name }}-server
   namespace: {{ .Release.Namespace }}
   labels: {{ include "callboard.labels" . }}
 ---
-# A server that stops asks whether it was scaled away.
+# A server that stops asks whether it was scaled away, and whether the others have a majority without it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ .Release.Name }}-server
+  name: {{ $name }}-server
   namespace: {{ .Release.Namespace }}
   labels: {{ include "callboard.labels" . }}
 rules:
-  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ .Release.Name }}-server], verbs: [get]}
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $name }}-server], verbs: [get]}
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get]
+    resourceNames:
+      {{- range until 7 }}
+      - {{ $name }}-server-{{ . }}
+      {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ .Release.Name }}-server
+  name: {{ $name }}-server
   namespace: {{ .Release.Namespace }}
   labels: {{ include "callboard.labels" . }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name }}-server}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-server}
 subjects:
-  - {kind: ServiceAccount, name: {{ .Release.Name }}-server, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $name }}-server, namespace: {{ quote .Release.Namespace }}}
 {{- if .Values.reviewTokens }}
-{{- $name := printf "%s:%s:logins" .Release.Namespace .Release.Name | quote }}
+{{- $logins := printf "%s:%s:logins" .Release.Namespace $name | quote }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ $name }}
+  name: {{ $logins }}
   labels: {{ include "callboard.labels" . }}
 rules:
   - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
@@ -39,9 +48,10 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ $name }}
+  name: {{ $logins }}
   labels: {{ include "callboard.labels" . }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $logins }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ .Release.Name }}-server, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $name }}-server, namespace: {{ quote .Release.Namespace }}}
+{{- end }}
 {{- end }}

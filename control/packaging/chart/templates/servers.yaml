@@ -1,12 +1,14 @@
+{{- if include "callboard.enabled" . }}
+{{- $name := include "callboard.name" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}-server
+  name: {{ $name }}-server
   namespace: {{ .Release.Namespace }}
   labels: {{ include "callboard.labels" . }}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-server
+  serviceName: {{ $name }}-server
   # No server is ready before a majority runs.
   podManagementPolicy: Parallel
   # Callers need a moment to learn the new address of a server.
@@ -15,14 +17,14 @@ spec:
     matchLabels: {{ include "callboard.labels" . }}
   template:
     metadata:
-      labels: {{ include "callboard.labels" . }}
+      labels: {{ merge (include "callboard.labels" . | fromJson) (.Values.podLabels | default dict) | toJson }}
       {{- /* New settings restart the servers; another number of servers does not. */}}
-      {{- $settings := list .Chart.Version .Values.config .Values.clusterDomain | toJson | sha256sum }}
+      {{- $settings := list .Chart.Version .Values.config .Values.clusterDomain (include "callboard.snapshots" .) | toJson | sha256sum }}
       annotations: {{ merge (dict "checksum/config" $settings) .Values.podAnnotations | toJson }}
     spec:
-      serviceAccountName: {{ .Release.Name }}-server
+      serviceAccountName: {{ $name }}-server
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 3600 | int }}
       priorityClassName: {{ quote .Values.priorityClassName }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
@@ -46,13 +48,7 @@ spec:
               labelSelector:
                 matchLabels: {{ include "callboard.labels" . }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ include "callboard.podSecurityContext" . }}
       containers:
         - name: server
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -64,6 +60,7 @@ spec:
             - -hcl=addresses { https = "127.0.0.1 $(POD_IP)" dns = "$(POD_IP)" }
             - -config-file=/etc/callboard/config/server.hcl
             - -config-file=/etc/callboard/secret/settings.json
+            - -config-file=/etc/callboard/config/snapshots.json
             - -config-file=/etc/callboard/config/values.json
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -75,10 +72,12 @@ spec:
             httpGet: {scheme: HTTPS, port: 8501, path: /v1/status/leader}
             periodSeconds: 2
             failureThreshold: 300
+            terminationGracePeriodSeconds: 60
           livenessProbe:
             httpGet: {scheme: HTTPS, port: 8501, path: /v1/status/leader}
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: {scheme: HTTPS, port: 8501, path: /v1/status/ready}
             periodSeconds: 2
@@ -97,10 +96,16 @@ spec:
             - {name: config, mountPath: /etc/callboard/config, readOnly: true}
             - {name: secret, mountPath: /etc/callboard/secret, readOnly: true}
             - {name: tmp, mountPath: /tmp}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
-        - {name: config, configMap: {name: {{ .Release.Name }}-server}}
+        - {name: config, configMap: {name: {{ $name }}-server}}
         - {name: secret, secret: {secretName: {{ quote .Values.secretName }}, defaultMode: 0440}}
         - {name: tmp, emptyDir: {}}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -112,3 +117,4 @@ spec:
         resources:
           requests:
             storage: {{ quote .Values.storage.size }}
+{{- end }}

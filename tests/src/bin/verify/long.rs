@@ -66,27 +66,8 @@ pub(crate) const STEPS: &[Step] = &[
     ),
     Step::new(
         "kubernetes",
-        "the images, the chart and the sidecar's fragment, with a real API server; needs root",
-        || {
-            let tools = [
-                tools::KUBERNETES,
-                tools::KUBECTL,
-                tools::HELM,
-                tools::ETCD,
-                tools::COREDNS,
-                tools::CONSUL,
-            ];
-            install::all(
-                &[
-                    ("ip", "iproute2"),
-                    ("curl", "curl"),
-                    ("openssl", "openssl"),
-                    ("skopeo", "skopeo"),
-                ],
-                &tools,
-            )?;
-            tests("binary(=install) and test(kubernetes::long_)")
-        },
+        "the images, the chart and the sidecar's fragments, with real pods; needs root",
+        kubernetes,
     ),
     Step::new(
         "random",
@@ -308,6 +289,36 @@ fn soak(binary: &str, name: &str, variables: &[(&str, &str)]) -> Outcome {
             .args(["--test", binary, "--run-ignored=all", "--profile", "long"])
             .envs(variables.iter().copied()),
     )
+}
+
+fn kubernetes() -> Outcome {
+    install::all(
+        &[
+            ("busybox", "busybox-static"),
+            ("catatonit", "catatonit"),
+            ("containerd", "containerd"),
+            ("curl", "curl"),
+            ("dig", "bind9-dnsutils"),
+            ("ip", "iproute2"),
+            ("jq", "jq"),
+            ("nft", "nftables"),
+            ("openssl", "openssl"),
+            ("runc", "runc"),
+            ("skopeo", "skopeo"),
+        ],
+        &[
+            tools::KUBERNETES,
+            tools::KUBELET,
+            tools::CNI_PLUGINS,
+            tools::KUBECTL,
+            tools::HELM,
+            tools::ETCD,
+            tools::COREDNS,
+            tools::CONSUL,
+        ],
+    )?;
+    run(&mut cargo(&["images"]))?;
+    tests("binary(=install) and test(/^kubernetes::.*long_/)")
 }
 
 fn packages() -> Outcome {

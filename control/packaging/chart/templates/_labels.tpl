@@ -1,3 +1,0 @@
-{{- define "callboard.labels" -}}
-{"app.kubernetes.io/name": "callboard", "app.kubernetes.io/instance": {{ quote .Release.Name }}}
-{{- end }}
