@@ -73,3 +73,34 @@ extraVolumes: []
 extraVolumeMounts: []
 # How long a server that is to stop stays, while the others have no majority without it.
 terminationGracePeriodSeconds: 3600
+
+# The way in for browsers: `callboard-sidecar edge` behind the Service NAME-edge.
+edge:
+  enabled: false
+  # Its name in intentions, and that of its ingress-gateway entry.
+  name: edge
+  replicas: 2
+  # Each as for --route, such as shop.example.com/api=api. Without any, it follows the entry.
+  routes: []
+  # Secrets of type kubernetes.io/tls. Without any, port 80 serves the routes in plain HTTP.
+  tlsSecrets: []
+  # Further ports of the Service, for TCP routes or the listeners of the entry.
+  extraPorts: []
+  # Further flags, such as --trusted-proxy=10.0.0.0/8.
+  extraArgs: []
+  image:
+    repository: localhost/callboard-sidecar
+    # Empty for that of the servers.
+    tag: ""
+  service:
+    type: LoadBalancer
+    clusterIP: ""
+    annotations: {}
+  resources:
+    requests:
+      cpu: 100m
+      memory: 64Mi
+  nodeSelector: {}
+  tolerations: []
+  podLabels: {}
+  podAnnotations: {}

@@ -183,6 +183,7 @@ fn long_the_fragments_survive_their_second_day_with_ipv6() {
     cluster.until_count(LOGINS, 2);
 
     a_failed_start_leaves_no_token(&cluster);
+    the_edge_serves_https_behind_its_service(&cluster);
     // This pod calls `web`, and the annotation names its service.
     cluster.run(
         "kubectl create serviceaccount account
@@ -226,6 +227,25 @@ fn create_pod(cluster: &Cluster, name: &str, change: impl FnOnce(&mut Value)) {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
     cluster.write("pod.json", &pod.to_string());
     cluster.run("kubectl create -f pod.json");
+}
+
+fn the_edge_serves_https_behind_its_service(cluster: &Cluster) {
+    cluster.run(
+        "openssl req -x509 -newkey rsa:2048 -nodes -keyout shop-key.pem -out shop.pem \
+         -subj /CN=shop -addext subjectAltName=DNS:shop.example.com",
+    );
+    cluster.follow("-bind-name edge");
+    cluster.follow("edge.enabled=true");
+
+    let edge = std::net::SocketAddr::new(cluster.service_address("callboard-edge"), 443);
+    let get = format!(
+        "curl -fsS -m 5 --cacert shop.pem --connect-to 'shop.example.com:443:{edge}' \
+         https://shop.example.com/health"
+    );
+    cluster.until(&get, "healthy");
+
+    cluster.run(&format!("{UPGRADE} --set edge.enabled=false"));
+    cluster.until_count(LOGINS, 2);
 }
 
 fn a_failed_start_leaves_no_token(cluster: &Cluster) {
