@@ -81,7 +81,7 @@ fn consul_decides_the_logins_and_a_cutover_changes_the_indexes() {
 /// `init` needs the default ports, and an address other than loopback.
 #[test]
 #[ignore = "needs root and Consul: cargo verify"]
-fn init_adds_a_host_while_consul_leads() {
+fn init_adds_a_host_before_and_after_the_cutover() {
     let script = r#"
         ip link set lo up
         ip address add 192.0.2.1/32 dev lo
@@ -100,7 +100,12 @@ fn init_adds_a_host_while_consul_leads() {
         "$callboard" init -client h1=192.0.2.2 -service web=80 -upstream db=81 -allow
         "$callboard" bridge status
         "$callboard" intention check web db
-        echo done
+        "$callboard" bridge cutover
+        "$callboard" init -client h2=192.0.2.3 -service shop=80 -upstream db=81 -allow
+        # This Consul knows neither node identities nor templates.
+        "$callboard" bridge status | grep '0 conflicts, 2 refused'
+        "$consul" intention check -http-addr 127.0.0.1:9500 -token root shop db
+        "$callboard" bridge finish
     "#;
     let folder = tempfile::tempdir().unwrap();
     let network = Namespace::make("move");

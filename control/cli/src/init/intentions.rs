@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use http::Method;
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::client::{Api, Target};
+use crate::client::{Api, PATIENCE, Target, success};
 use crate::error::Failure;
 use crate::intention::{exact, line};
 use crate::output::print_line;
@@ -45,16 +45,41 @@ async fn create(api: &Api, source: &str, destination: &str) -> Result<String, Fa
         "SourceType": "consul",
         "Action": "allow",
     });
-    let written = api
-        .put_json(&doing, exact(source, destination), &intention)
-        .await;
-    if written.is_err() && api.remote().forwards_to_consul().await? {
-        // Consul before 1.9 has only this route.
+    let body = intention.to_string();
+    let target = exact(source, destination);
+    let response = api.ask(Method::PUT, target, body.clone(), PATIENCE).await?;
+    if lacks_route(response.status, &response.body) {
         let target = Target::new("/v1/connect/intentions");
-        api.send(&doing, Method::POST, target, intention.to_string())
-            .await?;
+        api.send(&doing, Method::POST, target, body).await?;
     } else {
-        written?;
+        success(&doing, response)?;
     }
     Ok(format!("Created the intention {}", line(&intention)))
+}
+
+/// Whether the write of an intention by its names went, during a move, to a Consul before 1.9. That
+/// takes the end of the path for an id, or allows only reads there.
+fn lacks_route(status: StatusCode, body: &[u8]) -> bool {
+    status == StatusCode::METHOD_NOT_ALLOWED
+        || (!status.is_success()
+            && String::from_utf8_lossy(body).contains("UUID must be 36 characters"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_route_calls_for_the_older_one() {
+        for (status, body, is_missing) in [
+            (500, "index error: UUID must be 36 characters", true),
+            (405, "method PUT not allowed", true),
+            (403, "Permission denied", false),
+            (500, "the write may or may not have taken effect", false),
+            (200, "true", false),
+        ] {
+            let status = StatusCode::from_u16(status).unwrap();
+            assert_eq!(lacks_route(status, body.as_bytes()), is_missing, "{body}");
+        }
+    }
 }
