@@ -77,15 +77,9 @@ pub(crate) struct End {
 
 impl End {
     async fn run(self, phase: Phase) -> CommandResult {
-        print_line(
-            Box::pin(bridge::end(
-                &self.client.api()?.current().remote(),
-                phase,
-                self.force,
-            ))
-            .await?,
-        )
-        .map(|()| 0)
+        let callboard = self.client.api()?.current().remote();
+        let ended = bridge::end(&callboard, phase, self.force, |line| print_note(line));
+        print_line(Box::pin(ended).await?).map(|()| 0)
     }
 }
 

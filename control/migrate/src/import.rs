@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard_proto::acl::RuleSet;
 use callboard_proto::bridge::Phase;
 use callboard_proto::check::SERF_HEALTH;
+use callboard_registry::BridgeCommand;
 use serde_json::{Value, json};
 
 use crate::access::{AccessReader, Rights, match_tokens, rights};
@@ -14,6 +15,7 @@ use crate::json::{pruned, text, without};
 use crate::keys::{Keys, PIECE, Values};
 use crate::ledger::{ABSENT, Entry, Ledger, Part};
 use crate::remote::Remote;
+use crate::row::Form;
 use crate::write::Writer;
 use crate::{defaults, hosts, read, row};
 
@@ -240,7 +242,26 @@ impl<'a> Import<'a> {
         self.changed
             .retain(|row, _| !self.refused.contains_key(row));
         self.record(&result).await?;
+        self.forget_abort().await?;
         Ok(written)
+    }
+
+    /// After an abort, the target refuses locks. An import is a new attempt to use it.
+    async fn forget_abort(&self) -> Result<(), Error> {
+        if !self.remote.is_callboard().await? {
+            return Ok(());
+        }
+        let board = match row::board(self.remote).await {
+            // The refusal of a lock names `bridge reset` then.
+            Err(error) if error.is_denial() => return Ok(()),
+            board => board?,
+        };
+
+        let phase = board.state.as_ref().map(|state| state.phase);
+        if phase == Some(Phase::GivenUp) && !board.is_connected() && !board.is_in_keys {
+            row::change(self.remote, BridgeCommand::Forget).await?;
+        }
+        Ok(())
     }
 
     /// Records the rights in `copy` that come from Consul, so that a later bridge removes those
@@ -268,14 +289,14 @@ impl<'a> Import<'a> {
             return Ok(());
         }
 
-        let is_in_keys = match row::open(self.remote).await {
-            Ok(()) => false,
+        let form = match row::open(self.remote).await {
+            Ok(()) => Form::Row,
             // A server runs an earlier release. The first bridge of this one takes the keys over.
-            Err(Error::Conflict(_)) => true,
+            Err(Error::Conflict(_)) => Form::Keys,
             Err(error) => return Err(error),
         };
         for part in [Part::Access, Part::Rules] {
-            let mut ledger = Ledger::load(self.remote, part, is_in_keys).await?;
+            let mut ledger = Ledger::load(self.remote, part, form).await?;
             for row in granting
                 .iter()
                 .filter(|row| row.noun.is_acl() == (part == Part::Access))

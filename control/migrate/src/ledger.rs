@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use callboard_registry::BridgeCommand;
 pub(crate) use callboard_registry::LedgerEntry as Entry;
 
 use crate::document::RowId;
 use crate::error::Error;
 use crate::json::digest;
 use crate::remote::Remote;
-use crate::{row, store};
+use crate::row::Form;
+use crate::store;
 
 /// The number of rows on a page.
 const PAGE: usize = 256;
@@ -36,8 +36,7 @@ pub(crate) enum Part {
 #[derive(Debug)]
 pub(crate) struct Ledger {
     prefix: String,
-    /// Whether the pages are keys, because the cluster cannot store the row yet.
-    is_in_keys: bool,
+    form: Form,
     pages: BTreeMap<String, BTreeMap<u64, Entry>>,
     /// The page of each entry.
     places: HashMap<u64, String>,
@@ -52,16 +51,11 @@ fn id(row: &RowId) -> u64 {
 }
 
 impl Ledger {
-    const KEY_PREFIX: &str = "callboard-bridge/state/rows/";
     const FORMER_PREFIX: &str = "callboard-bridge/rows/";
 
-    pub(crate) async fn load(remote: &Remote, part: Part, is_in_keys: bool) -> Result<Self, Error> {
+    pub(crate) async fn load(remote: &Remote, part: Part, form: Form) -> Result<Self, Error> {
         let prefix = format!("{part:?}/").to_lowercase();
-        let all: BTreeMap<String, BTreeMap<u64, Entry>> = if is_in_keys {
-            store::load_all(remote, Self::KEY_PREFIX).await?
-        } else {
-            row::part(remote, "ledger").await?
-        };
+        let all = form.ledger(remote).await?;
         let pages: BTreeMap<_, _> = all
             .into_iter()
             .filter_map(|(name, page)| Some((name.strip_prefix(&prefix)?.to_owned(), page)))
@@ -83,7 +77,7 @@ impl Ledger {
         }
         Ok(Self {
             prefix,
-            is_in_keys,
+            form,
             pages,
             places,
             with_room,
@@ -165,11 +159,7 @@ impl Ledger {
         while let Some(name) = self.unsaved.first() {
             let page = &self.pages[name];
             let name = format!("{}{name}", self.prefix);
-            if self.is_in_keys {
-                store::save(remote, &format!("{}{name}", Self::KEY_PREFIX), page).await?;
-            } else {
-                row::change(remote, BridgeCommand::PutPage(name, page.clone())).await?;
-            }
+            self.form.put_page(remote, name, page).await?;
             self.unsaved.pop_first();
         }
         Ok(())

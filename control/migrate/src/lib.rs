@@ -4,7 +4,7 @@
 //! All three use the same parts. `remote` sends requests. `access`, `rules` and `hosts` read the
 //! rows of `document`, which compares them, and `write` applies the differences. `keys` reads and
 //! writes keys, which may not fit into memory. `ledger` remembers what was copied, in the
-//! `row` of the move.
+//! `row` of the move. `in_keys` has the form in which an earlier release stores that.
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 
@@ -15,6 +15,7 @@ mod document;
 mod error;
 mod hosts;
 mod import;
+mod in_keys;
 mod intentions;
 mod json;
 mod keys;

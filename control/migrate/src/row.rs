@@ -1,22 +1,86 @@
 //! Reads and changes the row in which Callboard stores a move.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use callboard_node::api_target::Target;
-use callboard_proto::bridge::{ACTIVE, Move, STATE};
-use callboard_registry::{BridgeBoard, BridgeCommand};
+use callboard_registry::{BridgeBoard, BridgeCommand, BridgeRequest, LedgerPage};
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::error::Error;
+use crate::in_keys;
 use crate::remote::{Remote, decode, found, index_of};
-use crate::store;
 
 /// How long a blocking query for the board waits.
 const WAIT: Duration = Duration::from_secs(60);
 const DOING: &str = "reading the state of the move";
+
+/// How a cluster stores a move. Only commands meet [`Form::Keys`]: a bridge opens the row first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Row,
+    /// That of an earlier release.
+    Keys,
+}
+
+impl Form {
+    pub(crate) fn of(board: &BridgeBoard) -> Form {
+        if board.is_in_keys {
+            Form::Keys
+        } else {
+            Form::Row
+        }
+    }
+
+    /// Waits until no bridge is active.
+    pub(crate) async fn until_idle(self, own: &Remote) -> Result<(), Error> {
+        match self {
+            Form::Row => until(own, |board| board.active.is_none().then_some(())).await,
+            Form::Keys => in_keys::until_idle(own).await,
+        }
+    }
+
+    /// Stores a request that ends with a session, and waits for the bridge's response.
+    pub(crate) async fn ask(
+        self,
+        own: &Remote,
+        session: &str,
+        request: &BridgeRequest,
+    ) -> Result<Result<String, String>, Error> {
+        if self == Form::Keys {
+            return in_keys::ask(own, session, request).await;
+        }
+
+        let ask = BridgeCommand::Ask {
+            session: session.to_owned(),
+            request: request.clone(),
+        };
+        change(own, ask).await?;
+        until(own, |mut board| board.responses.remove(session)).await
+    }
+
+    /// The pages of the ledger, by name.
+    pub(crate) async fn ledger(self, own: &Remote) -> Result<BTreeMap<String, LedgerPage>, Error> {
+        match self {
+            Form::Row => part(own, "ledger").await,
+            Form::Keys => in_keys::ledger(own).await,
+        }
+    }
+
+    pub(crate) async fn put_page(
+        self,
+        own: &Remote,
+        name: String,
+        page: &LedgerPage,
+    ) -> Result<(), Error> {
+        match self {
+            Form::Row => change(own, BridgeCommand::PutPage(name, page.clone())).await,
+            Form::Keys => in_keys::put_page(own, &name, page).await,
+        }
+    }
+}
 
 fn target(part: &str) -> Target {
     Target::of("/v1/operator/bridge/row/", part)
@@ -24,19 +88,10 @@ fn target(part: &str) -> Target {
 
 /// The state of the move, without the secrets for Consul.
 pub(crate) async fn board(own: &Remote) -> Result<BridgeBoard, Error> {
-    if let Some(board) = found(DOING, own.ask(Method::GET, target("board"), "").await?)? {
-        return Ok(board);
+    match found(DOING, own.ask(Method::GET, target("board"), "").await?)? {
+        Some(board) => Ok(board),
+        None => in_keys::board(own).await,
     }
-
-    // A server of an earlier release has only the keys.
-    let state: Option<Move> = store::load(own, STATE).await?;
-    let active: Option<bool> = store::load(own, ACTIVE).await?;
-    Ok(BridgeBoard {
-        state: state.map(Arc::new),
-        is_in_keys: true,
-        active: active.map(|_| String::new()),
-        ..BridgeBoard::default()
-    })
 }
 
 /// Waits until `pick` finds something on the board.

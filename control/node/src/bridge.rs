@@ -4,8 +4,7 @@
 use callboard::Client;
 use callboard::config::ClientBuilder;
 use callboard::http::{Address, Dialer, Tls};
-use callboard_cluster::acl::digest;
-use callboard_proto::bridge::{CLAIMS, Connection};
+use callboard_proto::bridge::Connection;
 use callboard_registry::Registry;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -52,12 +51,6 @@ pub fn is_loopback(url: &str) -> bool {
         Some(socket) => socket.ip().is_loopback(),
         None => address.authority().starts_with("localhost:"),
     })
-}
-
-/// The key that a bridge of an earlier release writes while `key` is blocked in Consul.
-#[must_use]
-pub fn claim_key(key: &str) -> String {
-    format!("{CLAIMS}{}", digest(&key).replace('/', "_"))
 }
 
 /// The response of `/v1/operator/bridge`.

@@ -1,10 +1,10 @@
 //! The state of a move belongs to its cluster: neither a backup nor a write of keys carries or ends
 //! it.
 
-use callboard_tests::node::Node;
+use callboard_tests::node::{MANAGEMENT, Node};
 use serde_json::json;
 
-use super::pair::{Pair, THEIRS, get, says, session, set, token};
+use super::pair::{Pair, THEIRS, access_control, get, says, session, set, token};
 use crate::run::{finish, run};
 
 #[test]
@@ -93,4 +93,46 @@ fn the_imported_key_of_an_earlier_move_has_no_effect() {
     );
     assert_eq!(run(&node, "bridge reset").code, 0);
     assert_eq!(get(node.http, "callboard-bridge/state/move"), "");
+}
+
+#[test]
+fn the_keys_of_an_earlier_bridge_are_guarded_until_the_move_has_a_row() {
+    let node = Node::dev_with(&[&access_control(MANAGEMENT)]);
+    let operator = node.http.with_token(MANAGEMENT);
+    let rules = r#"key_prefix "" { policy = "write" }"#;
+    operator.put_json("/v1/acl/policy", &json!({"Name": "keys", "Rules": rules}));
+    let app = token(operator, &json!({"Policies": [{"Name": "keys"}]}));
+    let as_app = node.http.with_token(app.secret);
+
+    let bridge = json!({"Node": "callboard-bridge", "Address": "127.0.0.1"});
+    operator.put_json("/v1/catalog/register", &bridge);
+    let state = json!({
+        "id": "1",
+        "phase": {"Leading": "Callboard"},
+        "consul": {"addresses": [], "token": THEIRS},
+        "agents": [],
+        "forwards": true,
+        "own": [],
+    });
+    let path = "/v1/kv/callboard-bridge/state/move";
+    operator.put_json(path, &state);
+
+    let statuses = || {
+        let deleted = ["callboard-bridge/", "callboard", ""]
+            .map(|prefix| as_app.delete(&format!("/v1/kv/{prefix}?recurse")).status);
+        let written = as_app.put(path, "").status;
+        (deleted, written, as_app.get(path).status)
+    };
+    assert_eq!(statuses(), ([403; 3], 403, 403));
+    assert!(!as_app.get("/v1/kv/?recurse").text().contains("state/"));
+    _ = as_app.delete("/v1/kv/app?recurse").ok();
+
+    // The first request of that bridge and of its commands.
+    let first = format!("{path}?raw&bridge=Callboard");
+    assert_eq!(operator.get(&first).status, 200);
+    let open = json!({"Open": {"force": false}});
+    operator.put_json("/v1/operator/bridge/change", &open);
+    assert_eq!(operator.get(&first).status, 409);
+    assert_eq!(statuses(), ([200; 3], 200, 200));
+    assert_eq!(operator.get("/v1/operator/bridge").json()["Moving"], true);
 }

@@ -31,7 +31,6 @@ fn a_lock_keeps_its_one_holder_through_both_cutovers() {
     });
     // Its failed transaction has left no lock delay.
     assert!(lock(&ours, "ours"));
-    assert!(pair.ask("abort", 5).contains("is locked through Callboard"));
 
     pair.ask("cutover", 0);
     assert_eq!(pair.new.get("/v1/kv/ours").json()[0]["Session"], ours.1);
@@ -62,6 +61,54 @@ fn a_lock_keeps_its_one_holder_through_both_cutovers() {
     pair.ask("cutover -to consul", 0);
     assert!(lock(&theirs, "ours") && !lock(&(pair.new, session(pair.new)), "ours"));
     pair.ask("status", 0);
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn an_abort_without_a_bridge_names_the_locks_that_it_takes_and_grants_no_more() {
+    let pair = Pair::start();
+    let bridge = pair.bridge();
+    pair.ask("status", 0);
+    // With an index that Callboard has issued too, a holder's query could wait there.
+    for value in 0..200 {
+        set(pair.new, "callboard-bridge/filler", &value.to_string());
+    }
+    let theirs = session(pair.old);
+    assert!(set(pair.old, &format!("theirs?acquire={theirs}"), ""));
+    let holders = ["job", "-n 2 slots"].map(|subject| {
+        let line = format!("lock {subject} 'echo held; exec sleep 600'");
+        let holder = Process::start(&mut pair.command(&line));
+        assert_eq!(holder.line(LIMIT), "held");
+        holder
+    });
+    stop(bridge);
+
+    let said = pair.ask("abort", 0);
+    assert!(
+        said.contains("loses the lock job/.lock")
+            && said.contains("loses its place in the semaphore slots")
+            && !said.contains("theirs"),
+        "{said}"
+    );
+    for mut holder in holders {
+        assert!(!holder.is_alive(), "{}", holder.stderr());
+    }
+    assert_eq!(pair.old.get("/v1/kv/theirs").json()[0]["Session"], theirs);
+
+    let ours = session(pair.new);
+    let transaction = json!([{"KV": {"Verb": "lock", "Key": "theirs", "Session": ours}}]);
+    for path in [
+        &format!("/v1/kv/theirs?acquire={ours}"),
+        "/v1/kv/slots/.lock?cas=0",
+        "/v1/txn",
+    ] {
+        let refusal = pair.new.put(path, transaction.to_string()).text();
+        assert!(refusal.contains("locks belong to Consul"), "{refusal}");
+    }
+    assert!(set(pair.new, "other?cas=0", "1"));
+
+    pair.import();
+    assert!(set(pair.new, &format!("theirs?acquire={ours}"), ""));
 }
 
 #[test]

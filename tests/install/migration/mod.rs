@@ -1,6 +1,7 @@
 //! Rehearses the page "Migrate from Consul" with a real Consul, under constant lookups on both
 //! sides.
 
+mod holders;
 mod stage;
 
 use std::collections::BTreeSet;
@@ -417,8 +418,8 @@ fn until_held(file: &Path, hosts: &[&str]) {
 }
 
 #[test]
-#[ignore = "needs Consul: cargo verify"]
-fn a_move_outlasts_a_killed_server_and_a_restarted_bridge() {
+#[ignore = "cargo verify long bridge"]
+fn long_a_move_outlasts_a_killed_server_and_a_restarted_bridge() {
     let mut stage = stage();
     stage.add_servers();
     let [consul, callboard] = stage.sides();
@@ -538,78 +539,4 @@ fn after_an_abort_consul_is_as_it_was_apart_from_the_writes_of_users() {
         .take_while(|(before, after)| before == after)
         .count();
     assert_eq!(before[same..].join(""), after[same..].join(""));
-}
-
-/// Holds a lock of its own and a slot of the shared semaphore, with the defaults of `consul lock`.
-fn hold(host: &Host) -> [Session; 2] {
-    [format!("locks/{}", host.name), "-n 2 slots".to_owned()].map(|subject| {
-        let holder = host.shell(&format!(
-            "exec consul lock {subject} 'echo held; exec sleep 600'"
-        ));
-        assert_eq!(holder.0.line(LIMIT), "held");
-        holder
-    })
-}
-
-/// Checks that no holder ends within `time`.
-fn keep_holding(holders: &mut [[Session; 2]], time: Duration) {
-    thread::sleep(time);
-    for holder in holders.iter_mut().flatten() {
-        assert!(
-            holder.0.is_alive(),
-            "{}{}",
-            holder.0.stdout(),
-            holder.0.stderr()
-        );
-    }
-}
-
-/// Holders on a host of each side that have outlasted Consul's lock delay of 15 s.
-fn with_holders(rehearse: impl FnOnce(&Stage, &mut Host, &mut [[Session; 2]; 2])) {
-    let stage = stage();
-    let [mut moved, staying] = [1, 2].map(|port| host(&stage, port));
-    let _bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
-    stage.bridge("status");
-    stage.replace(&mut moved, Some("consul leave"), "callboard agent");
-    stage.until_moves_end();
-    stage.bridge("status");
-
-    let mut holders = [&moved, &staying].map(hold);
-    keep_holding(&mut holders, Duration::from_secs(17));
-    rehearse(&stage, &mut moved, &mut holders);
-}
-
-#[test]
-#[ignore = "needs Consul: cargo verify"]
-fn locks_and_a_semaphore_on_both_sides_outlast_the_cutover() {
-    with_holders(|stage, _, holders| {
-        stage.bridge("cutover");
-        keep_holding(holders, Duration::from_secs(17));
-        for (side, key) in stage.sides().into_iter().zip(["h1", "h2"]) {
-            let session = side.put_json("/v1/session/create", &json!({})).json();
-            let id = session["ID"].as_str().expect("a session has an id");
-            let taken = side.put(&format!("/v1/kv/locks/{key}/.lock?acquire={id}"), "");
-            assert_eq!(taken.json(), false, "{key}");
-        }
-    });
-}
-
-#[test]
-#[ignore = "needs Consul: cargo verify"]
-fn an_abort_takes_no_lock_or_slot_from_its_holder() {
-    with_holders(|stage, moved, holders| {
-        let mut early = stage.start(&stage.callboard, "callboard bridge abort", "");
-        assert!(!early.0.wait(LIMIT).success());
-        keep_holding(holders, Duration::ZERO);
-
-        for holder in &mut holders[0] {
-            holder.0.terminate();
-            holder.0.wait(LIMIT);
-        }
-        stage.replace(moved, Some("callboard leave"), "consul agent");
-        stage.until_moves_end();
-        holders[0] = hold(moved);
-        stage.bridge("abort");
-        keep_holding(holders, Duration::from_secs(2));
-    });
 }

@@ -6,6 +6,8 @@ pub(crate) mod consul_link;
 pub(crate) mod copy_read;
 pub(crate) mod destination;
 pub(crate) mod forward;
+pub(crate) mod given_up;
+pub(crate) mod move_in_keys;
 pub(crate) mod moving;
 pub(crate) mod server_read;
 pub(crate) mod translate;

@@ -7,20 +7,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_node::bridge::claim_key;
 use callboard_proto::NodeName;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::txn::{TxnError, TxnNode, TxnOpRequest, TxnShown};
-use callboard_proto::bridge::{ACTIVE, DRAIN, KEYS, PARAMETER, Phase, STATE, Side, TASKS, Task};
-use callboard_registry::{BridgeCommand, Command, KvCondition, Registry, Topic};
+use callboard_proto::bridge::{DRAIN, KEYS, PARAMETER, Phase, Side, Task};
+use callboard_registry::{BridgeCommand, Command, Registry, Topic};
 use http::StatusCode;
 use tokio::time::timeout;
 
 use crate::api::Api;
-use crate::placement::consul;
 use crate::placement::consul_link::{ConsulLink, PATIENCE};
+use crate::placement::{consul, move_in_keys};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response};
 use crate::route::{Bridged, Mark, Route};
@@ -90,11 +89,8 @@ pub(crate) async fn changed(api: &Api, link: &ConsulLink) {
 
 /// The topics of the state of a move: its row, and the keys of an earlier release.
 pub(crate) fn board_topics() -> [Topic; 3] {
-    [
-        Topic::Bridge,
-        Topic::Key(STATE.into()),
-        Topic::Key(ACTIVE.into()),
-    ]
+    let [state, active] = move_in_keys::topics();
+    [Topic::Bridge, state, active]
 }
 
 async fn until(api: &Api, topics: &[Topic], holds: impl Fn(&Registry) -> bool) {
@@ -277,7 +273,7 @@ async fn claim(
 fn is_claimed(registry: &Registry, key: &str) -> bool {
     match registry.bridge() {
         Some(row) => row.claims.contains(key),
-        None => registry.kv_get(&claim_key(key)).is_some(),
+        None => move_in_keys::is_claimed(registry, key),
     }
 }
 
@@ -294,13 +290,13 @@ fn require_bridge(api: &Api, purpose: &str) -> Result<(), Failure> {
 /// Gives the bridge a task, and waits until it is done.
 async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
     let id = uuid::Uuid::new_v4().to_string();
-    let key = format!("{TASKS}{id}");
+    let key = move_in_keys::task_key(&id);
     let has_row = api.cluster.registry().bridge().is_some();
     let [add, remove] = if has_row {
         let add = BridgeCommand::AddTask(id.clone(), task.clone());
         [add, BridgeCommand::RemoveTask(id.clone())].map(Command::Bridge)
     } else {
-        task_in_key(&key, task)
+        move_in_keys::task_commands(&key, task)
     };
     api.cluster.propose(add).await?;
 
@@ -321,19 +317,4 @@ async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
         "a move from Consul is under way, and the bridge does not respond; read its output"
             .to_owned(),
     ))
-}
-
-/// The commands that add and remove a task for a bridge of an earlier release.
-fn task_in_key(key: &str, task: &Task) -> [Command; 2] {
-    let add = Command::KvSet {
-        key: key.into(),
-        value: reply::encode(task, false)[..].into(),
-        flags: 0,
-        condition: KvCondition::Always,
-    };
-    let remove = Command::KvDelete {
-        key: key.into(),
-        cas: None,
-    };
-    [add, remove]
 }

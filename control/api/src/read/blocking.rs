@@ -18,6 +18,7 @@ use http::StatusCode;
 
 use crate::api::Api;
 use crate::guard::limits::CUT_OFF_WAIT_MAX;
+use crate::placement::given_up;
 use crate::query::{Answer, Query};
 use crate::read::change_stream;
 use crate::read::headers::{stamp, stamp_cache, stamp_lineage};
@@ -110,6 +111,10 @@ async fn after_index(
         wait.at_most(CUT_OFF_WAIT_MAX)
     } else {
         wait
+    };
+    let wait = match given_up::longest_wait(call) {
+        Some(longest) => wait.at_most(longest),
+        None => wait,
     };
     if seen > question.index(&view.registry).on_wire() && is_foreign(api, seen, &wait).await {
         return call.view(options).await;

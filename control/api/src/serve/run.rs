@@ -9,7 +9,7 @@ use crate::placement::catch_up::catch_up;
 use crate::placement::copy_read;
 use crate::placement::destination::{Destination, NodeState, RequestScope, destination};
 use crate::placement::forward::{to_datacenter, to_leader, to_primary};
-use crate::placement::{moving, server_read};
+use crate::placement::{given_up, move_in_keys, moving, server_read};
 use crate::read::blocking::{prepare, read};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};
@@ -111,6 +111,7 @@ async fn at_home(
     target: &str,
 ) -> Result<Response, Failure> {
     let api = call.api;
+    move_in_keys::refuse_outdated(call, route)?;
     while is_bridged(call, route)
         && let Some(link) = Box::pin(moving::settled(call, route)).await?
     {
@@ -126,6 +127,10 @@ async fn at_home(
             () = Box::pin(moving::changed(api, &link)), if !route.writes() => {}
             response = response => return response,
         }
+    }
+
+    if given_up::concerns(api, route) {
+        Box::pin(given_up::refuse_locks(call, route)).await?;
     }
     here(call, of_path, route).await
 }

@@ -130,14 +130,14 @@ impl Access {
         self.rights
             .as_ref()
             .is_none_or(|rights| rights.authority.allows(resource, name, level))
-            && self.passes_guard(bridge::PRIVATE, resource, name)
+            && self.passes_guard(resource, || name.starts_with(bridge::PRIVATE))
     }
 
     /// Until its move has become a row, the keys of an earlier bridge also need `acl:write`.
-    fn passes_guard(&self, guarded: &str, resource: Resource, name: &str) -> bool {
+    fn passes_guard(&self, resource: Resource, is_guarded: impl FnOnce() -> bool) -> bool {
         !self.has_move_in_keys
             || resource != Resource::Key
-            || !name.starts_with(guarded)
+            || !is_guarded()
             || self.may(Resource::Acl, "", Level::Write)
     }
 
@@ -147,7 +147,9 @@ impl Access {
         self.rights
             .as_ref()
             .is_none_or(|rights| rights.authority.allows_all_under(resource, prefix, level))
-            && self.passes_guard(bridge::KEYS, resource, prefix)
+            && self.passes_guard(resource, || {
+                prefix.starts_with(bridge::KEYS) || bridge::KEYS.starts_with(prefix)
+            })
     }
 
     /// Checks that an action on a named resource is allowed.

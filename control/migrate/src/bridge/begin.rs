@@ -8,7 +8,8 @@ use callboard_registry::BridgeBoard;
 use serde_json::Value;
 
 use super::context::{management_tokens, on_both, verify_pairing};
-use super::{locks, servers};
+use super::locks::{self, HeldLock};
+use super::servers;
 use crate::error::Error;
 use crate::remote::Remote;
 use crate::{defaults, row, store};
@@ -71,7 +72,7 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     let own = &remotes[Side::Callboard];
     let former: Option<Side> = store::load(own, FORMER_LEADER).await?;
     let leader = former.unwrap_or(Side::Consul);
-    if let Some(key) = locks::held_in_callboard(own)
+    if let Some(HeldLock { key, .. }) = locks::held_in_callboard(own)
         .await?
         .first()
         .filter(|_| leader == Side::Consul)

@@ -16,6 +16,7 @@ use crate::document::{Change, RegistryContents, RowId};
 use crate::error::Error;
 use crate::keys::{Keys, PIECE};
 use crate::ledger::{ABSENT, Entry, Ledger, Marks, Part};
+use crate::row::Form;
 use crate::rules::RulesReader;
 use crate::write::{Writer, id_in_path};
 
@@ -76,7 +77,7 @@ impl<'a> Copier<'a> {
         Ok(Self {
             context,
             part,
-            ledger: Ledger::load(context.callboard(), part, false).await?,
+            ledger: Ledger::load(context.callboard(), part, Form::Row).await?,
             access: context.remotes.each_ref().map(AccessReader::new),
             rules: context.remotes.each_ref().map(RulesReader::new),
             keys: Default::default(),

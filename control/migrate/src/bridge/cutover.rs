@@ -9,14 +9,15 @@ use tokio::time::sleep;
 use super::context::Context;
 use super::copier::{Copiers, Scope};
 use super::lease::destroy_session;
-use super::locks;
+use super::locks::{self, HeldLock};
 use super::request::Response;
 use crate::error::Error;
 
 /// Why the cutover should not happen, after rounds over everything.
 async fn objection(context: &Context<'_>, to: Side, force: bool) -> Result<Option<String>, Error> {
     if to == Side::Consul
-        && let Some(key) = locks::held_in_callboard(context.callboard()).await?.first()
+        && let Some(HeldLock { key, .. }) =
+            locks::held_in_callboard(context.callboard()).await?.first()
     {
         return Ok(Some(format!(
             "key {key} is locked, and sessions cannot move to Consul; stop its holder first"

@@ -2,20 +2,20 @@
 //!
 //! The phase is stored first. Every later step can be repeated, by a bridge or by the command.
 
-use std::sync::Arc;
-
 use callboard_proto::bridge::{BRIDGE, DRAIN, KEYS, Move, Phase, Side};
-use callboard_registry::{BridgeCommand, BridgeRequest as Request};
+use callboard_registry::{BridgeBoard, BridgeCommand, BridgeRequest as Request};
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::catalog::{EXTERNAL, remove_mirrors, unmirrored};
 use super::errand::{Errand, WayToConsul};
-use super::{begin, locks, request, watchdog};
+use super::locks::{self, HeldLock};
+use super::{begin, eviction, request, watchdog};
 use crate::error::Error;
 use crate::hosts::{Host, Hosts};
 use crate::remote::Remote;
-use crate::{hosts, row, store};
+use crate::row::{self, Form};
+use crate::{hosts, store};
 
 pub(super) fn outcome(phase: Phase) -> &'static str {
     match phase {
@@ -78,18 +78,6 @@ pub(super) async fn check(
             "services still run with {leaving} on {hosts}; move them, or add -force"
         )));
     }
-
-    // The session ends with its mirror, and the holder of a semaphore would not notice.
-    if phase == Phase::GivenUp
-        && !force
-        && let Some(key) = consul
-            .run::<Option<String>>(state, Errand::FindMovedLock)
-            .await?
-    {
-        return Err(Error::Conflict(format!(
-            "key {key} is locked through Callboard; stop its holder, or add -force"
-        )));
-    }
     Ok(())
 }
 
@@ -100,12 +88,17 @@ pub(super) async fn clean_up(
     own: &Remote,
     state: &Move,
     force: bool,
+    say: fn(&str),
 ) -> Result<Vec<String>, Error> {
     let mut left = Vec::new();
     if state.consul.is_some() {
         // Requests of the rounds may still be under way.
         sleep(DRAIN).await;
         let is_finished = state.phase == Phase::Finished;
+        if !is_finished {
+            Box::pin(eviction::evict(consul, own, state, force, say)).await?;
+        }
+
         let originals: Hosts = match consul.run(state, Errand::ReadHosts).await {
             Err(error) if !force => return Err(error),
             originals => originals.unwrap_or_default(),
@@ -141,31 +134,36 @@ pub(super) async fn clean_up(
     Ok(left)
 }
 
-/// The move of this cluster, and whether a bridge is active.
-async fn current(own: &Remote) -> Result<(Move, bool), Error> {
+/// The move of this cluster, and the board that has it.
+async fn current(own: &Remote) -> Result<(Move, BridgeBoard), Error> {
     let board = begin::stored(own).await?;
     row::require_own(&board)?;
-    let state = board.state.ok_or(Error::NoBridge)?;
-    if board.is_in_keys {
-        row::open(own).await?;
-    }
-    Ok((Arc::unwrap_or_clone(state), board.active.is_some()))
+    let state = board.state.as_deref().cloned().ok_or(Error::NoBridge)?;
+    Ok((state, board))
 }
 
 /// Ends the move as [`Phase::Finished`] or [`Phase::GivenUp`]: through the active bridge, or else
-/// through a server. Returns the text for the user.
+/// through a server. Returns the text for the user. `say` gets the locks that an abort takes.
 ///
 /// # Errors
 /// When the move cannot end so, or a row of the bridge is left.
-pub async fn end(callboard: &Remote, phase: Phase, force: bool) -> Result<String, Error> {
+pub async fn end(
+    callboard: &Remote,
+    phase: Phase,
+    force: bool,
+    say: fn(&str),
+) -> Result<String, Error> {
     let own = callboard.unforwarded();
-    let (state, is_active) = current(&own).await?;
-    if state.phase.leader().is_some() && is_active {
+    let (state, board) = current(&own).await?;
+    if state.phase.leader().is_some() && board.active.is_some() {
+        let form = Form::of(&board);
         let request = Request::End { phase, force };
-        // A bridge that agrees ends without a response.
-        let ended = row::until(&own, |board| board.active.is_none().then_some(()));
-        if let Some(response) = request::exchange(&own, &request, ended).await? {
-            return response.map_err(Error::Conflict);
+        // A bridge that agrees ends, and responds only if it takes locks.
+        if let Some(response) =
+            request::exchange(&own, form, &request, form.until_idle(&own)).await?
+        {
+            say(&response.map_err(Error::Conflict)?);
+            form.until_idle(&own).await?;
         }
     }
 
@@ -175,6 +173,7 @@ pub async fn end(callboard: &Remote, phase: Phase, force: bool) -> Result<String
         return Err(Error::Conflict(outcome(state.phase).to_owned()));
     }
     if state.consul.is_some() {
+        row::open(&own).await?;
         let consul = WayToConsul::ThroughServer(&own);
         if state.phase != phase {
             check(consul, &own, &state, phase, force).await?;
@@ -185,7 +184,7 @@ pub async fn end(callboard: &Remote, phase: Phase, force: bool) -> Result<String
             row::change(&own, BridgeCommand::End(phase)).await?;
             state.phase = phase;
         }
-        left = Box::pin(clean_up(consul, &own, &state, force)).await?;
+        left = Box::pin(clean_up(consul, &own, &state, force, say)).await?;
     }
     let left = left.iter().map(|line| format!("not removed: {line}"));
     Ok(Vec::from_iter(left.chain([outcome(phase).to_owned()])).join("\n"))
@@ -231,7 +230,7 @@ pub async fn resume(callboard: &Remote) -> Result<&'static str, Error> {
     }
 
     if state.phase == Phase::Leading(Side::Consul)
-        && let Some(key) = locks::held_in_callboard(&own).await?.first()
+        && let Some(HeldLock { key, .. }) = locks::held_in_callboard(&own).await?.first()
     {
         return Err(Error::Conflict(format!(
             "key {key} is locked in Callboard, but locks will belong to Consul; stop its holder"

@@ -24,8 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 pub enum Errand {
     /// Returns the hosts.
     ReadHosts,
-    /// Returns a key that a moved host has locked, if there is one.
-    FindMovedLock,
+    /// Returns the keys that moved hosts have locked.
+    ReadMovedLocks,
     /// Removes the bridge's rows, and returns those that are left.
     CleanUp,
 }
@@ -78,10 +78,7 @@ pub async fn run_errand(state: &Move, errand: Errand) -> Result<Value, String> {
 async fn perform(consul: &Remote, state: &Move, errand: Errand) -> Result<Value, Error> {
     Ok(match errand {
         Errand::ReadHosts => json!(hosts::read(consul).await?),
-        Errand::FindMovedLock => {
-            let hosts = hosts::read(consul).await?;
-            json!(locks::held_by_moved_host(consul, &hosts).await?)
-        }
+        Errand::ReadMovedLocks => json!(locks::held_by_moved_hosts(consul).await?),
         Errand::CleanUp => json!(clean_up(consul, state).await?),
     })
 }

@@ -13,7 +13,7 @@ use callboard_proto::bridge::{BRIDGE, Side};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_registry::BridgeCommand;
 use http::StatusCode;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::context::{Context, on_both};
@@ -26,6 +26,14 @@ use crate::{hosts, row};
 
 const BLOCKER: &str = "Locks that are held on the other side of the bridge";
 const DOING: &str = "reading sessions";
+
+/// A locked key, with its holder.
+#[derive(Serialize, Deserialize)]
+pub(super) struct HeldLock {
+    pub(super) key: String,
+    pub(super) session: String,
+    pub(super) node: String,
+}
 
 /// The session that blocks keys. It has no TTL, so that they stay blocked while no bridge runs.
 pub(super) async fn blocker(remote: &Remote) -> Result<Option<String>, Error> {
@@ -68,28 +76,33 @@ async fn of_moved_hosts(consul: &Remote, hosts: &Hosts) -> Result<Vec<Session>, 
     Ok(sessions)
 }
 
-/// A key that a moved host has locked in Consul.
-pub(super) async fn held_by_moved_host(
-    consul: &Remote,
-    hosts: &Hosts,
-) -> Result<Option<String>, Error> {
-    let sessions = of_moved_hosts(consul, hosts).await?;
+/// The keys that moved hosts have locked in Consul.
+pub(super) async fn held_by_moved_hosts(consul: &Remote) -> Result<Vec<HeldLock>, Error> {
+    let sessions = of_moved_hosts(consul, &hosts::read(consul).await?).await?;
     if sessions.is_empty() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
 
     let mut keys = Keys::default();
     keys.scan(consul, "").await?;
-    let is_moved = |holder: &str| sessions.iter().any(|session| session.id == holder);
-    let held = keys.locked().find(|(_, holder)| is_moved(holder));
-    Ok(held.map(|(key, _)| key.clone()))
+    let held = keys.locked().filter_map(|(key, holder)| {
+        let session = sessions.iter().find(|session| session.id == holder)?;
+        Some(HeldLock {
+            key: key.clone(),
+            session: session.id.clone(),
+            node: session.node.to_string(),
+        })
+    });
+    Ok(held.collect())
 }
 
 /// The keys that applications have locked.
-pub(super) async fn held_in_callboard(callboard: &Remote) -> Result<Vec<String>, Error> {
+pub(super) async fn held_in_callboard(callboard: &Remote) -> Result<Vec<HeldLock>, Error> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Holder {
+        #[serde(rename = "ID")]
+        id: String,
         node: String,
         #[serde(default)]
         locked_keys: Vec<String>,
@@ -97,11 +110,16 @@ pub(super) async fn held_in_callboard(callboard: &Remote) -> Result<Vec<String>,
     let holders: Vec<Holder> = callboard
         .json(DOING, Target::new("/v1/session/list").flag("locks", true))
         .await?;
-    Ok(holders
-        .into_iter()
-        .filter(|holder| holder.node != BRIDGE)
-        .flat_map(|holder| holder.locked_keys)
-        .collect())
+
+    let mut held = Vec::new();
+    for holder in holders.into_iter().filter(|holder| holder.node != BRIDGE) {
+        held.extend(holder.locked_keys.into_iter().map(|key| HeldLock {
+            key,
+            session: holder.id.clone(),
+            node: holder.node.clone(),
+        }));
+    }
+    Ok(held)
 }
 
 /// Blocks a key in Consul, unless it is locked there by another session than `from`. A new key gets

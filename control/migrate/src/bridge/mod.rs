@@ -4,8 +4,9 @@
 //! round whenever `changes` reports one. `catalog` mirrors each host to the side on which it does
 //! not run, with a `stand_in` while it moves, and a `watchdog` for the case that the bridge dies. A
 //! `copier` copies the other rows from the leading side as `decide` says. `cutover` changes the
-//! leader and hands over the `locks`; `end` removes the bridge's rows. Commands reach the running
-//! bridge through a `request`. All state is in Callboard, so that another process can take over.
+//! leader and hands over the `locks`; `end` removes the bridge's rows, at an abort after the
+//! `eviction` of holders. Commands reach the running bridge through a `request`. All state is in
+//! Callboard, so that another process can take over.
 
 mod begin;
 mod catalog;
@@ -16,6 +17,7 @@ mod cutover;
 mod decide;
 mod end;
 mod errand;
+mod eviction;
 mod lease;
 mod leftovers;
 mod locks;

@@ -11,11 +11,8 @@ use super::begin;
 use super::lease::Lease;
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::{row, store};
+use crate::row::{self, Form};
 
-/// The keys through which a bridge of an earlier release takes requests, and responds.
-const REQUESTS: &str = "callboard-bridge/state/requests/";
-const RESPONSES: &str = "callboard-bridge/state/responses/";
 /// How often a command looks for an active bridge.
 const POLL: Duration = Duration::from_millis(200);
 /// How long a command waits for a bridge to become active.
@@ -52,54 +49,26 @@ pub async fn send(callboard: &Remote, request: &Request) -> Result<Response, Err
     let board = timeout(START, active)
         .await
         .map_err(|_elapsed| Error::NoBridge)??;
-    let response = if board.is_in_keys {
-        exchange_by_keys(&own, request).await?
-    } else {
-        exchange(&own, request, std::future::pending()).await?
-    };
+    let response = exchange(&own, Form::of(&board), request, std::future::pending()).await?;
     response.ok_or(Error::Silent)
 }
 
 /// Returns `None` if `stop` comes before the response.
 pub(super) async fn exchange(
     own: &Remote,
+    form: Form,
     request: &Request,
     stop: impl Future<Output = Result<(), Error>>,
 ) -> Result<Option<Response>, Error> {
     // The request ends with this command, so that no bridge carries it out much later.
     let lease = Lease::open(own, "A request to the bridge").await?;
-    let ask = BridgeCommand::Ask {
-        session: lease.session.clone(),
-        request: request.clone(),
-    };
-    row::change(own, ask).await?;
-
     let response = tokio::select! {
-        found = row::until(own, |mut board| board.responses.remove(&lease.session)) => found.map(Some),
+        response = form.ask(own, &lease.session, request) => response.map(Some),
         stopped = stop => stopped.map(|()| None),
         _ = lease.keep() => Ok(None),
         () = sleep(PATIENCE) => Err(Error::Silent),
     };
     lease.release().await?;
-    response
-}
-
-/// As [`exchange`], with a bridge of an earlier release.
-async fn exchange_by_keys(own: &Remote, request: &Request) -> Result<Option<Response>, Error> {
-    let lease = Lease::open(own, "A request to the bridge").await?;
-    let id = &lease.session;
-    lease.hold(&format!("{REQUESTS}{id}"), request).await?;
-
-    let received = format!("{RESPONSES}{id}");
-    let response = tokio::select! {
-        found = store::until(own, &received, |found| !found.is_empty()) => {
-            found.map(|found| found.into_values().next())
-        }
-        _ = lease.keep() => Ok(None),
-        () = sleep(PATIENCE) => Err(Error::Silent),
-    };
-    lease.release().await?;
-    store::erase(own, &received).await?;
     response
 }
 
@@ -111,4 +80,14 @@ pub(super) async fn next(own: &Remote) -> Result<(String, Request), Error> {
 pub(super) async fn respond(own: &Remote, session: &str, response: Response) -> Result<(), Error> {
     let session = session.to_owned();
     row::change(own, BridgeCommand::Respond { session, response }).await
+}
+
+/// Gives a text to the commands that wait for the end of the move.
+pub(super) async fn respond_to_end(own: &Remote, text: &str) -> Result<(), Error> {
+    for (session, request) in row::board(own).await?.requests {
+        if matches!(request, Request::End { .. }) {
+            respond(own, &session, Ok(text.to_owned())).await?;
+        }
+    }
+    Ok(())
 }

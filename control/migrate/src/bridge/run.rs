@@ -184,14 +184,9 @@ impl Bridge<'_> {
     async fn end(&self, state: &Move) -> Result<(), Error> {
         let phase = state.phase;
         let [consul, own] = &self.remotes;
-        for left in Box::pin(end::clean_up(
-            WayToConsul::Direct(consul),
-            own,
-            state,
-            false,
-        ))
-        .await?
-        {
+        let consul = WayToConsul::Direct(consul);
+        let say = self.report.borrow().print;
+        for left in Box::pin(end::clean_up(consul, own, state, false, say)).await? {
             self.say(&format!("not removed: {left}"));
         }
         self.say(&format!(

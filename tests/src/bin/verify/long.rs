@@ -55,13 +55,13 @@ pub(crate) const STEPS: &[Step] = &[
     ),
     Step::new(
         "bridge",
-        "100,000 keys, 1,500 tokens, an import of 500 MB, and an upgrade in a move",
+        "100,000 keys, an import of 500 MB, and locks, failures and upgrades in a move",
         || {
             install::all(
                 &[],
                 &[tools::CONSUL, release("ed799add"), release("a75944dd")],
             )?;
-            tests("binary(=cli) and test(/^bridge::.*::long_/)")
+            tests("(binary(=cli) or binary(=install)) and test(/^(bridge|migration)::.*long_/)")
         },
     ),
     Step::new(
@@ -331,7 +331,7 @@ fn packages() -> Outcome {
         &[],
     )?;
     run(&mut cargo(&["debian"]))?;
-    tests("binary(=install) and test(::long_) and not test(/^(quickstart|kubernetes)::/)")
+    tests("binary(=install) and test(::long_) and not test(/^(quickstart|kubernetes|migration)::/)")
 }
 
 /// Both steps share one build: a known bug has no effect unless `--bug` names it.
