@@ -11,6 +11,7 @@ use callboard_cluster::acl::{self, Acl};
 use callboard_cluster::identity::Identity;
 use callboard_node::replication::Replication;
 use callboard_proto::Index;
+use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_registry::{AclTopic, Command, NodeUpdate, Registration, Topic};
 use tokio_util::sync::CancellationToken;
@@ -54,7 +55,10 @@ pub(super) async fn keep_registered(
         initial.observe(&cluster.registry());
         // A secondary gets its tokens and config entries from the primary.
         let is_primary = !replication.is_secondary();
-        if leads && !led && acl.is_enabled() {
+        // A restored snapshot lacks the built-in rows if it is from the first moment of its cluster,
+        // or from one without access control. No token would be valid then.
+        let is_seeded = cluster.registry().acl_token(ANONYMOUS).is_some();
+        if leads && !(led && is_seeded) && acl.is_enabled() {
             // Written before the node's own row: a client that sees the node can rely on the
             // tokens.
             let management = is_primary

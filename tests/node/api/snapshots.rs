@@ -2,9 +2,11 @@
 //! file changes nothing.
 
 use std::thread;
+use std::time::Duration;
 
 use callboard_tests::http::Http;
-use callboard_tests::node::Node;
+use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::wait;
 use serde_json::json;
 
 fn value(http: &Http, key: &str) -> Option<String> {
@@ -82,4 +84,26 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
         .expect("the node responds")
         .ok();
     assert_eq!(value(&other.http, "a").as_deref(), Some("then"));
+}
+
+/// The first scheduled snapshot of a cluster can be such a one too.
+#[test]
+fn after_the_restore_of_a_snapshot_without_tokens_the_initial_token_is_valid() {
+    // With another id in its row, the node would repeat all its first writes anyway.
+    const SAME_ID: &str = "-node-id=11111111-2222-3333-4444-555555555555";
+    let open = Node::dev_with(&[SAME_ID]);
+    let _ = open.http.put("/v1/kv/a", "then").ok();
+    let saved = open.http.get("/v1/snapshot").ok();
+
+    let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" }}"#);
+    let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
+    let guarded = Node::dev_with(&[SAME_ID, &acl]);
+    let admin = guarded.http.with_token(MANAGEMENT);
+    let _ = admin.put("/v1/snapshot", &saved.body).ok();
+
+    let restored = wait::until("a valid token", Duration::from_secs(30), || {
+        value(&admin, "a")
+    });
+    assert_eq!(restored, "then");
+    assert_eq!(guarded.http.get("/v1/kv/a").status, 403);
 }
