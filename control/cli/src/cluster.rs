@@ -17,6 +17,9 @@ const LEAVE_PATIENCE: Duration = Duration::from_secs(120);
 const NEEDED_POLL: Duration = Duration::from_secs(2);
 /// How long that pod goes on without an answer. An uninstalled chart has taken its rights away.
 const NEEDED_WITHOUT_ANSWER: Duration = Duration::from_secs(30);
+/// How long a pod that is scaled away waits for each one ahead of it. A pod on a lost node never
+/// ends.
+const TURN: Duration = Duration::from_secs(60);
 
 /// Make an agent join a cluster
 #[derive(Debug, Args)]
@@ -116,12 +119,27 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
 /// Holds the `preStop` hook of a server, and with it SIGTERM, while its stop would cost the others
 /// their majority. The rolling update of a StatefulSet does not wait for a pod that is down, and
 /// ignores the disruption budget.
+///
+/// Pods that are scaled away get their hooks together, and take turns. Otherwise they could all
+/// stop during one change of the leader, while they are still voters.
 async fn wait_until_spared(pod: &str) -> Result<Departure, Failure> {
     let mut last_needed: Option<Instant> = None;
+    let mut last_ahead = 0;
+    let mut turn_begun = Instant::now();
     loop {
         // A new client each time, because the kubelet rotates the token.
         match async { Kubernetes::own()?.departure(pod).await }.await {
             Ok(Departure::BreaksMajority) => last_needed = Some(Instant::now()),
+            Ok(Departure::ScaledAwayAfter(ahead)) => {
+                if ahead != last_ahead {
+                    last_ahead = ahead;
+                    turn_begun = Instant::now();
+                }
+                if turn_begun.elapsed().as_secs() >= TURN.as_secs() * ahead {
+                    return Ok(Departure::ScaledAway);
+                }
+                last_needed = Some(Instant::now());
+            }
             Ok(departure) => return Ok(departure),
             Err(_) if last_needed.is_some_and(|at| at.elapsed() < NEEDED_WITHOUT_ANSWER) => {}
             Err(error) => return Err(Failure::caused_by(Kind::Failed, "Error leaving", &error)),
