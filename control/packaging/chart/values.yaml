@@ -35,6 +35,7 @@ dnsService:
   annotations: {}
 
 # The leader saves snapshots beside its data. Allow for them in storage.size.
+# With a directory in config.snapshots, these values have no effect.
 snapshots:
   enabled: true
   interval: 1h
@@ -84,7 +85,7 @@ edge:
   routes: []
   # Secrets of type kubernetes.io/tls. Without any, port 80 serves the routes in plain HTTP.
   tlsSecrets: []
-  # Further ports of the Service, for TCP routes or the listeners of the entry.
+  # Further ports of the Service, for TCP routes or the listeners of the entry: [{name: db, port: 5432}].
   extraPorts: []
   # Further flags, such as --trusted-proxy=10.0.0.0/8.
   extraArgs: []

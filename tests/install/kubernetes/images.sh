@@ -49,5 +49,12 @@ sleep "$QUERY_STRING"
 printf 'Content-Type: text/plain\r\n\r\n'
 wget -q -O - http://127.0.0.1:9101/
 END
-chmod 755 web/www/cgi-bin/call
+
+# POST /cgi-bin/forwarded?SECONDS prints after that time where an edge has accepted the request.
+cat >web/www/cgi-bin/forwarded <<'END'
+#!/bin/sh
+sleep "$QUERY_STRING"
+printf 'Content-Type: text/plain\r\n\r\n%s\n' "$HTTP_X_FORWARDED_PROTO:$HTTP_X_FORWARDED_PORT"
+END
+chmod 755 web/www/cgi-bin/*
 pack web '["/bin/catatonit", "--", "httpd", "-f", "-p", "127.0.0.1:8080", "-h", "/www"]'

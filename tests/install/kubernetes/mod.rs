@@ -1,12 +1,13 @@
 //! Follows the page "Run on Kubernetes" (`kubernetes.md`) with real pods and the images of
 //! `cargo images`.
 //!
-//! `cluster` provides the cluster and `page` the commands. `servers` tries the chart, and `pods` the
-//! sidecar.
+//! `cluster` provides the cluster and `page` the commands. `servers` and `edge` try the chart, and
+//! `pods` the sidecar.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod cluster;
+mod edge;
 mod page;
 mod pods;
 mod servers;
@@ -43,6 +44,22 @@ fn long_a_parent_chart_names_the_resources_or_switches_them_off() {
     let rendered = render("callboard.enabled=true,callboard.fullnameOverride=registry");
     assert!(rendered.contains("name: registry-server\n"), "{rendered}");
     assert!(!rendered.contains("shop-"), "{rendered}");
+}
+
+#[test]
+#[ignore = "cargo verify long kubernetes"]
+fn long_a_schedule_of_snapshots_in_the_settings_stays_as_it_is() {
+    let render = |values: &str| {
+        succeed(
+            Command::new(tools::HELM.file("bin/helm"))
+                .args(["template", "control/packaging/chart", "--set", values])
+                .current_dir(binaries::workspace()),
+        )
+    };
+
+    assert!(render("config.log_json=true").contains("retain"));
+    // A lower number than the server's default would delete snapshots.
+    assert!(!render("config.snapshots.directory=/var/lib/callboard/own").contains("retain"));
 }
 
 #[test]

@@ -6,12 +6,14 @@ use std::process::Command;
 use callboard_tests::binaries;
 use callboard_tests::process::succeed;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, LIMIT};
 use crate::shell::commands;
 
 pub(super) const PAGE: &str = include_str!("../../../control/docs/kubernetes.md");
 /// The release whose chart and fragment must keep working.
 pub(super) const RELEASED: &str = "a75944dd";
+/// The path that lists the tokens of pods.
+pub(super) const LOGINS: &str = "acl/tokens?authmethod=kubernetes";
 pub(super) const UPGRADE: &str =
     "helm -n callboard upgrade callboard control/packaging/chart --reset-then-reuse-values";
 pub(super) const ROLLED_OUT: &str =
@@ -102,6 +104,37 @@ impl Cluster {
         assert!(
             self.run("kubectl logs job/report -c report")
                 .contains("healthy")
+        );
+    }
+
+    /// Sends short and long requests while `change` runs. The command `call` gets the seconds that a
+    /// request takes appended, and must print `expected`.
+    pub(super) fn loses_no_call(
+        &self,
+        call: &str,
+        expected: &str,
+        what: &str,
+        change: impl FnOnce(),
+    ) {
+        self.run("rm -f stop calls");
+        let callers = ["0.1", "0.1", "3"].map(|seconds| {
+            self.shell(&format!(
+                "until [ -e stop ]; do {call}{seconds} | grep -x {expected} >>calls; done"
+            ))
+        });
+        change();
+
+        self.write("stop", "");
+        for mut caller in callers {
+            assert!(
+                caller.0.wait(LIMIT).success(),
+                "{what}: {}",
+                caller.0.stderr()
+            );
+        }
+        println!(
+            "figure: {what}: {} calls, none failed",
+            self.run("wc -l <calls")
         );
     }
 

@@ -4,10 +4,10 @@ use callboard_tests::wait;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, LIMIT};
-use super::page::{PAGE, RELEASED, ROLLED_OUT, UPGRADE, block, git, manifest};
+use super::edge;
+use super::page::{LOGINS, PAGE, RELEASED, ROLLED_OUT, UPGRADE, block, git, manifest};
 use crate::shell::Session;
 
-const LOGINS: &str = "acl/tokens?authmethod=kubernetes";
 /// Calls `web` from the virtual machine, with a request that cannot be repeated. After that many
 /// seconds, `web` calls `users`.
 const CALL: &str = "curl -fsS -m 60 -X POST http://127.0.0.1:9101/cgi-bin/call?";
@@ -25,7 +25,7 @@ fn long_pods_call_a_virtual_machine_and_are_replaced_without_a_lost_call() {
 
     let released = git(&["show", &format!("{RELEASED}:control/docs/kubernetes.md")]);
     cluster.write("released.yaml", &manifest(&released, "Deployment"));
-    loses_no_call(&cluster, "to the released fragment and back", || {
+    cluster.loses_no_call(CALL, "users", "to the released fragment and back", || {
         for file in ["released.yaml", "web.yaml"] {
             cluster.run(&format!(
                 "kubectl replace -f {file}; kubectl rollout status deployment/web"
@@ -33,7 +33,7 @@ fn long_pods_call_a_virtual_machine_and_are_replaced_without_a_lost_call() {
             cluster.until_count(LOGINS, 2);
         }
     });
-    loses_no_call(&cluster, "an upgrade of the chart", || {
+    cluster.loses_no_call(CALL, "users", "an upgrade of the chart", || {
         cluster.run(&format!(
             "{UPGRADE} --set config.log_json=true; {ROLLED_OUT}"
         ));
@@ -75,30 +75,6 @@ ADDRESS=$(ip -json route get {api} | jq -r '.[0].prefsrc')
         block(PAGE, "sh", "--service users")
     ));
     [application, sidecar]
-}
-
-/// Sends short and long requests while `change` runs.
-fn loses_no_call(cluster: &Cluster, what: &str, change: impl FnOnce()) {
-    cluster.run("rm -f stop calls");
-    let callers = ["0.1", "0.1", "3"].map(|seconds| {
-        cluster.shell(&format!(
-            "until [ -e stop ]; do {CALL}{seconds} | grep -x users >>calls; done"
-        ))
-    });
-    change();
-
-    cluster.write("stop", "");
-    for mut caller in callers {
-        assert!(
-            caller.0.wait(LIMIT).success(),
-            "{what}: {}",
-            caller.0.stderr()
-        );
-    }
-    println!(
-        "figure: {what}: {} calls, none failed",
-        cluster.run("wc -l <calls")
-    );
 }
 
 fn only_its_own_service_is_allowed(cluster: &Cluster) {
@@ -183,7 +159,10 @@ fn long_the_fragments_survive_their_second_day_with_ipv6() {
     cluster.until_count(LOGINS, 2);
 
     a_failed_start_leaves_no_token(&cluster);
-    the_edge_serves_https_behind_its_service(&cluster);
+    edge::deploy(&cluster);
+    cluster.run(&format!("{UPGRADE} --set edge.enabled=false"));
+    cluster.until_count(LOGINS, 2);
+
     // This pod calls `web`, and the annotation names its service.
     cluster.run(
         "kubectl create serviceaccount account
@@ -227,25 +206,6 @@ fn create_pod(cluster: &Cluster, name: &str, change: impl FnOnce(&mut Value)) {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
     cluster.write("pod.json", &pod.to_string());
     cluster.run("kubectl create -f pod.json");
-}
-
-fn the_edge_serves_https_behind_its_service(cluster: &Cluster) {
-    cluster.run(
-        "openssl req -x509 -newkey rsa:2048 -nodes -keyout shop-key.pem -out shop.pem \
-         -subj /CN=shop -addext subjectAltName=DNS:shop.example.com",
-    );
-    cluster.follow("-bind-name edge");
-    cluster.follow("edge.enabled=true");
-
-    let edge = std::net::SocketAddr::new(cluster.service_address("callboard-edge"), 443);
-    let get = format!(
-        "curl -fsS -m 5 --cacert shop.pem --connect-to 'shop.example.com:443:{edge}' \
-         https://shop.example.com/health"
-    );
-    cluster.until(&get, "healthy");
-
-    cluster.run(&format!("{UPGRADE} --set edge.enabled=false"));
-    cluster.until_count(LOGINS, 2);
 }
 
 fn a_failed_start_leaves_no_token(cluster: &Cluster) {

@@ -184,6 +184,7 @@ fn ordinary_clients_verify_both_services(cluster: &Cluster) {
     );
 }
 
+/// It is the one of the cluster's first moment, which may have no token yet.
 fn a_scheduled_snapshot_is_fetched_and_restored(cluster: &Cluster) {
     let listed = cluster.follow("callboard snapshot list");
     let (before, _) = listed.split_once("\nFile").unwrap();

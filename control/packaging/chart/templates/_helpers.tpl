@@ -24,10 +24,10 @@ one of them has a default of its own.
 {{- end }}
 {{- end }}
 
-{{- /* The settings of scheduled snapshots, as a configuration file. */}}
+{{- /* The settings of scheduled snapshots, as a configuration file. A schedule in `config` stays as it is. */}}
 {{- define "callboard.snapshots" -}}
 {{- $snapshots := .Values.snapshots | default dict }}
-{{- if $snapshots.enabled }}
+{{- if and $snapshots.enabled (not (dig "snapshots" "directory" "" (.Values.config | default dict))) }}
 {{- $settings := dict "directory" ($snapshots.directory | default "/var/lib/callboard/snapshots") }}
 {{- $_ := set $settings "interval" ($snapshots.interval | default "1h") }}
 {{- $_ := set $settings "retain" (dig "retain" 6 $snapshots) }}

@@ -49,7 +49,10 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{ toJson $labels }}
-      securityContext: {{ include "callboard.podSecurityContext" . }}
+      {{- /* The pod has the ports of its Service, because redirects and X-Forwarded-Port name them. */}}
+      {{- $security := include "callboard.podSecurityContext" . | fromYaml }}
+      {{- $lowPorts := dict "name" "net.ipv4.ip_unprivileged_port_start" "value" "0" }}
+      securityContext: {{ set $security "sysctls" (list $lowPorts) | toJson }}
       containers:
         - name: edge
           image: "{{ $edge.image.repository }}:{{ $edge.image.tag | default .Values.image.tag | default .Chart.AppVersion }}"
@@ -57,16 +60,14 @@ spec:
           args:
             - edge
             - --pod
+            # A new pod is not ready before its login has worked, so it cannot replace one that serves.
+            - --mesh
             - --service={{ $edge.name }}
             - --control=https://{{ $name }}-server.{{ .Release.Namespace }}.svc:8501
             # Nodes and load balancers need a moment to stop sending connections.
             - --settle=10s
             {{- if $edge.tlsSecrets }}
             - --cert-dir=/etc/certs
-            - --listen-http=:8080
-            {{- end }}
-            {{- if $edge.routes }}
-            - --listen=:{{ if $edge.tlsSecrets }}8443{{ else }}8080{{ end }}
             {{- end }}
             {{- range $edge.routes }}
             - {{ printf "--route=%s" . | quote }}
@@ -124,11 +125,11 @@ spec:
   {{- end }}
   selector: {{ toJson $labels }}
   ports:
-    {{- if or $edge.routes $edge.tlsSecrets }}
-    - {name: http, port: 80, targetPort: 8080}
+    {{- if $edge.routes }}
+    - {name: http, port: 80}
+    {{- if $edge.tlsSecrets }}
+    - {name: https, port: 443}
     {{- end }}
-    {{- if and $edge.routes $edge.tlsSecrets }}
-    - {name: https, port: 443, targetPort: 8443}
     {{- end }}
     {{- range $edge.extraPorts }}
     - {{ toJson . }}
