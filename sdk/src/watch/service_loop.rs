@@ -691,7 +691,7 @@ fn members_without_heartbeats(old: &Snapshot, update: &ServiceUpdate) -> Vec<Arc
 }
 
 /// Publishes endpoints. Subscribers are notified when the new pickers are built, or after
-/// [`PICKERS_WAIT`].
+/// [`PICKERS_WAIT`] unless it is the first snapshot.
 pub(super) async fn publish(
     state: &Arc<ServiceState>,
     tasks: &Tasks,
@@ -714,8 +714,14 @@ pub(super) async fn publish(
     if has_balancers {
         let shared = Arc::clone(state);
         let built = tasks.spawn_blocking(move || shared.build_pickers());
-        // After the timeout the task continues in the background; it has no result to wait for.
-        let _ = tokio::time::timeout(PICKERS_WAIT, built).await;
+
+        // The task has no result, and continues in the background after the timeout.
+        if old.generation() == 0 {
+            // The first calls wait for this notification, and have no earlier pickers to use.
+            let _ = built.await;
+        } else {
+            let _ = tokio::time::timeout(PICKERS_WAIT, built).await;
+        }
     }
     state.notify();
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::Client;
-use callboard::balance::{PickRequest, Policy};
+use callboard::balance::{BalancerSettings, PickRequest, Policy};
 use callboard::testing::{Fault, Registry};
 use http_body_util::{BodyExt, Empty};
 use tokio::io::AsyncWriteExt;
@@ -197,6 +197,22 @@ async fn a_balancer_waits_when_it_is_asked_to() {
     let balancer = client.balancer("users", Policy::default()).unwrap();
     let early = balancer.pick(&PickRequest::any()).unwrap_err().to_string();
     assert!(early.contains("no registry has responded yet"), "{early}");
+    let picked = balancer.pick_ready(&PickRequest::any()).await.unwrap();
+    assert_eq!(picked.endpoint().port(), address.port());
+    client.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_first_pick_waits_for_pickers_that_take_long_to_build() {
+    let (registry, address) = registry().await;
+    let client = registry.client().unwrap();
+    // As a large hash ring does, or a busy machine.
+    let slow = BalancerSettings::new(Policy::default()).only("slow", |_| {
+        std::thread::sleep(SLOW);
+        true
+    });
+
+    let balancer = client.balancer("users", slow).unwrap();
     let picked = balancer.pick_ready(&PickRequest::any()).await.unwrap();
     assert_eq!(picked.endpoint().port(), address.port());
     client.shutdown().await;
