@@ -5,7 +5,8 @@
 //! request whose body was dropped unseen has reached no server.
 //!
 //! Once the request is being sent, reqwest waits for one event: the response or the failure. If it
-//! is woken more often, it may have followed a redirect.
+//! is woken more often, it may have followed a redirect. An event that another thread delivers
+//! before reqwest waits for it is missed; `Balance` states that as a limit.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

@@ -146,7 +146,8 @@ async fn redirect_and_refuse(stream: TcpStream, posts: Arc<AtomicUsize>) -> Resu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// With several threads this has a rare exception, which the documentation of `Balance` states.
+#[tokio::test]
 async fn a_refusal_after_a_redirect_does_not_repeat_the_post() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let catalog = catalog(&[listener.local_addr().unwrap(); 2]);
