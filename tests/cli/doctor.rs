@@ -1,10 +1,10 @@
 //! `doctor`: seeded faults, each of which must be found with its remedy.
 
-use std::net::TcpListener;
 use std::path::Path;
 
 use callboard_tests::backend::Backend;
 use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::port::free_port;
 use serde_json::{Value, json};
 
 use crate::facade::{Change, Facade};
@@ -53,15 +53,6 @@ fn check(output: &CommandOutput, text: &str, remedy: &str) {
     );
 }
 
-/// A port of this machine on which nothing listens.
-fn closed_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-    listener
-        .local_addr()
-        .expect("a bound listener has an address")
-        .port()
-}
-
 fn register(node: &Node, service: &Value) {
     let _ = node
         .http
@@ -92,7 +83,7 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
         |name: &str, port: u16| json!({"Name": name, "Address": "127.0.0.1", "Port": port});
     register(&node, &service("web", open));
     assert_eq!(at_facade("doctor web").code, 0);
-    register(&node, &service("closed", closed_port()));
+    register(&node, &service("closed", free_port()));
     register(
         &node,
         &json!({
@@ -188,7 +179,7 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
             vec![(
                 "/v1/agent/self",
                 "/DebugConfig/DNSPort",
-                json!(closed_port()),
+                json!(free_port()),
             )],
             "does not respond",
             "open the port",
@@ -353,7 +344,7 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
     let short = create("-expires-ttl 5m -policy-name global-management");
     let http = node.http.address;
     let https = format!("127.0.0.1:{}", node.https_port());
-    let closed = closed_port();
+    let closed = free_port();
     let other = Backend::start("hello");
     let authority = folder
         .path()

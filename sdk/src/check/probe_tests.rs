@@ -64,8 +64,8 @@ async fn listener() -> (TcpListener, SocketAddr) {
 }
 
 /// An address where no process listens.
-async fn closed_address() -> SocketAddr {
-    listener().await.1
+fn closed_address() -> SocketAddr {
+    ([127, 0, 0, 1], callboard_tests::port::free_port()).into()
 }
 
 /// Reads one request: its headers and, by its Content-Length, its body.
@@ -338,7 +338,7 @@ async fn a_target_without_a_port_is_critical_and_one_without_a_host_is_local() {
 
 #[tokio::test]
 async fn invalid_requests_are_reported() {
-    let absent = closed_address().await;
+    let absent = closed_address();
     let report = run(Probe::Http(http(&format!("http://{absent}/")))).await;
     assert_eq!(report.latency, None);
     is(
@@ -424,7 +424,7 @@ async fn a_connection_passes() {
     })
     .await;
     is(report, Passing, &format!("TCP connect {address}: Success"));
-    let absent = closed_address().await;
+    let absent = closed_address();
     let report = run(Probe::Tcp {
         address: absent.to_string().into(),
         tls: None,
@@ -569,7 +569,7 @@ async fn the_grpc_health_service_decides() {
     );
     let expected = format!("gRPC check {at}/else: grpc-status 5: unknown service");
     is(run(grpc(at, "else", None)).await, Critical, &expected);
-    let absent = closed_address().await;
+    let absent = closed_address();
     let expected = format!("gRPC check {absent}: connecting to {absent}: connection refused");
     is(run(grpc(absent, "", None)).await, Critical, &expected);
 }
@@ -582,7 +582,7 @@ async fn a_ping_is_acknowledged() {
         tls: None,
     };
     is(run(ping(at)).await, Passing, "HTTP2 ping was successful");
-    let absent = closed_address().await;
+    let absent = closed_address();
     let expected = format!("HTTP2 ping failed: connecting to {absent}: connection refused");
     is(run(ping(absent)).await, Critical, &expected);
     let url = server(|_| reply("400 Bad Request", "")).await;

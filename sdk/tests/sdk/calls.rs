@@ -19,6 +19,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::adapters::backend::closed_port;
+
 type Calls = HttpService<Full<Bytes>>;
 
 /// Counts what a server received.
@@ -146,15 +148,6 @@ async fn read_head(stream: &mut TcpStream) -> bool {
     true
 }
 
-/// Returns an address on which nothing listens.
-async fn closed_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap()
-}
-
 fn balancer(addresses: &[SocketAddr]) -> Balancer {
     let endpoints: Vec<Endpoint> = addresses
         .iter()
@@ -264,7 +257,7 @@ async fn the_host_header_is_the_callers_or_that_of_the_endpoint() {
 #[tokio::test]
 async fn an_endpoint_that_refuses_connections_is_skipped_for_all_methods() {
     let (address, received) = echo().await;
-    let calls = calls(&[closed_port().await, address]);
+    let calls = calls(&[closed_port(), address]);
     for _ in 0..10 {
         let response = calls.send(request(Method::POST, "once")).await.unwrap();
         assert!(text(response).await.ends_with(" once"));
@@ -284,7 +277,7 @@ async fn connection_failures_do_not_use_up_attempts_while_endpoints_remain() {
     let (address, received) = echo().await;
     let mut addresses = vec![address];
     for _ in 0..5 {
-        addresses.push(closed_port().await);
+        addresses.push(closed_port());
     }
     for _ in 0..10 {
         // A new balancer knows nothing of earlier failures, so up to five connections fail.
@@ -308,7 +301,7 @@ async fn connection_failures_do_not_use_up_attempts_while_endpoints_remain() {
     }
     assert_eq!(received.counts().1, 10);
     for _ in 0..6 {
-        addresses.push(closed_port().await);
+        addresses.push(closed_port());
     }
     let error = calls(&addresses[1..])
         .send(request(Method::POST, ""))
@@ -383,8 +376,8 @@ async fn a_request_that_may_have_been_processed_is_not_repeated() {
 
 #[tokio::test]
 async fn an_error_names_the_service_the_endpoints_and_the_cause() {
-    let first = closed_port().await;
-    let second = closed_port().await;
+    let first = closed_port();
+    let second = closed_port();
     let error = calls(&[first, second])
         .send(request(Method::GET, ""))
         .await
@@ -426,7 +419,7 @@ async fn a_late_response_is_a_timeout() {
 async fn retries_need_budget() {
     let budget = Arc::new(RetryBudget::new(0.0, 0));
     let calls = Calls::with(
-        balancer(&[closed_port().await, closed_port().await]),
+        balancer(&[closed_port(), closed_port()]),
         HttpSettings::default(),
         budget,
     );

@@ -127,13 +127,9 @@ pub async fn echo() -> (SocketAddr, Received) {
     .await
 }
 
-/// Returns an address on which nothing listens.
-pub async fn closed_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap()
+/// Returns an address on which nothing listens. No other test gets it when it binds port 0.
+pub fn closed_port() -> SocketAddr {
+    ([127, 0, 0, 1], callboard_tests::port::free_port()).into()
 }
 
 /// Returns a catalog that lists the addresses as `users`.

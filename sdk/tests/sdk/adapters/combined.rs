@@ -311,7 +311,7 @@ async fn reqwest_passes_deadlines_on_and_keeps_them() {
 #[tokio::test]
 async fn reqwest_applies_no_proxy_to_the_name_of_the_service() {
     if std::env::var("NO_PROXY").as_deref() != Ok(".consul") {
-        let proxy = format!("http://{}", closed_port().await);
+        let proxy = format!("http://{}", closed_port());
         let mut child = callboard_tests::binaries::this_test();
         child.envs([
             ("HTTP_PROXY", &*proxy),

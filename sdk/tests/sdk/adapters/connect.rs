@@ -31,7 +31,7 @@ async fn echo_bytes() -> std::net::SocketAddr {
 #[tokio::test]
 async fn a_stream_is_in_flight_until_it_is_dropped() {
     let balancer =
-        catalog(&[closed_port().await, echo_bytes().await]).balancer("users", Policy::RoundRobin);
+        catalog(&[closed_port(), echo_bytes().await]).balancer("users", Policy::RoundRobin);
     let connector = Connector::new(balancer.clone());
     for _ in 0..6 {
         let mut stream = connector.connect(&PickRequest::any()).await.unwrap();
@@ -76,8 +76,7 @@ async fn a_stream_that_closes_before_the_first_byte_is_a_failure() {
 
 #[tokio::test]
 async fn an_error_lists_all_attempts_and_retries_need_budget() {
-    let balancer =
-        catalog(&[closed_port().await, closed_port().await]).balancer("users", Policy::RoundRobin);
+    let balancer = catalog(&[closed_port(), closed_port()]).balancer("users", Policy::RoundRobin);
     let error = Connector::new(balancer.clone())
         .connect(&PickRequest::any())
         .await

@@ -21,7 +21,7 @@ fn client(directory: impl Into<Directory>) -> HyperClient {
 #[tokio::test]
 async fn the_host_is_the_service_and_refused_connections_are_retried() {
     let (address, received) = echo().await;
-    let catalog = catalog(&[closed_port().await, address]);
+    let catalog = catalog(&[closed_port(), address]);
     let client = client(Directory::from(&catalog).settings(Policy::RoundRobin));
     for uri in [
         "http://users/a",

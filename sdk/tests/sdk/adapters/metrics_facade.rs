@@ -112,7 +112,7 @@ async fn each_event_is_reported_once() {
     let recorded = Recorded::default();
     let _recorder = metrics_0_24::set_default_local_recorder(&recorded);
     let (address, _) = echo().await;
-    let catalog = catalog(&[closed_port().await, address]);
+    let catalog = catalog(&[closed_port(), address]);
     let balancer = catalog.balancer("users", Policy::RoundRobin);
     let calls = HttpService::<Empty<Bytes>>::new(balancer.clone());
     let get = || Request::get("/").body(Empty::new()).unwrap();

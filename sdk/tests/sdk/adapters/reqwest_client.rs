@@ -40,7 +40,7 @@ fn call_error(error: Error) -> callboard::tower::CallError {
 async fn requests_are_balanced_and_refused_connections_retried() {
     let first = echo().await;
     let second = echo().await;
-    let catalog = catalog(&[first.0, closed_port().await, second.0]);
+    let catalog = catalog(&[first.0, closed_port(), second.0]);
     let client = client(Balance::new(round_robin(&catalog)));
     let balancer = catalog.balancer("users", Policy::RoundRobin);
     for _ in 0..6 {
@@ -137,7 +137,7 @@ async fn only_idempotent_requests_are_retried_after_a_broken_connection() {
 
 #[tokio::test]
 async fn an_error_lists_all_attempts_and_retries_need_budget() {
-    let catalog = catalog(&[closed_port().await, closed_port().await]);
+    let catalog = catalog(&[closed_port(), closed_port()]);
     let error = call_error(
         client(Balance::new(&catalog))
             .get("http://users/?secret")
@@ -263,7 +263,7 @@ async fn a_hash_key_selects_an_endpoint_and_other_hosts_are_not_balanced() {
 #[allow(deprecated, reason = "the resolver must keep working")]
 async fn the_resolver_offers_endpoints_with_their_ports() {
     let (address, received) = echo().await;
-    let catalog = catalog(&[closed_port().await, address]);
+    let catalog = catalog(&[closed_port(), address]);
     let client = reqwest::Client::builder()
         .dns_resolver(callboard::reqwest::Resolver::new(round_robin(&catalog)))
         .build()

@@ -58,7 +58,7 @@ async fn an_unreachable_location_repeats_nothing_and_ejects_nothing() {
     .into_iter()
     .enumerate()
     {
-        let url = format!("http://users/{status}?http://{}/", closed_port().await);
+        let url = format!("http://users/{status}?http://{}/", closed_port());
         assert!(
             client
                 .post(url)

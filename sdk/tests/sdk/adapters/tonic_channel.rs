@@ -67,7 +67,7 @@ async fn calls_are_balanced_with_one_connection_per_endpoint() {
     let first = health().await;
     let second = health().await;
     let balancer =
-        catalog(&[first.0, closed_port().await, second.0]).balancer("users", Policy::RoundRobin);
+        catalog(&[first.0, closed_port(), second.0]).balancer("users", Policy::RoundRobin);
     let mut client = HealthClient::new(Channel::new(balancer.clone()));
     for _ in 0..12 {
         let response = client.check(ask("users")).await.unwrap();
@@ -198,7 +198,7 @@ async fn an_error_status_in_the_headers_and_a_missing_one_are_failures() {
 
 #[tokio::test]
 async fn a_failed_call_has_a_code_and_lists_its_attempts() {
-    let balancer = catalog(&[closed_port().await]).balancer("users", Policy::default());
+    let balancer = catalog(&[closed_port()]).balancer("users", Policy::default());
     let error = HealthClient::new(Channel::new(balancer))
         .check(ask(""))
         .await

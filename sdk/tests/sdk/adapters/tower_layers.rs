@@ -71,7 +71,7 @@ async fn the_layer_balances_over_the_services_of_a_maker() {
     let first = echo().await;
     let second = echo().await;
     let balancer =
-        catalog(&[first.0, closed_port().await, second.0]).balancer("users", Policy::RoundRobin);
+        catalog(&[first.0, closed_port(), second.0]).balancer("users", Policy::RoundRobin);
     let made = Arc::new(AtomicUsize::new(0));
     let count = made.clone();
     let maker = service_fn(move |endpoint| connect(endpoint, count.clone()));
