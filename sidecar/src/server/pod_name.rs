@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use callboard::Client;
 use callboard::error::chain;
-use callboard_proto::api::acl::Token;
 use http::Method;
+use serde::Deserialize;
 use tokio::sync::watch;
 
 use super::control_client::client_builder;
@@ -29,6 +29,19 @@ const CACHE_FILE: &str = "service-name";
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a sidecar that has the name in its cache waits for the login.
 const PATIENCE_WITH_CACHE: Duration = Duration::from_secs(3);
+
+/// The part of a token that names its services.
+#[derive(Deserialize)]
+struct Token {
+    #[serde(rename = "ServiceIdentities")]
+    service_identities: Option<Vec<ServiceIdentity>>,
+}
+
+#[derive(Deserialize)]
+struct ServiceIdentity {
+    #[serde(rename = "ServiceName")]
+    service_name: String,
+}
 
 /// Tries until it has the name, and responds at the admin port meanwhile. Returns `None` if
 /// `shutdown` resolves first.
@@ -89,7 +102,7 @@ async fn ask_until_answered(client: &Client, reason: &watch::Sender<String>) -> 
     loop {
         let cause = match read_token(client).await {
             Ok(token) => {
-                let identities = token.service_identities.into_iter();
+                let identities = token.service_identities.into_iter().flatten();
                 return identities.map(|identity| identity.service_name).collect();
             }
             Err(error) => chain(&error),
