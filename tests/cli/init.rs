@@ -87,7 +87,7 @@ fn a_service_or_removal_that_cannot_work_is_refused_with_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     check(folder.path(), "-server s1=192.0.2.1", 0, "Created");
     for (line, code, part) in [
-        ("-host s1", 2, "needs -service or -remove"),
+        ("-host s1", 2, "needs -service, -edge or -remove"),
         ("-host s2 -service web -- app", 3, "no host s2; known: s1"),
         ("-service web -- app", 2, "-host"),
         ("-host s1 -service web", 2, "web has no command"),
@@ -145,6 +145,27 @@ fn a_service_or_removal_that_cannot_work_is_refused_with_the_reason() {
         ("-remove", 2, "-host"),
         ("-remove -host s1", 2, "no server left"),
         ("-remove -host s1 -service web", 3, "s1 has no service web"),
+    ] {
+        check(folder.path(), line, code, part);
+    }
+}
+
+#[test]
+fn an_edge_that_cannot_work_is_refused_with_the_reason() {
+    let folder = tempfile::tempdir().unwrap();
+    check(folder.path(), "-server s1=192.0.2.1", 0, "Created");
+    for (line, code, part) in [
+        ("-edge", 2, "-host"),
+        ("-host s1 -service web -route a=web -- app", 2, "-edge"),
+        ("-host s1 -edge -route web", 2, "HOST[/PATH]=SERVICE"),
+        ("-host s1 -edge -route :8501=db", 2, "another use"),
+        ("-host s1 -edge -allow", 2, "-route"),
+        ("-host s1 -edge -cert-dir certs", 2, "begin with /"),
+        ("-host s1 -edge -cert-dir '/a\nUser=root'", 2, "control"),
+        ("-host s1 -edge -upstream db", 2, "cannot be used with"),
+        ("-host s1 -edge -- node app", 2, "runs no command"),
+        ("-host s1 -edge -- --route a=web", 2, "-route belongs"),
+        ("-host s1 -edge -remove", 3, "s1 has no service edge"),
     ] {
         check(folder.path(), line, code, part);
     }

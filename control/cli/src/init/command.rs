@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 
-use super::application::{Application, Port, Upstream};
+use super::application::{Application, Port};
 use super::directory::{self, Directory, MANAGEMENT_TOKEN, Node};
+use super::edge::{self, Edge, Route};
 use super::files::Cluster;
 use super::host::{Host, Service};
 use super::names::{Names, label};
+use super::unit_service::{self, Upstream};
 use super::{creation, kubernetes, prometheus, removal, renewal, servers};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
@@ -18,6 +20,7 @@ use crate::output::print_line;
 const DATACENTER: &str = "dc1";
 const HOSTS: &str = "Hosts";
 const SERVICES: &str = "Services";
+const EDGE: &str = "Edge";
 
 /// Create the files of a secure cluster, or change its hosts and services
 ///
@@ -26,12 +29,14 @@ const SERVICES: &str = "Services";
 ///
 /// When the cluster runs, init in that directory changes it, and the cluster's tokens with
 /// it. -server and -client add a host. -host and -service write the unit that runs a command as a
-/// service, behind a sidecar with mutual TLS. -remove undoes either.
+/// service, behind a sidecar with mutual TLS. -host and -edge write the unit of an edge, which
+/// accepts traffic from outside. -remove undoes each.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("addition")
     .args(["client", "host", "service", "upstream", "prometheus", "renew", "remove"]).multiple(true)
     .conflicts_with_all(["server", "datacenter", "primary"]))]
 #[command(group = ArgGroup::new("place").args(["client", "host"]))]
+#[command(group = ArgGroup::new("calls").args(["upstream", "route"]))]
 #[command(group = ArgGroup::new("unit").args(["protocol", "check_http", "public", "worker", "workdir"])
     .multiple(true).requires_all(["host", "service"]).conflicts_with_all(["client", "remove"]))]
 pub(crate) struct Init {
@@ -66,7 +71,7 @@ pub(crate) struct Init {
     #[arg(long, value_name = "NAMES", value_parser = label, value_delimiter = ',',
         conflicts_with = "days", help_heading = HOSTS)]
     host: Vec<String>,
-    /// Remove the -service from these hosts, or else the hosts from the cluster, with their tokens
+    /// Remove the -service or -edge from these hosts, or else the hosts from the cluster, with their tokens
     #[arg(long, requires = "host", help_heading = HOSTS,
         conflicts_with_all = ["client", "upstream", "prometheus", "renew"])]
     remove: bool,
@@ -77,8 +82,8 @@ pub(crate) struct Init {
     /// repeated. With -client, NAME=PORT
     #[arg(long, value_name = "NAME", value_parser = upstream, requires = "service", help_heading = SERVICES)]
     upstream: Vec<Upstream>,
-    /// Create the intentions that allow these calls
-    #[arg(long, requires = "upstream", help_heading = SERVICES)]
+    /// Create the intentions that allow the calls of -upstream or -route
+    #[arg(long, requires = "calls", help_heading = SERVICES)]
     allow: bool,
     /// Protocol of the application [default: http]
     #[arg(long, value_parser = ["http", "http1", "http2", "grpc", "tcp"], help_heading = SERVICES)]
@@ -95,6 +100,20 @@ pub(crate) struct Init {
     /// Directory in which the command runs [default: /var/lib/callboard-app-NAME]
     #[arg(long, value_name = "DIR", value_parser = absolute, help_heading = SERVICES)]
     workdir: Option<String>,
+    /// Give the hosts an edge, at the ports 443 and 80. Its name is that of -service, or edge
+    #[arg(long, requires = "host", help_heading = EDGE,
+        conflicts_with_all = ["client", "upstream", "unit", "prometheus", "renew"])]
+    edge: bool,
+    /// Route of the edge, as for the sidecar's --route, such as shop.example.com=web; may be
+    /// repeated [default: those of the ingress-gateway entry of its name]
+    #[arg(long, value_name = "ROUTE", value_parser = route, requires = "edge",
+        conflicts_with = "remove", help_heading = EDGE)]
+    route: Vec<Route>,
+    /// Directory on the hosts with its certificates, which the group callboard-certs must be able to
+    /// read [default: no TLS]
+    #[arg(long, value_name = "DIR", value_parser = absolute, requires = "edge",
+        conflicts_with = "remove", help_heading = EDGE)]
+    cert_dir: Option<String>,
     #[command(flatten)]
     names: Names,
     #[command(flatten)]
@@ -104,7 +123,7 @@ pub(crate) struct Init {
     #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
     /// Command that starts the application of -service. It gets its port in PORT, and in place of
-    /// {port}
+    /// {port}. With -edge, further flags of the sidecar
     #[arg(last = true)]
     command: Vec<String>,
 }
@@ -144,6 +163,19 @@ fn upstream(text: &str) -> Result<Upstream, String> {
         name,
         port,
         settings: parts.map(str::to_owned).collect(),
+    })
+}
+
+fn route(text: &str) -> Result<Route, String> {
+    let wrong = "accepted: HOST[/PATH]=SERVICE or :PORT=SERVICE, such as shop.example.com=web";
+    let (from, to) = text.split_once('=').ok_or(wrong)?;
+    let to = upstream(to)?;
+    if from.is_empty() || to.port.is_some() {
+        return Err(wrong.to_owned());
+    }
+    Ok(Route {
+        from: from.to_owned(),
+        to,
     })
 }
 
@@ -290,7 +322,8 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
     }
 
     let hosts = cluster.hosts(&init.host)?;
-    match service {
+    let unnamed_edge = init.edge.then(|| (edge::DEFAULT_NAME.to_owned(), None));
+    match service.or(unnamed_edge) {
         Some((name, Some(port))) => Err(Failure::usage(format!(
             "{name}={port}: with -host, the sidecar chooses the port"
         ))
@@ -298,12 +331,21 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
         Some((name, None)) if init.remove => {
             removal::service(&cluster, &hosts, &name, &init.consent).await
         }
+        Some((name, None)) if init.edge => {
+            let edge = Edge {
+                name,
+                routes: init.route,
+                cert_dir: init.cert_dir,
+                further: init.command,
+            };
+            unit_service::add(&edge, &cluster, &hosts, init.allow).await
+        }
         Some((name, None)) => {
             let allow = init.allow;
-            application(name, init)?.add(&cluster, &hosts, allow).await
+            unit_service::add(&application(name, init)?, &cluster, &hosts, allow).await
         }
         None if init.remove => removal::hosts(cluster, &hosts, &init.consent).await,
-        None => Err(Failure::usage("-host needs -service or -remove")
+        None => Err(Failure::usage("-host needs -service, -edge or -remove")
             .hint("to add a host, use -server or -client")),
     }
 }

@@ -2,7 +2,7 @@
 //! and writes.
 //!
 //! `creation` writes the `files` of a new cluster, and `kubernetes` the Secret for the Helm chart.
-//! Once the cluster runs, `servers`, `host`, `application` and `prometheus` each make an `addition`
+//! Once the cluster runs, `servers`, `host`, `unit_service` and `prometheus` each make an `addition`
 //! with its `tokens`, `removal` undoes one, and `renewal` replaces the certificates.
 //! `names` keeps the further names of the servers.
 
@@ -11,6 +11,7 @@ mod application;
 mod command;
 mod creation;
 mod directory;
+mod edge;
 mod files;
 mod host;
 mod intentions;
@@ -22,6 +23,7 @@ mod removal;
 mod renewal;
 mod servers;
 mod tokens;
+mod unit_service;
 mod units;
 
 pub(crate) use command::{Init, run};

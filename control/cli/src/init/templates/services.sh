@@ -30,10 +30,21 @@ for file in "$units"/callboard-app-*.service; do
   echo "Removed $name"
 done
 
+# A file in the directory of an edge's certificates gets the group that the edge has.
+prepare_certificates() {
+  directory=$(sed -n 's/^X-CertificateDirectory=//p' "$1")
+  [ -n "$directory" ] || return 0
+  groupadd --system --force callboard-certs
+  [ ! -d "$directory" ] || return 0
+  install -d -g callboard-certs -m 2750 "$directory"
+  echo "Created $directory for the certificates"
+}
+
 install -d -m 700 "$tokens"
 new= changed=
 for name in $services; do
   unit=callboard-app-$name
+  prepare_certificates "$unit.service"
   text=$(sed "s|^ExecStart=/usr/local/bin/callboard-sidecar|ExecStart=$sidecar|" "$unit.service")
   if ! systemctl --quiet is-active "$unit"; then
     new="$new $unit"
