@@ -27,6 +27,8 @@ HANDSHAKES = 1_000
 HAPROXY = """global
   nbthread 1
   maxconn {maxconn}
+  # It reserves two descriptors for each connection, and an idle one uses one.
+  no strict-limits
 defaults
   mode http
   timeout connect 2s
