@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
+use super::fixed_ports::distribute;
 use crate::config::{ListenAddress, Timeouts, UpstreamConfig};
 use crate::error::Error;
 use crate::listeners::accept::OpenListener;
@@ -201,24 +202,16 @@ impl Ports {
             })
     }
 
-    /// Gives the sockets of a port to the workers. There may be more sockets than workers.
-    fn listen(&mut self, port: Port, bound: Vec<BoundSocket>) {
+    /// Gives the sockets of a port to the workers.
+    fn listen(&mut self, mut port: Port, bound: Vec<BoundSocket>) {
         let address = bound
             .first()
             .and_then(|socket| socket.address().ok())
             .map(tracing::field::display);
 
-        let workers = port.targets.iter().zip(&self.workers).cycle();
-        for (bound, (target, worker)) in bound.into_iter().zip(workers) {
-            let target = Arc::new(ListenerTarget::Upstream(Arc::clone(target)));
-            // A worker that has ended ends the server as well.
-            let _ = worker.send(OpenListener {
-                bound,
-                target,
-                closed: port.closed.clone(),
-                expects_proxy_header: false,
-            });
-        }
+        let expects_proxy_header = false;
+        let targets = port.targets.iter().cloned().map(ListenerTarget::Upstream);
+        port.closed = distribute(bound, targets, expects_proxy_header, &self.workers);
 
         tracing::info!(service = port.config.label(), address, "opened a port");
         self.open.push(port);
