@@ -1,5 +1,5 @@
 //! Sidecars that are replaced by new processes, reloaded and given new certificates under constant
-//! load, while instances come, go and are killed. No request fails.
+//! load, while instances come, go and are killed. No request fails, at a local port or at an edge.
 //!
 //! `cargo verify long sidecar` makes a million requests in about
 //! a quarter of an hour; the short form takes seconds.
@@ -84,7 +84,8 @@ impl Sidecar {
     fn address(&self, name: &str) -> Http {
         let value = self.said[name]
             .as_str()
-            .or_else(|| self.said["upstreams"][name].as_str());
+            .or_else(|| self.said["upstreams"][name].as_str())
+            .or_else(|| self.said["edge"][name].as_str());
         Http::new(
             value
                 .and_then(|text| text.parse().ok())
@@ -112,7 +113,8 @@ impl Sidecar {
             serde_json::from_str(&self.process.line(LIMIT)).expect("the new process prints JSON");
         let ports = |said: &Value| {
             let upstreams = ["web", "users"].map(|name| said["upstreams"][name].clone());
-            (said["admin"].clone(), said["inbound"].clone(), upstreams)
+            let others = ["admin", "inbound", "edge"].map(|name| said[name].clone());
+            (upstreams, others)
         };
         let before = std::mem::replace(&mut self.said, said);
         assert_eq!(ports(&self.said), ports(&before));
@@ -198,10 +200,15 @@ fn shop(reloads: u64) -> String {
     } else {
         ", { service = \"more\", listen = 0, start_empty = true }"
     };
+    let route = if more.is_empty() {
+        ""
+    } else {
+        ", '/more=more'"
+    };
     format!(
         "service = {{ name = \"shop\", port = 1, address = \"127.0.0.1\" }}\nupstreams = [{{ \
          service = \"web\", listen = 0 }},\n{{ service = \"users\", listen = 0, calls = {{ mesh = \
-         true }} }}{more}]\n"
+         true }} }}{more}]\nedge = {{ listen = 0, routes = ['*=users'{route}] }}\n"
     )
 }
 
@@ -231,8 +238,9 @@ fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
     let mut renewals = 0;
     let begun = Instant::now();
     thread::scope(|scope| {
-        for service in ["web", "users", "web", "users"] {
-            let address = caller.address(service);
+        // `http` is the port of the edge.
+        for port in ["web", "users", "web", "users", "http"] {
+            let address = caller.address(port);
             let wanted = &wanted;
             let done = &done;
             let failures = &failures;

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use callboard::http::{discard, has_header};
 use http::header::EXPECT;
-use http::{Request, Version};
+use http::{HeaderMap, Request, Version};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use tokio::runtime::Handle;
@@ -21,6 +21,9 @@ use super::expectation::Expectation;
 
 /// The cause of a failed body.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Changes the trailers of a body before they are passed on.
+pub(crate) type TrailerFilter = fn(&mut HeaderMap);
 
 /// A request body.
 pub(crate) struct RequestBody {
@@ -34,6 +37,7 @@ pub(crate) struct RequestBody {
     /// The connection is busy while the client sends, even after the response.
     busy: Option<RequestGuard>,
     upload: Option<UploadGuard>,
+    trailer_filter: Option<TrailerFilter>,
 }
 
 /// What happens to the unread rest.
@@ -82,6 +86,7 @@ impl RequestBody {
                 expectation: None,
                 busy,
                 upload,
+                trailer_filter: None,
             }
         })
     }
@@ -89,6 +94,10 @@ impl RequestBody {
     /// Delays the body until the instance asks for it.
     pub(crate) fn wait_for(&mut self, expectation: Expectation) {
         self.expectation = Some(expectation);
+    }
+
+    pub(crate) fn filter_trailers(&mut self, filter: TrailerFilter) {
+        self.trailer_filter = Some(filter);
     }
 }
 
@@ -113,9 +122,15 @@ impl Body for RequestBody {
         let Some(stream) = &mut self.stream else {
             return Poll::Ready(None);
         };
-        let frame = Pin::new(stream).poll_frame(cx);
+        let mut frame = Pin::new(stream).poll_frame(cx);
         if matches!(frame, Poll::Ready(None | Some(Err(_)))) {
             self.stream = None;
+        }
+
+        if let (Some(filter), Poll::Ready(Some(Ok(frame)))) = (self.trailer_filter, &mut frame)
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            filter(trailers);
         }
 
         // Trailers are the last frame, so the upload ends with them.

@@ -102,7 +102,10 @@ impl EdgePort {
         }
 
         rewrite_headers(request.headers_mut(), connection, client, host, route);
+        let body = request.body_mut();
+        body.filter_trailers(concealment::clean_request_trailers);
         request.extensions_mut().insert(SourceAddress(client));
+
         let upstream = Arc::clone(&route.upstream[self.worker]);
         let route = Arc::clone(route);
         Ok((upstream, Admitted { route, slot }))

@@ -89,7 +89,14 @@ impl Listing {
         let is_of_certbot = live.is_dir() && directory.join("archive").is_dir();
 
         let mut listing = Listing::default();
-        for below in listing.add(if is_of_certbot { &live } else { directory })? {
+        let directories = if is_of_certbot {
+            // certbot lets only root into it.
+            let named = |error| io::Error::other(format!("{}: {error}", live.display()));
+            listing.add(&live).map_err(named)?
+        } else {
+            listing.add(directory)?
+        };
+        for below in directories {
             if let Err(error) = listing.add(&below) {
                 listing.unreadable.push((below, error.to_string()));
             }

@@ -43,6 +43,11 @@ pub(super) fn clean_request(headers: &mut HeaderMap, is_from_proxy: bool) {
     });
 }
 
+/// Some servers merge trailers into the headers. No proxy has a reason to set these there.
+pub(super) fn clean_request_trailers(trailers: &mut HeaderMap) {
+    clean_request(trailers, false);
+}
+
 /// Prepares a response for a client. `route` is none if the edge itself has refused the request.
 pub(crate) fn clean_response(response: &mut Response<ResponseBody>, route: Option<&Route>) {
     // The text of a sidecar, this one or that of an instance, names instances and their addresses.
@@ -52,10 +57,15 @@ pub(crate) fn clean_response(response: &mut Response<ResponseBody>, route: Optio
         replace_text(response, format_args!("the request has failed: {kind}"));
     }
 
-    remove_where(response.headers_mut(), is_internal);
+    remove_internal(response.headers_mut());
+    response.body_mut().filter_trailers(remove_internal);
     if let Some(route) = route {
         route.response_headers.apply(response.headers_mut());
     }
+}
+
+fn remove_internal(headers: &mut HeaderMap) {
+    remove_where(headers, is_internal);
 }
 
 fn remove_where(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {

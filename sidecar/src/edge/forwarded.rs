@@ -56,8 +56,14 @@ fn parse_address(entry: &[u8]) -> Option<IpAddr> {
 
 /// Returns whether the client has used TLS, to the edge or to a trusted proxy.
 pub(super) fn is_secure(connection: &OutsideConnection, headers: &HeaderMap) -> bool {
-    let says_https = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"https");
-    connection.is_tls || (connection.is_proxy() && headers.get(&PROTO).is_some_and(says_https))
+    connection.is_tls || (connection.is_proxy() && headers.get(&PROTO).is_some_and(names_tls))
+}
+
+/// Reads `X-Forwarded-Proto`. In a list from several proxies, the scheme of the client comes first.
+fn names_tls(schemes: &HeaderValue) -> bool {
+    let mut schemes = schemes.as_bytes().split(|byte| *byte == b',');
+    let first = schemes.next().unwrap_or_default().trim_ascii();
+    first.eq_ignore_ascii_case(b"https") || first.eq_ignore_ascii_case(b"wss")
 }
 
 /// What the edge has seen of a request.
@@ -103,5 +109,24 @@ pub(super) fn set(headers: &mut HeaderMap, origin: Origin<'_>) {
         .and_then(|it| HeaderValue::from_str(it).ok())
     {
         headers.insert(&PREFIX, prefix);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scheme_of_the_client_is_the_first() {
+        for (schemes, expected) in [
+            ("HTTPS", true),
+            ("wss", true),
+            ("https , http", true),
+            ("http,https", false),
+            ("", false),
+        ] {
+            let value = HeaderValue::from_static(schemes);
+            assert_eq!(names_tls(&value), expected, "{schemes}");
+        }
     }
 }

@@ -98,8 +98,21 @@ async fn client_addresses(socket: &mut Socket, rules: &PortRules) -> io::Result<
         return Ok(ends);
     }
 
-    // A health check of the load balancer states no client.
-    Ok(proxy_protocol::read(socket).await?.unwrap_or(ends))
+    let stated = proxy_protocol::read(socket).await;
+    // Other errors are those of a health check that only connects.
+    if let Err(error) = &stated
+        && error.kind() == io::ErrorKind::InvalidData
+    {
+        tracing::warn!(
+            %peer,
+            %error,
+            hint = "turn it on at that load balancer, or remove it from proxy_protocol_from",
+            "closed a connection without a valid header of the PROXY protocol"
+        );
+    }
+
+    // A health check with a header states no client.
+    Ok(stated?.unwrap_or(ends))
 }
 
 /// Performs the TLS handshake. With `allows_plain`, a client that begins none stays in plaintext,

@@ -18,7 +18,7 @@ use super::idle_timeout::IdleTimeout;
 use super::report::Report;
 use crate::clients::connection::RequestGuard;
 use crate::clients::expectation::ContinueSignal;
-use crate::clients::request_body::BodyError;
+use crate::clients::request_body::{BodyError, TrailerFilter};
 use crate::outcome::{CallOutcome, Failure};
 use crate::upstreams::upstream::UpstreamBody;
 
@@ -38,6 +38,7 @@ struct Parts {
     outcome: Option<CallOutcome>,
     report: Option<Box<Report>>,
     admission: Option<Admission>,
+    trailer_filter: Option<TrailerFilter>,
 }
 
 enum Kind {
@@ -111,6 +112,7 @@ impl ResponseBody {
             outcome: None,
             report: None,
             admission: None,
+            trailer_filter: None,
         }))
     }
 
@@ -152,6 +154,10 @@ impl ResponseBody {
     /// Makes the body fail when its request is denied.
     pub(crate) fn end_with(&mut self, admission: Admission) {
         self.0.admission = Some(admission);
+    }
+
+    pub(crate) fn filter_trailers(&mut self, filter: TrailerFilter) {
+        self.0.trailer_filter = Some(filter);
     }
 
     /// Hands the report of a request to the body of its response, which completes it.
@@ -224,7 +230,7 @@ impl http_body::Body for ResponseBody {
             return Poll::Pending;
         }
 
-        let frame = ready!(this.kind.poll_frame(cx));
+        let mut frame = ready!(this.kind.poll_frame(cx));
         if let Some(report) = &mut this.report {
             match &frame {
                 Some(Ok(frame)) => match frame.data_ref() {
@@ -234,6 +240,12 @@ impl http_body::Body for ResponseBody {
                 Some(Err((failure, error))) => report.record_error(*failure, error.to_string()),
                 None => report.record_end(None),
             }
+        }
+
+        if let (Some(filter), Some(Ok(frame))) = (this.trailer_filter, &mut frame)
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            filter(trailers);
         }
 
         match frame {

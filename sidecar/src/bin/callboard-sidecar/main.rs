@@ -75,7 +75,7 @@ Examples:
   callboard-sidecar edge --cert-dir /etc/certs --route shop.example.com=web
   callboard-sidecar edge --listen :8080 --route '*=web' --route /api=api,strip
   callboard-sidecar edge --route :5432=db
-  callboard-sidecar edge --service public --cert-dir /etc/certs   follows the ingress-gateway entry public")]
+  callboard-sidecar edge --service public   follows the ingress-gateway entry of that name")]
     Edge {
         #[command(flatten)]
         flags: Box<Flags>,
@@ -171,8 +171,13 @@ fn execute(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 /// Leaves the flags for a local application out of the help of `edge`, which rarely has one.
 fn adapt_to_edge(flag: clap::Arg) -> clap::Arg {
-    if flag.get_id() == "service" {
-        let help = "Name of the edge in certificates, intentions and top [default: edge]";
+    let own_help = match flag.get_id().as_str() {
+        "service" => Some("Name of the edge in certificates, intentions and top [default: edge]"),
+        "zone" => Some("Zone of the edge; its calls prefer the instances there"),
+        "mesh" => Some("Wait for the certificate for mutual TLS before accepting clients"),
+        _ => None,
+    };
+    if let Some(help) = own_help {
         return flag.help(help).help_heading("Edge");
     }
 

@@ -1,5 +1,6 @@
 //! The edge: its routes, its TLS, and what it does not let a client from outside do.
 
+mod calls;
 mod limits;
 mod routes;
 mod tls;

@@ -13,7 +13,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{port, start};
-use crate::common::{Instance, Sidecar, ask, until};
+use crate::common::program::PATIENCE;
+use crate::common::{Instance, Raw, Sidecar, ask, until};
 
 /// A CA, and a directory for the files that it issues.
 struct Site {
@@ -146,6 +147,25 @@ async fn a_connection_with_http2_outlasts_a_broken_and_a_new_certificate() {
     let seen = String::from_utf8_lossy(&seen);
     assert!(seen.contains("x-forwarded-proto: https\n"), "{seen}");
     drop(client);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_stalled_handshake_is_closed_and_delays_no_other() {
+    let site = Site::new();
+    site.issue("a.test", ["tls.crt", "tls.key"]);
+    let web = Instance::named("web").await;
+    let edge = site.start(&web).await;
+
+    // The beginning of a record of the handshake.
+    let mut stalled = Raw::connect(port(&edge, "https")).await;
+    stalled.write("\x16\x03\x01").await;
+    drop(site.connect(&edge, "a.test").await);
+
+    let closed = tokio::time::timeout(3 * PATIENCE, stalled.rest()).await;
+    assert_eq!(closed.unwrap(), "");
+    let failed = "callboard_sidecar_edge_refused_total{reason=\"handshake\"}";
+    until(async || edge.metric(failed).await > 0).await;
     edge.end().await.unwrap();
 }
 

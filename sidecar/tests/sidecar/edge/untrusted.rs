@@ -132,6 +132,15 @@ async fn a_response_names_no_instance_and_has_none_of_our_headers() {
 
 #[tokio::test]
 async fn one_client_does_not_get_a_healthy_instance_ejected() {
+    assert_eq!(ejections_after_aimed_failures(|_| 3).await, 0);
+
+    // The same failures count if each is that of another client.
+    assert!(ejections_after_aimed_failures(|round| 3 + round).await > 0);
+}
+
+/// Sends fifty failing requests to one of three instances, which all serve the client 2. `client`
+/// returns the sender of each.
+async fn ejections_after_aimed_failures(client: fn(u8) -> u8) -> u64 {
     let mut instances = Vec::new();
     for _ in 0..3 {
         let instance = Instance::http1(|request| async move {
@@ -152,17 +161,19 @@ async fn one_client_does_not_get_a_healthy_instance_ejected() {
     .await;
 
     // In a rotation, a client can aim every third request at the same instance.
-    for _ in 0..5 {
-        for _ in 0..3 {
-            assert_eq!(get_from(2, &edge, "/").await, 200);
-        }
-        for _ in 0..10 {
-            for (path, expected) in [("/?fail", 500), ("/", 200), ("/", 200)] {
-                assert_eq!(get_from(3, &edge, path).await, expected);
+    for round in 0..50 {
+        if round % 10 == 0 {
+            for _ in 0..3 {
+                assert_eq!(get_from(2, &edge, "/").await, 200);
             }
         }
+        for (path, expected) in [("/?fail", 500), ("/", 200), ("/", 200)] {
+            assert_eq!(get_from(client(round), &edge, path).await, expected);
+        }
     }
-    let ejections = "callboard_client_ejections_total{service=\"web\"}";
-    assert_eq!(edge.metric(ejections).await, 0);
+
+    let metric = "callboard_client_ejections_total{service=\"web\"}";
+    let ejections = edge.metric(metric).await;
     edge.end().await.unwrap();
+    ejections
 }
