@@ -176,11 +176,7 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
         ),
         (
             &[],
-            vec![(
-                "/v1/agent/self",
-                "/DebugConfig/DNSPort",
-                json!(free_port()),
-            )],
+            vec![("/v1/agent/self", "/DebugConfig/DNSPort", json!(free_port()))],
             "does not respond",
             "open the port",
         ),

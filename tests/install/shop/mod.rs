@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
+mod edge;
+
 use callboard_tests::{binaries, needs, tools, wait};
 
 use crate::hosts::LIMIT;
@@ -19,26 +21,30 @@ const HOSTS: [(&str, &str); 4] = [
 ];
 const PLAIN: &str = "The plain shop";
 const SECURE: &str = "The secure shop";
+/// The public port of `web`.
+const FRONT_END: &str = "http://10.0.0.1/";
 
 #[test]
 #[ignore = "needs Node.js, Redis, and root for namespaces: cargo verify"]
 fn the_plain_shop_loses_no_order_when_a_copy_replaces_another() {
     let mut shop = Shop::build(PLAIN);
+    shop.open(&[FRONT_END]);
     shop.change("Run two copies");
-    shop.close();
+    shop.close(FRONT_END);
 }
 
 #[test]
 #[ignore = "needs Node.js, Redis, and root for namespaces: cargo verify"]
 fn the_secure_shop_loses_no_order_in_a_restart_and_a_reboot() {
     let mut shop = Shop::build(SECURE);
+    shop.open(&[FRONT_END]);
     shop.change("Restart a service");
     shop.change("Reboot a host");
     // Only the rebooted host is left to serve.
     let stop = "systemctl stop callboard-app-api callboard-app-stock callboard-app-worker";
     shop.site.check("h2", stop, "");
     shop.await_orders();
-    shop.close();
+    shop.close(FRONT_END);
 
     let site = &mut shop.site;
     let verify = "cd /etc/systemd/system; systemd-analyze verify callboard-app-* 2>&1 | grep -c \
@@ -54,7 +60,7 @@ fn the_secure_shop_loses_no_order_in_a_restart_and_a_reboot() {
 #[test]
 fn the_shop_takes_8_commands_and_the_secure_one_15() {
     for (title, distinct, typed) in [(PLAIN, 8, 13), (SECURE, 15, 25)] {
-        let section = section(title).replace("\\\n", "");
+        let section = section(PAGE, title).replace("\\\n", "");
         let typed_lines = steps(&section)
             .iter()
             .map(|step| step.commands.lines().count())
@@ -71,18 +77,20 @@ fn the_shop_takes_8_commands_and_the_secure_one_15() {
 }
 
 /// The text from a heading to the next one of any level.
-fn section(title: &str) -> String {
-    let page = read(PAGE).unwrap();
+fn section(page: &str, title: &str) -> String {
+    let page = read(page).unwrap();
     let (_, rest) = page.split_once(&format!("# {title}\n")).unwrap();
     rest.split("\n##").next().unwrap().to_owned()
 }
 
 struct Shop {
     site: Site,
+    /// The orders that no customer has made.
+    other_orders: usize,
 }
 
 impl Shop {
-    /// Follows the section that builds the shop, and lets a customer order from then on.
+    /// Follows the section that builds the shop.
     fn build(title: &str) -> Shop {
         for program in [
             "bash",
@@ -116,7 +124,7 @@ impl Shop {
         }
 
         // The reader waits a few seconds. Requests that order nothing tell when that is enough.
-        let section = section(title);
+        let section = section(PAGE, title);
         let (services, first_order) = section.split_once("After a few seconds").unwrap();
         site.follow(services);
         let operator = if title == PLAIN { "h1" } else { OWN };
@@ -129,16 +137,26 @@ impl Shop {
             "…no such item: hat",
         );
         site.follow(first_order);
+        Shop {
+            site,
+            other_orders: 1,
+        }
+    }
 
-        let customer = format!("touch responses; sh '{sources}/customer.sh' & customer=$!");
-        site.check(OWN, &customer, "");
-        let mut shop = Shop { site };
-        shop.await_orders();
-        shop
+    /// Lets customers order from now on. Each has the arguments with which curl finds the shop.
+    fn open(&mut self, customers: &[&str]) {
+        let script = binaries::workspace().join("tests/install/shop/customer.sh");
+        let script = script.display();
+        self.site.check(OWN, "rm -f stop; touch responses", "");
+        for arguments in customers {
+            self.site
+                .check(OWN, &format!("sh '{script}' {arguments} &"), "");
+        }
+        self.await_orders();
     }
 
     fn change(&mut self, title: &str) {
-        self.site.follow(&section(title));
+        self.site.follow(&section(PAGE, title));
         self.await_orders();
     }
 
@@ -162,12 +180,12 @@ impl Shop {
         orders.len()
     }
 
-    /// Stops the customer. Every order, with that of the page, was charged exactly once.
-    fn close(&mut self) {
-        self.site.check(OWN, "touch stop; wait $customer", "");
-        let count = self.orders() + 1;
+    /// Stops the customers. Every order was charged exactly once, as the shop at `url` says too.
+    fn close(&mut self, url: &str) {
+        self.site.check(OWN, "touch stop; wait $(jobs -p)", "");
+        let count = self.orders() + self.other_orders;
         let totals = format!("{count} placed, {count} paid");
-        self.site.check(OWN, "curl -sS http://10.0.0.1/", &totals);
+        self.site.check(OWN, &format!("curl -sS {url}"), &totals);
         let charges = format!("{count} pay.example.com/charges");
         self.site.check("pay", "uniq -c charges", &charges);
     }

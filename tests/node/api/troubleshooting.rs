@@ -37,6 +37,7 @@ fn quoted_messages_exist() {
         "control/xds",
         "proto",
         "sdk",
+        "sidecar",
     ] {
         sources(&workspace().join(package).join("src"), &mut all);
     }
