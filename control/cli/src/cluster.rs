@@ -7,7 +7,7 @@ use callboard_node::kubernetes::{Departure, Kubernetes};
 use clap::Args;
 use http::Method;
 
-use crate::client::{ClientFlags, Target, success};
+use crate::client::{Api, ClientFlags, Target, success};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_error, print_line};
 
@@ -17,9 +17,6 @@ const LEAVE_PATIENCE: Duration = Duration::from_secs(120);
 const NEEDED_POLL: Duration = Duration::from_secs(2);
 /// How long that pod goes on without an answer. An uninstalled chart has taken its rights away.
 const NEEDED_WITHOUT_ANSWER: Duration = Duration::from_secs(30);
-/// How long a pod that is scaled away waits for each one ahead of it. A pod on a lost node never
-/// ends.
-const TURN: Duration = Duration::from_secs(60);
 
 /// Make an agent join a cluster
 #[derive(Debug, Args)]
@@ -104,9 +101,10 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
     api.require_own_datacenter("leave").await?;
     if leave.if_scaled_down {
         let pod = &api.agent("Error reading the node's name").await?.node_name;
-        if wait_until_spared(pod).await? != Departure::ScaledAway {
+        let Departure::ScaledAway { ordinal } = wait_until_spared(pod).await? else {
             return print_line(format!("{pod} will return, and stays a member")).map(|()| 0);
-        }
+        };
+        wait_for_turn(&api, ordinal).await;
     }
     let answer = api
         .ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE)
@@ -119,33 +117,38 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
 /// Holds the `preStop` hook of a server, and with it SIGTERM, while its stop would cost the others
 /// their majority. The rolling update of a StatefulSet does not wait for a pod that is down, and
 /// ignores the disruption budget.
-///
-/// Pods that are scaled away get their hooks together, and take turns. Otherwise they could all
-/// stop during one change of the leader, while they are still voters.
 async fn wait_until_spared(pod: &str) -> Result<Departure, Failure> {
     let mut last_needed: Option<Instant> = None;
-    let mut last_ahead = 0;
-    let mut turn_begun = Instant::now();
     loop {
         // A new client each time, because the kubelet rotates the token.
         match async { Kubernetes::own()?.departure(pod).await }.await {
             Ok(Departure::BreaksMajority) => last_needed = Some(Instant::now()),
-            Ok(Departure::ScaledAwayAfter(ahead)) => {
-                if ahead != last_ahead {
-                    last_ahead = ahead;
-                    turn_begun = Instant::now();
-                }
-                if turn_begun.elapsed().as_secs() >= TURN.as_secs() * ahead {
-                    return Ok(Departure::ScaledAway);
-                }
-                last_needed = Some(Instant::now());
-            }
             Ok(departure) => return Ok(departure),
             Err(_) if last_needed.is_some_and(|at| at.elapsed() < NEEDED_WITHOUT_ANSWER) => {}
             Err(error) => return Err(Failure::caused_by(Kind::Failed, "Error leaving", &error)),
         }
         tokio::time::sleep(NEEDED_POLL).await;
     }
+}
+
+/// Holds the hook of a server that is scaled away until those with higher ordinals have lost their
+/// votes. They all get their hooks together, and a leave goes on without the leader's confirmation.
+/// So they could all stop as voters, and the rest would never have a quorum again.
+async fn wait_for_turn(api: &Api, ordinal: u64) {
+    // An error is waited out too. The kubelet ends the hook after the grace period.
+    while !has_turn(api, ordinal).await.unwrap_or(false) {
+        tokio::time::sleep(NEEDED_POLL).await;
+    }
+}
+
+async fn has_turn(api: &Api, ordinal: u64) -> Result<bool, Failure> {
+    const DOING: &str = "Error reading the voters";
+    let voters: Vec<String> = api.json(DOING, Target::new("/v1/status/peers")).await?;
+    let leader: String = api.json(DOING, Target::new("/v1/status/leader")).await?;
+
+    // Only a leader can take the vote away. A server that has never joined has none.
+    let is_last = voters.len() as u64 <= ordinal + 1;
+    Ok(is_last && (!leader.is_empty() || voters.is_empty()))
 }
 
 /// Runs `force-leave`.

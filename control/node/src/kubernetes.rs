@@ -61,9 +61,10 @@ impl Settings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Departure {
     /// The set goes on without the pod.
-    ScaledAway,
-    /// The same, but this many pods with higher ordinals are still there.
-    ScaledAwayAfter(u64),
+    ScaledAway {
+        /// The number of pods with lower ordinals.
+        ordinal: u64,
+    },
     /// The pod will return, and nothing is gained by keeping it meanwhile.
     Harmless,
     /// The pod will return, but the others have a majority only with it.
@@ -273,12 +274,7 @@ impl Kubernetes {
         let scale = self.ask(Method::GET, &path, String::new()).await?;
         let replicas = scale["spec"]["replicas"].as_u64().unwrap_or_default();
         if (1..=ordinal).contains(&replicas) {
-            // The status counts the pods that exist, also those that are stopping.
-            let present = scale["status"]["replicas"].as_u64().unwrap_or_default();
-            return Ok(match present.saturating_sub(ordinal + 1) {
-                0 => Departure::ScaledAway,
-                ahead => Departure::ScaledAwayAfter(ahead),
-            });
+            return Ok(Departure::ScaledAway { ordinal });
         }
 
         let mut pods = Vec::new();
