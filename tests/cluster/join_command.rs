@@ -24,6 +24,32 @@ fn the_command_is_run_again_until_it_names_a_member() {
 }
 
 #[test]
+fn new_servers_that_find_only_each_other_keep_looking_for_the_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let leader = bootstrapped("s1", dir.path());
+    let list = dir.path().join("addresses");
+    let entry = format!("exec=cat {}", list.display());
+    let flags = ["-server", "-retry-join", &entry, "-log-level", "debug"];
+    let new = ["s2", "s3"].map(|name| Member::start(name, dir.path(), &flags));
+    let address = |member: &Member| {
+        let port = &member.get("/v1/agent/self").unwrap()["Member"]["Port"];
+        format!("127.0.0.1:{port}\n")
+    };
+
+    fs::write(&list, address(&new[0]) + &address(&new[1])).unwrap();
+    for server in &new {
+        wait::until_true("a join without a leader", LONG, || {
+            server.process.stderr().contains("no leader is known yet")
+        });
+    }
+
+    fs::write(&list, address(&leader)).unwrap();
+    for server in &new {
+        wait_for_leader(server);
+    }
+}
+
+#[test]
 fn a_command_names_the_servers_of_another_datacenter() {
     let dir = tempfile::tempdir().unwrap();
     let one = WanServer::alone("dc1", dir.path(), &json!({}));

@@ -155,7 +155,7 @@ keys! {
         pub(super) bootstrap_expect: Option<u64>,
         /// Addresses of members to join; the start fails if none responds.
         pub(super) start_join: Vec<String>,
-        /// Addresses or DNS names of members to join, tried until one responds. `exec=COMMAND`
+        /// Addresses or DNS names of members to join, tried until a leader is known. `exec=COMMAND`
         /// stands for the addresses that a program prints.
         pub(super) retry_join: Vec<String>,
         /// The longest pause between two attempts to join. Default: `"30s"`.

@@ -20,6 +20,8 @@ impl Gossip {
         // A name for all servers includes this node, which would always respond.
         let own = self.cluster_state().await?.sender.gossip;
         let mut resolved = resolve(address, self.port).await?;
+        // A resolver prefers near addresses, so two new nodes would always find only each other.
+        fastrand::shuffle(&mut resolved);
         resolved.sort_by_key(|address| *address == own);
         for address in resolved {
             match self.exchange_members(address).await {

@@ -118,8 +118,9 @@ async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
     cluster.forwarder.raft.shutdown().await;
 }
 
-/// Joins a cluster at one of several addresses, and retries until it succeeds. Returns false after
-/// `attempts_max` failed attempts. An entry `exec=COMMAND` is run again for each attempt.
+/// Joins a cluster at one of several addresses, and retries until this node knows its leader. Nodes
+/// that start together may at first find only each other. Returns false after `attempts_max` failed
+/// attempts without any member. An entry `exec=COMMAND` is run again for each attempt.
 ///
 /// Names and members often appear a moment after the start, so the pause grows with the time spent,
 /// up to `interval`. Only one attempt per `interval` counts, so that the early ones do not make the
@@ -134,24 +135,26 @@ pub async fn retry_join(
     let begun = Instant::now();
     let mut attempts = 0;
     let mut counted = None::<Instant>;
-    loop {
+    let mut has_found_member = false;
+    let knows_leader = || !cluster.leader_address().is_empty();
+
+    while !(has_found_member && (knows_leader() || cluster.is_leaving())) {
         let attempt = join_any(&cluster, &addresses);
         let Some(joined) = stop.run_until_cancelled(attempt).await else {
             return true;
         };
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
         match joined {
-            Ok(())
-                if cluster.members().iter().count() == 1 && cluster.leader_address().is_empty() =>
-            {
-                debug!(retry_in = ?pause, "only this node itself responded to a join");
+            Ok(()) if knows_leader() => return true,
+            Ok(()) => {
+                has_found_member |= cluster.members().iter().count() > 1;
+                debug!(retry_in = ?pause, "joined, but no leader is known yet");
             }
-            Ok(()) => return true,
             Err(error @ JoinError::Duplicate { .. }) => {
                 stop_consensus(&cluster, &error).await;
                 return true;
             }
-            Err(error) if counted.is_some_and(|at| at.elapsed() < interval) => {
+            Err(error) if has_found_member || counted.is_some_and(|at| at.elapsed() < interval) => {
                 debug!(
                     error = &error as &dyn std::error::Error,
                     retry_in = ?pause,
@@ -176,6 +179,7 @@ pub async fn retry_join(
             () = tokio::time::sleep(pause) => {}
         }
     }
+    true
 }
 
 async fn join_any(cluster: &Cluster, entries: &[String]) -> Result<(), JoinError> {
