@@ -51,7 +51,11 @@ fn mistake(root: &mut Command, line: &str) -> Option<String> {
         .try_get_matches_from_mut(arguments)
         .err()
         .filter(clap::Error::use_stderr)?;
-    Some(format!("{line}: {error}"))
+
+    // Only the reader's shell knows the value of a variable.
+    let value = error.get(clap::error::ContextKind::InvalidValue);
+    let is_variable = value.is_some_and(|value| value.to_string().starts_with('$'));
+    (!is_variable).then(|| format!("{line}: {error}"))
 }
 
 #[test]
