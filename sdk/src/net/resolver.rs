@@ -40,6 +40,14 @@ impl Resolver {
         }
     }
 
+    /// Builds a resolver that uses `getaddrinfo`, as the dialer does for an unresolved name.
+    pub(crate) fn of_dialer() -> Self {
+        Self {
+            #[cfg(feature = "dns")]
+            hickory: None,
+        }
+    }
+
     /// Builds a resolver that uses the given DNS server.
     #[cfg(feature = "dns")]
     pub(crate) fn at(server: SocketAddr) -> Self {

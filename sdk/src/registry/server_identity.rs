@@ -61,7 +61,8 @@ impl Transport {
     /// or a pipe, and while the server's name cannot be resolved.
     pub(crate) async fn local_address(&self) -> Option<IpAddr> {
         self.resolve(Refresh::IfNeeded).await;
-        route_to(self.preferred()?.socket?).ok()
+        let server = self.preferred()?;
+        route_to(self.servers.dialed_socket(&server).await?).ok()
     }
 }
 

@@ -204,6 +204,22 @@ impl Servers {
         }
     }
 
+    /// Returns the address at which a server would be dialed now; none for a Unix socket or a pipe.
+    ///
+    /// A request can reach a server whose last lookup has failed, because the dialer looks its name
+    /// up once more. So this does too.
+    pub(super) async fn dialed_socket(&self, server: &Server) -> Option<SocketAddr> {
+        if server.socket.is_some() || server.address.is_unix() || self.resolver.is_none() {
+            return server.socket;
+        }
+
+        // If this lookup fails, the request fails in the same way and reports the cause.
+        let (host, port) = server.address.authority().rsplit_once(':')?;
+        let resolver = Resolver::of_dialer();
+        let sockets = resolver.addresses(host, port.parse().ok()?).await.ok()?;
+        sockets.first().copied()
+    }
+
     /// Returns all servers in the order in which they are tried.
     pub(super) fn order(&self) -> Vec<Arc<Server>> {
         let explore = false;
