@@ -140,8 +140,8 @@ pub mod http {
     #[doc(hidden)]
     pub use crate::{
         net::{
-            Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, Stream, UpgradedStream,
-            discard, find_header, has_header, poll_write_joined, remove_header,
+            Bounds, Chunk, FileVersion, Pool, PooledConnection, ReplayBody, SendError, Stream,
+            UpgradedStream, discard, find_header, has_header, poll_write_joined, remove_header,
         },
         registry::{Transport, TransportSettings},
     };

@@ -3,14 +3,14 @@
 //! The files are examined before each handshake. Files that cannot be used, such as a certificate
 //! whose key is not written yet, leave the previous configuration in effect.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tracing::{info, warn};
 
+use super::file_version::FileVersion;
 use super::tls_options::TlsOptions;
 use crate::error::{Error, chain};
 
@@ -26,19 +26,9 @@ pub(super) struct TlsFiles {
 
 struct Loaded {
     config: Arc<ClientConfig>,
-    versions: Vec<Option<Version>>,
+    versions: Vec<Option<FileVersion>>,
     /// The failure that was logged last.
     failure: Option<String>,
-}
-
-/// Changes with the content of a file, also when a link to it is replaced.
-#[derive(PartialEq)]
-struct Version {
-    length: u64,
-    modified: Option<SystemTime>,
-    /// The inode and the time of its change, because tools may preserve the time of modification.
-    #[cfg(unix)]
-    inode: (u64, i64, i64),
 }
 
 impl TlsFiles {
@@ -95,9 +85,8 @@ impl TlsFiles {
     }
 }
 
-/// Returns the versions of all files. One that cannot be examined has none; reading it then reports
-/// the reason.
-fn versions(options: &TlsOptions) -> Vec<Option<Version>> {
+/// Returns the versions of all files.
+fn versions(options: &TlsOptions) -> Vec<Option<FileVersion>> {
     let mut in_ca_path: Vec<PathBuf> = Vec::new();
     if let Some(directory) = &options.ca_path
         && let Ok(entries) = directory.read_dir()
@@ -112,19 +101,6 @@ fn versions(options: &TlsOptions) -> Vec<Option<Version>> {
         .into_iter()
         .flatten()
         .chain(&in_ca_path)
-        .map(|path| version(path))
+        .map(|path| FileVersion::of(path))
         .collect()
-}
-
-fn version(path: &Path) -> Option<Version> {
-    #[cfg(unix)]
-    use std::os::unix::fs::MetadataExt;
-
-    let data = path.metadata().ok()?;
-    Some(Version {
-        length: data.len(),
-        modified: data.modified().ok(),
-        #[cfg(unix)]
-        inode: (data.ino(), data.ctime(), data.ctime_nsec()),
-    })
 }

@@ -6,10 +6,10 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use callboard::http::FileVersion;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -40,13 +40,10 @@ pub(crate) struct Certificate {
 /// The files of a directory. It changes with their content, also when a link is replaced.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
-    files: Vec<(PathBuf, Version)>,
+    files: Vec<(PathBuf, FileVersion)>,
     /// What could not be examined, with the reason.
     unreadable: Vec<(PathBuf, String)>,
 }
-
-/// The inode, and the time of its change, which a change of the permissions sets too.
-type Version = (u64, i64, i64);
 
 /// What the files contain.
 #[derive(Default)]
@@ -101,7 +98,9 @@ impl Listing {
                 listing.unreadable.push((below, error.to_string()));
             }
         }
-        listing.files.sort();
+
+        // A directory lists its files in any order, and two listings are compared by position.
+        listing.files.sort_by(|(one, _), (other, _)| one.cmp(other));
         listing.unreadable.sort();
         Ok(listing)
     }
@@ -124,8 +123,7 @@ impl Listing {
             match path.metadata() {
                 Ok(data) if data.is_dir() => directories.push(path),
                 Ok(data) if data.is_file() && is_wanted => {
-                    let version = (data.ino(), data.ctime(), data.ctime_nsec());
-                    self.files.push((path, version));
+                    self.files.push((path, FileVersion::from(&data)));
                 }
                 Err(error) if is_wanted => self.unreadable.push((path, error.to_string())),
                 Ok(_) | Err(_) => {}

@@ -2,10 +2,10 @@
 //!
 //! Settings with an error are logged, and the earlier ones stay in effect.
 
-use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use anyhow::Context;
+use callboard::http::FileVersion;
 use callboard_sidecar::{Config, Error, Flags};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -28,7 +28,7 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
 /// to the running server. Invalid settings are logged and skipped. Returns when the server has
 /// dropped its receiver.
 async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Config>) {
-    let mut loaded_version = FileVersion::of(&flags);
+    let mut loaded_version = file_version(&flags);
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
 
@@ -42,9 +42,9 @@ async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Con
             }
         }
 
-        // Note the file's version (inode, size, modification time) before reading it, so that a
-        // write during the read causes another reload.
-        loaded_version = FileVersion::of(&flags);
+        // Note the file's version before reading it, so that a write during the read causes another
+        // reload.
+        loaded_version = file_version(&flags);
         notify_reloading();
         match Config::load(flags.clone()) {
             Ok(config) => {
@@ -68,7 +68,7 @@ async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Con
 
 /// Returns whether the settings file differs from the `loaded` version, and is ready to be read.
 async fn has_changed(flags: &Flags, loaded: Option<FileVersion>) -> bool {
-    let current = FileVersion::of(flags);
+    let current = file_version(flags);
     // A file that is being replaced may be absent for a moment.
     if current == loaded || current.is_none() {
         return false;
@@ -76,7 +76,7 @@ async fn has_changed(flags: &Flags, loaded: Option<FileVersion>) -> bool {
 
     // The first part of a file that is still being written may be valid by itself.
     tokio::time::sleep(UNCHANGED_FOR).await;
-    FileVersion::of(flags) == current
+    file_version(flags) == current
 }
 
 /// Tells systemd that a reload begins, with the time if the clock can be read.
@@ -87,24 +87,7 @@ fn notify_reloading() {
     }
 }
 
-/// Metadata that changes with the content of a file, also when a link to it is replaced.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct FileVersion {
-    inode: u64,
-    size: u64,
-    modified_s: i64,
-    modified_ns: i64,
-}
-
-impl FileVersion {
-    /// Returns the version of the settings file; none while there is no such file.
-    fn of(flags: &Flags) -> Option<FileVersion> {
-        let metadata = std::fs::metadata(flags.config.as_deref()?).ok()?;
-        Some(FileVersion {
-            inode: metadata.ino(),
-            size: metadata.size(),
-            modified_s: metadata.mtime(),
-            modified_ns: metadata.mtime_nsec(),
-        })
-    }
+/// Returns the version of the settings file; none while there is no such file.
+fn file_version(flags: &Flags) -> Option<FileVersion> {
+    FileVersion::of(flags.config.as_deref()?)
 }
