@@ -2,6 +2,9 @@
 //!
 //! A proxy for the public calls an endpoint for many clients. One of them may send only requests
 //! that fail, or give each up early. That says nothing about an endpoint that serves the others.
+//!
+//! `History::blames_key` does the like for hash keys, but trusts only the last good call. Keys are
+//! not hostile, and with two good calls a rare key would excuse the failures of a frequent one.
 
 use std::net::IpAddr;
 use std::num::NonZeroU16;

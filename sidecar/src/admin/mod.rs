@@ -13,4 +13,4 @@ mod waiting;
 
 pub(crate) use events::Events;
 pub(crate) use server::Admin;
-pub(crate) use waiting::serve_while_waiting;
+pub(crate) use waiting::Waiting;

@@ -98,22 +98,21 @@ fn if_present(path: &str) -> Option<PathBuf> {
 
 /// Reads the claims of the pod's token. The servers verify it, not the sidecar.
 fn identity(token_file: &Path) -> Result<Identity, Error> {
-    let unusable = |reason: String| {
-        Error::Usage {
+    let token = std::fs::read_to_string(token_file)
+        .map_err(|error| unusable_token(token_file, &error.to_string()))?;
+    parse_identity(&token).ok_or_else(|| unusable_token(token_file, "it names no pod"))
+}
+
+fn unusable_token(token_file: &Path, reason: &str) -> Error {
+    let hint = "with automountServiceAccountToken: false, project a token into the container and \
+                name it with --bearer-token-file";
+    Error::Usage {
         message: format!(
             "pod needs the token of a pod in {}: {reason}",
             token_file.display()
         ),
-        hint: Some(
-            "with automountServiceAccountToken: false, project a token into the container and name \
-             it with --bearer-token-file"
-                .to_owned(),
-        ),
+        hint: Some(hint.to_owned()),
     }
-    };
-
-    let token = std::fs::read_to_string(token_file).map_err(|error| unusable(error.to_string()))?;
-    parse_identity(&token).ok_or_else(|| unusable("it names no pod".to_owned()))
 }
 
 fn parse_identity(token: &str) -> Option<Identity> {

@@ -19,6 +19,21 @@ const BACKLOG: i32 = 4_096;
 /// the application starts.
 const APPLICATION_PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
 
+/// Makes a further handle to each socket of a port. The workers take the sockets themselves, and
+/// these are kept for a process that replaces this one.
+pub(crate) fn copy_sockets(
+    what: &str,
+    address: &ListenAddress,
+    sockets: &[BoundSocket],
+) -> Result<Vec<BoundSocket>, Error> {
+    let copies: io::Result<_> = sockets.iter().map(BoundSocket::try_clone).collect();
+    copies.map_err(|source| Error::Listen {
+        what: what.to_owned(),
+        address: address.to_string(),
+        source,
+    })
+}
+
 /// Binds an address once for each worker, or takes the sockets that another process has bound to
 /// it. Returns it with the port that was chosen for port 0.
 pub(crate) fn bind(

@@ -2,6 +2,8 @@
 //!
 //! A change has two steps, so that one that fails leaves everything as it was: `prepare` does all
 //! that can fail, and `commit` puts it into effect. Owned by `edge`.
+//!
+//! A port of `upstream_ports` has one service. Here a port has many, and ports share them.
 
 use std::mem;
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use crate::edge::plan::PortPlan;
 use crate::edge::rules::{EdgePort, Parts, PortRules};
 use crate::error::Error;
 use crate::listeners::accept::OpenListener;
-use crate::ports::bind::bind;
+use crate::ports::bind::{bind, copy_sockets};
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::BoundSocket;
 use crate::routing::listener_target::ListenerTarget;
@@ -131,12 +133,7 @@ impl EdgePorts {
         }
 
         let (address, bound) = bind_port(&plan, self.workers.len(), &mut self.spare)?;
-        let copies: Result<_, _> = bound.iter().map(BoundSocket::try_clone).collect();
-        let copies = copies.map_err(|source| Error::Listen {
-            what: socket_name(&plan),
-            address: address.to_string(),
-            source,
-        })?;
+        let copies = copy_sockets(&socket_name(&plan), &address, &bound)?;
         Ok(PreparedPort {
             number: address.tcp().unwrap_or(plan.listen).port(),
             plan,
@@ -185,6 +182,9 @@ impl EdgePorts {
             let service = services.iter().find(|it| it.config == *wanted);
             service.expect("prepare has opened each").parts.clone()
         };
+
+        // The rules of one port can name another, as the redirect to HTTPS does. So all are made
+        // before any takes effect.
         let numbers: Vec<_> = ports.iter().map(|it| (&it.plan, it.number)).collect();
         let parts = Parts {
             config,
@@ -197,6 +197,7 @@ impl EdgePorts {
             .map(|it| parts.rules(&it.plan, it.number))
             .collect();
 
+        // What is left in `earlier` afterwards has no plan any more.
         let mut earlier = mem::take(&mut self.open);
         for (port, rules) in ports.into_iter().zip(rules) {
             let rules = Arc::new(rules);
@@ -216,6 +217,7 @@ impl EdgePorts {
             port.closed.cancel();
             port.set_rules(&Arc::new(PortRules::closed(config)));
         }
+
         let routed = services.iter().map(|it| it.parts.clone());
         self.directory.set_routed(routed.collect());
         self.services = services;

@@ -3,22 +3,17 @@
 //! A host that boots, or a pod, often starts its sidecars before a control node or a login is
 //! available. So the start waits, and the admin port says for what. Called by `start`.
 
-use std::time::Duration;
-
 use callboard::Error as SdkError;
 use callboard::mesh::Mesh;
 use sd_notify::NotifyState;
-use tokio::sync::watch;
 
-use crate::admin::serve_while_waiting;
+use crate::admin::Waiting;
 use crate::config::Config;
 use crate::error::Error;
 use crate::ports::socket::Listener;
 use crate::registration::Liveness;
 use crate::upstreams::directory::Directory;
 
-/// The pause after a failed attempt. An attempt itself waits for a control node for some seconds.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How much longer systemd is asked to wait for the start after each attempt, in microseconds.
 const START_EXTENSION_US: u32 = 60_000_000;
 
@@ -50,11 +45,11 @@ pub(super) async fn wait_for(
     liveness: Liveness,
 ) -> Result<Mesh, Error> {
     let servers = config.control.servers.join(", ");
-    let waiting_for = format!("waiting for the certificate of {service} from {servers}");
-    let reason = watch::Sender::new(waiting_for.clone());
+    let waiting = Waiting::new(format!(
+        "waiting for the certificate of {service} from {servers}"
+    ));
 
     let attempts = async {
-        let mut last_cause = String::new();
         loop {
             let cause = match obtain(config, service, directory).await {
                 Ok(mesh) => return Ok(mesh),
@@ -62,27 +57,25 @@ pub(super) async fn wait_for(
                 Err(other) => return Err(Error::Mesh(other)),
             };
 
-            if cause != last_cause {
+            if waiting.note_failure(&cause) {
                 tracing::warn!(
                     service,
                     control = servers,
                     cause,
                     "waiting for the certificate; no call is accepted or made until then"
                 );
-                reason.send_replace(format!("{waiting_for}: {cause}"));
-                last_cause = cause;
             }
             if let Err(error) =
                 sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)])
             {
                 tracing::warn!(%error, "could not notify the service manager");
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(Waiting::RETRY_PAUSE).await;
         }
     };
 
     tokio::select! {
         obtained = attempts => obtained,
-        never = serve_while_waiting(admin, reason.subscribe(), liveness) => match never {},
+        never = waiting.serve(admin, liveness) => match never {},
     }
 }

@@ -14,10 +14,9 @@ use callboard::Client;
 use callboard::error::chain;
 use http::Method;
 use serde::Deserialize;
-use tokio::sync::watch;
 
 use super::control_client::client_builder;
-use crate::admin::serve_while_waiting;
+use crate::admin::Waiting;
 use crate::config::Config;
 use crate::error::Error;
 use crate::ports::socket::Listener;
@@ -25,12 +24,11 @@ use crate::registration::Liveness;
 
 /// The file of the cache directory that keeps the name for a start without a control node.
 const CACHE_FILE: &str = "service-name";
-/// The pause after a failed attempt.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a sidecar that has the name in its cache waits for the login.
 const PATIENCE_WITH_CACHE: Duration = Duration::from_secs(3);
 
-/// The part of a token that names its services.
+/// The part of a token that names its services. The whole type is behind the feature `server` of
+/// `callboard-proto`, which the sidecar does not compile.
 #[derive(Deserialize)]
 struct Token {
     #[serde(rename = "ServiceIdentities")]
@@ -57,27 +55,23 @@ pub(super) async fn wait_for(
     // A client has its caller's name from the start, so this one serves only for the question.
     let client = client_builder(config).build().map_err(Error::Client)?;
     let servers = config.control.servers.join(", ");
-    let reason = watch::Sender::new(format!("waiting for a login at {servers}"));
+    let waiting = Waiting::new(format!("waiting for a login at {servers}"));
 
     let name = tokio::select! {
-        name = find(config, &client, &reason) => name.map(Some),
+        name = find(config, &client, &waiting) => name.map(Some),
         () = shutdown => Ok(None),
-        never = serve_while_waiting(admin, reason.subscribe(), liveness) => match never {},
+        never = waiting.serve(admin, liveness) => match never {},
     };
     client.shutdown().await;
     name
 }
 
-async fn find(
-    config: &Config,
-    client: &Client,
-    reason: &watch::Sender<String>,
-) -> Result<String, Error> {
+async fn find(config: &Config, client: &Client, waiting: &Waiting) -> Result<String, Error> {
     let cache_dir = config.control.cache_dir.as_deref();
     // A missing file is the rule: only a restarted container has one.
     let cached = cache_dir.and_then(|path| fs::read_to_string(path.join(CACHE_FILE)).ok());
 
-    let asking = ask_until_answered(client, reason);
+    let asking = ask_until_answered(client, waiting);
     let services = match cached.filter(|name| !name.is_empty()) {
         None => asking.await,
         Some(name) => match tokio::time::timeout(PATIENCE_WITH_CACHE, asking).await {
@@ -96,9 +90,7 @@ async fn find(
 }
 
 /// Returns the services that the login grants.
-async fn ask_until_answered(client: &Client, reason: &watch::Sender<String>) -> Vec<String> {
-    let waiting_for = reason.borrow().clone();
-    let mut last_cause = String::new();
+async fn ask_until_answered(client: &Client, waiting: &Waiting) -> Vec<String> {
     loop {
         let cause = match read_token(client).await {
             Ok(token) => {
@@ -108,15 +100,13 @@ async fn ask_until_answered(client: &Client, reason: &watch::Sender<String>) -> 
             Err(error) => chain(&error),
         };
 
-        if cause != last_cause {
+        if waiting.note_failure(&cause) {
             tracing::warn!(
                 cause,
                 "waiting for the login that names the service; no call is accepted or made until then"
             );
-            reason.send_replace(format!("{waiting_for}: {cause}"));
-            last_cause = cause;
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(Waiting::RETRY_PAUSE).await;
     }
 }
 

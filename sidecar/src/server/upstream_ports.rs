@@ -14,7 +14,7 @@ use super::fixed_ports::distribute;
 use crate::config::{ListenAddress, Timeouts, UpstreamConfig};
 use crate::error::Error;
 use crate::listeners::accept::OpenListener;
-use crate::ports::bind::bind;
+use crate::ports::bind::{bind, copy_sockets};
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::BoundSocket;
 use crate::routing::listener_target::ListenerTarget;
@@ -224,12 +224,7 @@ impl Port {
         parts: &[Arc<WorkerUpstream>],
         bound: &[BoundSocket],
     ) -> Result<Port, Error> {
-        let sockets: Result<_, _> = bound.iter().map(BoundSocket::try_clone).collect();
-        let sockets = sockets.map_err(|source| Error::Listen {
-            what: name(config),
-            address: config.listen.to_string(),
-            source,
-        })?;
+        let sockets = copy_sockets(&name(config), &config.listen, bound)?;
 
         let targets = parts
             .iter()
