@@ -13,7 +13,7 @@ use super::calls::{CallConfig, CallsLayer};
 use super::route::{RouteConfig, RouteMatch};
 use super::upstream::Protocol;
 use super::upstream_layer::UpstreamLayer;
-use super::value::{Listen, Parsed, TextOrTable, address_text, non_empty_or};
+use super::value::{Listen, NumberOrText, Parsed, TextOrTable, address_text, non_empty_or};
 use crate::error::Error;
 
 /// The name under which an edge calls, unless the settings have another.
@@ -64,11 +64,11 @@ impl EdgeConfig {
 pub(crate) struct EdgeLayer {
     /// Address of the HTTP routes; `:PORT` is that port on all addresses. Default: `:443` with
     /// `cert_dir`, otherwise `:80`.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(super) listen: Option<Listen>,
     /// Address that redirects plain HTTP to HTTPS, or `off`. Default: port 80 if `listen` has port
     /// 443 and TLS, otherwise `off`.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(super) listen_http: Option<RedirectPort>,
     /// Directory with the certificates and keys in PEM files, also one level below it. Changes
     /// take effect within seconds. Default: no TLS.

@@ -10,7 +10,7 @@ use super::address::ListenAddress;
 use super::service::{Role, missing_port};
 use super::settings::{InboundConfig, ServiceConfig};
 use super::upstream::Protocol;
-use super::value::{Listen, Parsed, ProxyProtocol, address_text};
+use super::value::{Listen, NumberOrText, Parsed, ProxyProtocol, address_text};
 use crate::error::Error;
 
 /// A port in front of the local application: it limits requests, tells callers the load, and lets
@@ -21,7 +21,7 @@ pub(crate) struct InboundLayer {
     /// Address for callers, such as `0.0.0.0:21000`, or `auto` for a free port on all addresses.
     /// Default: `auto` with `service.port = "auto"`, `protocol`, `requests_max`, `mesh` or `expose`;
     /// otherwise no such port.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(super) listen: Option<InboundAddress>,
     /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. It is registered,
     /// so that callers follow it. Default: what `service-defaults` say, else HTTP.
@@ -40,7 +40,7 @@ pub(crate) struct InboundLayer {
     pub(super) expose: Vec<String>,
     /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on
     /// 127.0.0.1.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(super) application: Option<Listen>,
     /// Whether connections begin with a header of the PROXY protocol, as load balancers send it:
     /// the log then has the address of the client. Default: false.

@@ -20,7 +20,7 @@ use super::service::{Role, ServiceLayer};
 use super::settings::{CallerConfig, Config, ControlConfig, OutboundConfig, Timeouts};
 use super::upstream::Policy;
 use super::upstream_layer::UpstreamLayer;
-use super::value::{Listen, Parsed, Time, non_empty_or};
+use super::value::{Listen, NumberOrText, Parsed, Time, non_empty_or};
 use crate::error::Error;
 
 const DEFAULT_DOMAIN: &str = "consul";
@@ -73,7 +73,7 @@ pub(crate) struct Layer {
     pub(crate) ejection: EjectionLayer,
     /// Shared port for all services, which a request names by its host or by the first segment of
     /// its path. With `auto`, `run` passes a free one to the application. Default: no such port.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(crate) outbound: Option<Listen>,
     /// Balancing policy for services called through the shared port. Default: `prequal`.
     #[schemars(with = "Option<String>")]
@@ -87,7 +87,7 @@ pub(crate) struct Layer {
     /// Domain of the service names on the shared port. Default: `consul`.
     pub(crate) domain: Option<String>,
     /// Address of the admin port. Default: `127.0.0.1:0`, any free port.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(crate) admin: Option<Listen>,
     /// Worker threads. Default: 1.
     pub(crate) threads: Option<usize>,

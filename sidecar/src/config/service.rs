@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
 use super::settings::ServiceConfig;
-use super::value::Time;
+use super::value::{NumberOrText, Time};
 use crate::error::Error;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub(crate) struct ServiceLayer {
     pub(crate) name: Option<String>,
     /// Port that the application listens on, or `auto` for a free one that `run` passes to it.
     /// Default: none, so the application only calls and is not registered.
-    #[schemars(with = "Option<PortText>")]
+    #[schemars(with = "Option<NumberOrText>")]
     pub(crate) port: Option<Port>,
     /// Id of the instance. Default: generated.
     pub(crate) id: Option<String>,
@@ -74,15 +74,6 @@ pub(crate) enum Port {
     Auto,
 }
 
-/// A [`Port`] as a file has it.
-#[derive(Deserialize, JsonSchema)]
-#[serde(untagged)]
-#[schemars(inline)]
-enum PortText {
-    Number(u16),
-    Text(String),
-}
-
 #[derive(Debug, thiserror::Error)]
 #[error("expected a number up to 65535, or auto")]
 pub(crate) struct InvalidPort;
@@ -103,9 +94,9 @@ impl FromStr for Port {
 
 impl<'de> Deserialize<'de> for Port {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let port = match PortText::deserialize(deserializer) {
-            Ok(PortText::Number(port)) => Ok(Port::Number(port)),
-            Ok(PortText::Text(text)) => text.parse(),
+        let port = match NumberOrText::deserialize(deserializer) {
+            Ok(NumberOrText::Number(port)) => Ok(Port::Number(port)),
+            Ok(NumberOrText::Text(text)) => text.parse(),
             // serde's error would only name the private enum.
             Err(_) => Err(InvalidPort),
         };

@@ -9,7 +9,7 @@ use super::address::ListenAddress;
 use super::calls::{CallConfig, CallsLayer};
 use super::selection::Selection;
 use super::upstream::{Policy, Protocol, UpstreamConfig, UpstreamTls};
-use super::value::{Listen, Parsed, TextOrTable};
+use super::value::{Listen, NumberOrText, Parsed, TextOrTable};
 use crate::error::Error;
 
 /// A service with a local port: the text `NAME[=ADDRESS:PORT][,protocol=…][,policy=…][,tls]`, or a
@@ -37,7 +37,7 @@ pub(crate) struct UpstreamLong {
     port: Option<String>,
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     /// Default: a free port on loopback, which `run` passes to the application.
-    #[schemars(with = "Option<String>")]
+    #[schemars(with = "Option<NumberOrText>")]
     listen: Option<Listen>,
     /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what
     /// the service declares.

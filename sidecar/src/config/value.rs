@@ -102,18 +102,20 @@ impl<'de> Deserialize<'de> for Listen {
     }
 }
 
+/// A port or an address as a file has it. A port alone may be written without quotes.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub(super) enum NumberOrText {
+    Number(u16),
+    Text(String),
+}
+
 /// Reads the text of an address to listen on. A port may be written as a number.
 pub(super) fn address_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Text {
-        Port(u16),
-        Address(String),
-    }
-
-    match Text::deserialize(deserializer) {
-        Ok(Text::Port(port)) => Ok(port.to_string()),
-        Ok(Text::Address(text)) => Ok(text),
+    match NumberOrText::deserialize(deserializer) {
+        Ok(NumberOrText::Number(port)) => Ok(port.to_string()),
+        Ok(NumberOrText::Text(text)) => Ok(text),
         // serde's error would only name the private enum.
         Err(_) => Err(serde::de::Error::custom(
             "expected an address to listen on, such as \"127.0.0.1:9101\", or a port",
