@@ -24,6 +24,7 @@
 //! | `needs`, `tools` | what a test requires of the machine; the software that is installed for it |
 //! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
 //! | `sources` | the files of the workspace |
+//! | `manual` | the chapters of the manual, and the tests of its Rust examples |
 //! | `usage` | memory and CPU time of a process |
 //!
 //! It is blocking, because suites read sockets byte by byte.
@@ -42,6 +43,7 @@ pub mod dns;
 pub mod failing_service;
 pub mod http;
 pub mod length;
+pub mod manual;
 pub mod member;
 pub mod namespace;
 pub mod needs;

@@ -9,6 +9,7 @@
     reason = "a command-line program prints its result"
 )]
 
+mod book;
 mod features;
 mod fuzz;
 mod install;

@@ -8,6 +8,7 @@ use callboard_tests::cargo::cargo;
 use callboard_tests::node::AT_AGENT_VARIABLE;
 use callboard_tests::tools::{self, Source, Tool};
 
+use crate::book;
 use crate::install::{self, Package};
 use crate::nextest::{self, Build, LONG};
 use crate::step::{Outcome, Step, Stop, missing, run};
@@ -37,6 +38,11 @@ pub(crate) const STEPS: &[Step] = &[
                 "--all-features",
             ])
         },
+    ),
+    Step::new(
+        "book",
+        "builds the manual as a book, in target/book",
+        book::build,
     ),
     Step::new("clippy", "clippy reports no warning", clippy),
     INSTALL,
@@ -68,6 +74,7 @@ const PACKAGES: &[Package] = &[
     ("node", "nodejs"),
     ("npm", "npm"),
     ("curl", "curl"),
+    ("wget", "wget"),
     ("jq", "jq"),
     ("openssl", "openssl"),
     ("haproxy", "haproxy"),
@@ -79,6 +86,7 @@ const PACKAGES: &[Package] = &[
 const TOOLS: &[Tool] = &[
     tools::CONSUL,
     tools::NOMAD,
+    tools::COMPOSE,
     tools::FAKETIME,
     tools::TRAEFIK,
     tools::ENVOY,
