@@ -3,20 +3,20 @@
 //!
 //! # Where to go next
 //!
-//! Everything begins at a [`Client`].
+//! Everything begins at a [`Client`]. The [`guide`] is a tour of it.
 //!
 //! | To | Call | Read |
 //! | --- | --- | --- |
-//! | register an instance, and drain it | [`Client::register`] | [`guide`] |
+//! | register an instance, and drain it | [`Client::register`] | [`guide::registration`] |
 //! | call a service over HTTP | [`Client::service`] | [`call::guide`]: retries and deadlines |
-//! | connect to a database, or over other TCP | [`Client::connect`] | [`guide`] |
+//! | connect to a database, or over other TCP | [`Client::connect`] | [`guide::calls`] |
 //! | choose a policy, hash by key, prefer a zone | [`Client::service_with`] | [`balance::guide`] |
-//! | follow the instances of a service | [`Client::watch`] | [`guide`] |
+//! | follow the instances of a service | [`Client::watch`] | [`guide::watches`] |
 //! | divide work among the instances | [`Client::watch`] | [`watch::Ownership`] |
 //! | read keys, change settings without a restart | [`Client::kv`] | [`watch::guide`] |
 //! | take a lock, elect a leader | [`Client::lock`], [`Client::election`] | [`lock::guide`] |
 //! | do all that without async | [`blocking::Client`] | [`blocking`] |
-//! | serve with axum or tonic; call with tonic, reqwest, hyper or tower | the module of that name | [`guide`], "Adapters" |
+//! | serve with axum or tonic; call with tonic, reqwest, hyper or tower | the module of that name | [`guide::calls`], "Adapters" |
 //! | send a part of the calls to a new version | | [`call::route::guide`] |
 //! | test without a registry | | `testing::guide` (feature `testing`) |
 //! | move from another client library | | [`guide::migrate`] |
@@ -28,6 +28,18 @@
 pub mod guide {
     #[doc = include_str!("../docs/migrate.md")]
     pub mod migrate {}
+
+    #[doc = include_str!("../docs/registration.md")]
+    pub mod registration {}
+
+    #[doc = include_str!("../docs/watches.md")]
+    pub mod watches {}
+
+    #[doc = include_str!("../docs/calls.md")]
+    pub mod calls {}
+
+    #[doc = include_str!("../docs/mutual-tls.md")]
+    pub mod mutual_tls {}
 }
 
 #[cfg(feature = "axum")]

@@ -8,6 +8,7 @@
 //! its use see [`guide`].
 
 #[doc = include_str!("../../docs/testing.md")]
+#[doc = include_str!("../../docs/test-registry.md")]
 pub mod guide {}
 
 mod fault;

@@ -40,7 +40,7 @@ pub(super) enum Front {
 }
 
 impl Front {
-    /// In the order of the columns in the guide.
+    /// In the order of the columns in `sdk/docs/calls.md`.
     pub(super) const ALL: [Self; 8] = [
         Self::Http,
         Self::Reqwest,

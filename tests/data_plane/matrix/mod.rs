@@ -1,4 +1,4 @@
-//! Each way to call with each feature. A test is a row of the table in the SDK's guide, and runs
+//! Each way to call with each feature. A test is a row of the table in `sdk/docs/calls.md`, and runs
 //! its cells at once.
 
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
@@ -19,7 +19,7 @@ use tower::BoxError;
 
 use self::front::{Caller, Front, LIMIT, Options};
 
-const GUIDE: &str = include_str!("../../../sdk/docs/guide.md");
+const PAGE: &str = include_str!("../../../sdk/docs/calls.md");
 
 /// A front with a service of its own.
 struct Cell<'a> {
@@ -101,7 +101,7 @@ fn http_node() -> Node {
     node
 }
 
-/// Runs a case for every front. Its error must be a refusal that the guide lists, and that names
+/// Runs a case for every front. Its error must be a refusal that the page lists, and that names
 /// the feature.
 fn row(feature: &str, case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync) {
     row_at(&http_node().http, feature, case);
@@ -112,10 +112,10 @@ fn row_at(
     feature: &str,
     case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync,
 ) {
-    let line = GUIDE
+    let line = PAGE
         .lines()
         .find_map(|line| line.strip_prefix(&format!("| {feature} |")))
-        .expect("the guide has the row");
+        .expect("the page has the row");
     let documented: Vec<&str> = line.split_terminator('|').map(str::trim).collect();
     assert_eq!(documented.len(), Front::ALL.len());
     std::thread::scope(|scope| {

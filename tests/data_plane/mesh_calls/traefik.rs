@@ -14,10 +14,8 @@ use super::stage::{Stage, until_ends_with, until_greeted};
 use super::visibility::until_shown;
 
 fn block(language: &str) -> &'static str {
-    let page = include_str!("../../../sidecar/docs/operation.md");
-    let (_, section) = page.split_once("# Traefik in front of the mesh").unwrap();
-    section
-        .split("```")
+    let page = include_str!("../../../sidecar/docs/traefik.md");
+    page.split("```")
         .find_map(|part| part.strip_prefix(language))
         .unwrap()
 }
