@@ -36,7 +36,7 @@ fn prepare(folder: &Path) {
 }
 
 /// Pastes the commands of a page, and waits for the log lines that it shows.
-fn paste(name: &str, page: &str, listings: usize) {
+fn paste(name: &str, page: &str) {
     let bash = needs::program("bash");
     needs::program("curl");
     let (stop, steps) = commands(page)
@@ -59,7 +59,7 @@ fn paste(name: &str, page: &str, listings: usize) {
     };
     printed("all steps done");
     assert!(
-        shell.stdout().matches("Directory listing for /").count() >= listings,
+        shell.stdout().matches("Directory listing for /").count() >= 2,
         "{}",
         shell.stdout()
     );
@@ -81,10 +81,9 @@ fn page() -> String {
 #[test]
 #[ignore = "needs root for network namespaces: cargo verify"]
 fn the_first_page_of_the_sidecar_works_when_pasted() {
-    paste("steps", &page(), 3);
+    paste("steps", &page());
 }
 
-/// Without the section on TLS, whose intentions with `Permissions` are newer than this Consul.
 #[test]
 #[ignore = "needs Consul, and root for network namespaces: cargo verify"]
 fn the_first_page_of_the_sidecar_works_with_consul() {
@@ -97,12 +96,5 @@ fn the_first_page_of_the_sidecar_works_with_consul() {
         tools::CONSUL.program().display(),
         consul::ARGUMENTS.join(" ")
     );
-    let sections = rest
-        .split_inclusive("\n## ")
-        .filter(|section| !section.starts_with("Connect two services with mutual TLS"));
-    paste(
-        "steps-consul",
-        &format!("{before}{agent}{}", sections.collect::<String>()),
-        2,
-    );
+    paste("steps-consul", &format!("{before}{agent}{rest}"));
 }

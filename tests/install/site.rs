@@ -9,22 +9,10 @@ use callboard_tests::process::succeed;
 
 use crate::hosts::{Host, LIMIT, Switch};
 use crate::pages::page::Page;
-use crate::pages::run::shows;
+use crate::pages::run::{is_read, shows};
 
 /// The reader's own computer.
 pub(crate) const OWN: &str = "own";
-/// Blocks that begin with these commands only read, so they are repeated until the state is
-/// reached.
-const READS: [&str; 8] = [
-    "curl ",
-    "dig ",
-    "promtool ",
-    "callboard doctor",
-    "callboard operator ",
-    "callboard members",
-    "callboard services list",
-    "callboard services get ",
-];
 
 pub(crate) struct Site {
     /// The directory that the reader copies to each host, and its address. Where the page has the
@@ -67,12 +55,11 @@ impl Site {
 
     #[track_caller]
     pub(crate) fn check(&mut self, name: &str, commands: &str, expected: &str) {
-        let is_read = READS.iter().any(|read| commands.starts_with(read));
         let start = Instant::now();
         loop {
             match self.host(name).run(commands) {
                 Ok(printed) if shows(&printed, expected) => return,
-                _ if is_read && start.elapsed() < LIMIT => {
+                _ if is_read(commands) && start.elapsed() < LIMIT => {
                     std::thread::sleep(Duration::from_millis(300));
                 }
                 Ok(printed) | Err(printed) => {

@@ -1,14 +1,12 @@
 //! Links, images and the names of pages in code lead to files and headings that exist, and the
 //! index lists every page.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use callboard_tests::binaries::workspace;
+use callboard_tests::manual::{self, INDEX};
 use callboard_tests::sources::sources;
-
-const INDEX: &str = "control/docs/README.md";
 
 /// The text outside code blocks.
 fn prose(page: &str) -> String {
@@ -27,8 +25,7 @@ fn anchor(heading: &str) -> String {
         .collect()
 }
 
-/// The targets of the links and images in a page, except those in code. rustdoc checks the links to
-/// items.
+/// The targets of the links and images in a page, except those in code.
 fn links(page: &str) -> Vec<String> {
     let prose: String = prose(page).split('`').step_by(2).collect();
     let targets = ["](", "src=\"", "href=\""]
@@ -40,7 +37,7 @@ fn links(page: &str) -> Vec<String> {
     targets
         .chain(definitions)
         .filter_map(|rest| rest.split([')', '"', ' ']).next())
-        .filter(|target| !target.contains("::") && !target.contains("://"))
+        .filter(|target| !target.contains("://"))
         .map(str::to_owned)
         .collect()
 }
@@ -136,6 +133,10 @@ fn the_pages_that_code_names_exist() {
             .map(|directory| workspace().join(directory).join("page"))
             .collect();
         for name in mentions(&text) {
+            // mdBook's table of contents, which exists only while the book is built.
+            if name.starts_with("SUMMARY") {
+                continue;
+            }
             checked += 1;
             if !starts.iter().any(|start| follow(start, &name).is_some()) {
                 broken.push(format!("{file}: {name}"));
@@ -152,25 +153,12 @@ fn the_pages_that_code_names_exist() {
 
 #[test]
 fn the_index_lists_every_page() {
-    let index = workspace().join(INDEX);
-    let text = fs::read_to_string(&index).expect("the index exists");
-    let listed: BTreeSet<PathBuf> = links(&text)
-        .iter()
-        .filter_map(|link| follow(&index, link))
-        .collect();
+    let chapters = manual::chapters();
     let missing: Vec<String> = sources("md")
         .into_iter()
         .map(|(page, _)| page)
-        // The conformance pages have a list of their own.
-        .filter(|page| page.contains("/docs/") && !page.contains("/conformance/") && page != INDEX)
-        .filter(|page| {
-            !listed.contains(
-                &workspace()
-                    .join(page)
-                    .canonicalize()
-                    .expect("the page exists"),
-            )
-        })
+        .filter(|page| page.contains("/docs/") && page != INDEX)
+        .filter(|page| chapters.iter().all(|chapter| chapter.path != *page))
         .collect();
     assert!(
         missing.is_empty(),

@@ -10,5 +10,6 @@ mod limits;
 mod links;
 mod modules;
 mod nulls;
+mod prose;
 mod sources;
 mod tuples;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use callboard_tests::manual;
 use callboard_tests::sources::sources;
 
 use super::page::{Block, Page, read};
@@ -28,6 +29,10 @@ const TUTORIALS: &[(&str, &str)] = &[
     (
         "control/docs/change-hosts.md",
         "tests/install/change_hosts.rs",
+    ),
+    (
+        "control/docs/plain-cluster.md",
+        "tests/install/plain_cluster.rs",
     ),
     ("sidecar/docs/shop.md", "tests/install/shop/mod.rs"),
     (
@@ -109,7 +114,12 @@ fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
             Err("commands belong in an `sh` block".to_owned())
         }
         "text" => Ok(None),
-        "" | "rust" | "no_run" | "rust,no_run" if has_doctests(page) => Ok(None),
+        "rust" | "rust,no_run" | "rust,test_harness" if has_doctests(page) => {
+            if has_line(&["# "]) {
+                return Err("only rustdoc hides a line with `#`; write a whole function".to_owned());
+            }
+            Ok(None)
+        }
         language => Err(format!(
             "no rule for this `{language}` block; see CONTRIBUTING.md#pages"
         )),
@@ -164,18 +174,41 @@ fn names_the_sdk(text: &str) -> Result<(), String> {
     })
 }
 
-/// Whether the page is part of the SDK's documentation, whose examples `cargo test` compiles.
+/// Whether `cargo test` compiles the Rust examples of the page. It does so for the pages that are
+/// part of the SDK's documentation, and for those that `tests/src/manual.rs` lists.
 fn has_doctests(page: &Page) -> bool {
-    static SDK: LazyLock<String> = LazyLock::new(|| {
+    static DOCUMENTED: LazyLock<String> = LazyLock::new(|| {
         sources("rs")
             .into_iter()
-            .filter(|(path, _)| path.starts_with("sdk/src/"))
+            .filter(|(path, _)| path.starts_with("sdk/src/") || path == "tests/src/manual.rs")
             .map(|(_, text)| text)
             .collect()
     });
-    page.path
-        .strip_prefix("sdk/")
-        .is_some_and(|path| SDK.contains(&format!("../{path}\")]")))
+    let path = page.path.strip_prefix("sdk/").unwrap_or(&page.path);
+    DOCUMENTED.contains(&format!("../{path}\")]"))
+}
+
+/// A mark is a comment, which the reader does not see.
+#[test]
+fn a_task_says_which_of_its_blocks_no_test_runs() {
+    let taught: Vec<String> = manual::chapters()
+        .into_iter()
+        .filter(|chapter| ["Start", "Tasks"].contains(&chapter.part.as_str()))
+        .map(|chapter| chapter.path)
+        .collect();
+    assert!(taught.len() > 30, "{taught:?}");
+
+    let is_not_run = |block: &Block| block.mark.as_ref().is_some_and(|(key, _)| key == "not run");
+    let silent: Vec<String> = Page::all()
+        .into_iter()
+        .filter(|page| taught.contains(&page.path) && page.blocks.iter().any(is_not_run))
+        .filter(|page| !page.prose.contains("No test runs"))
+        .map(|page| page.path)
+        .collect();
+    assert!(
+        silent.is_empty(),
+        "add a sentence \"No test runs …, because …\" to {silent:#?}"
+    );
 }
 
 #[test]

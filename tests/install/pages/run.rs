@@ -1,18 +1,48 @@
 //! Runs the steps of a page in one shell, and compares their output with what the page shows. Each
 //! page has an empty directory and a network of its own, because it uses fixed ports.
 
-use std::fmt::Write as _;
 use std::fs;
-use std::time::Duration;
+use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::ChildStdin;
+use std::time::{Duration, Instant};
 
 use callboard_tests::namespace::Namespace;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::process::Process;
+use callboard_tests::{binaries, needs, tools, wait};
+use tempfile::TempDir;
 
 use super::page::Page;
-use super::plan::steps;
+use super::plan::{Step, steps};
 use crate::shell::Session;
 
 const LIMIT: Duration = Duration::from_secs(120);
+
+/// Selects the pages whose paths contain its value.
+const PAGE_VARIABLE: &str = "CALLBOARD_TEST_PAGE";
+
+/// The beginnings of the blocks that only read.
+const READS: [&str; 13] = [
+    "curl ",
+    "dig ",
+    "grep ",
+    "promtool ",
+    "callboard doctor",
+    "callboard kv get ",
+    "callboard members",
+    "callboard operator ",
+    "callboard resolve ",
+    "callboard services history ",
+    "callboard services list",
+    "callboard services get ",
+    "callboard status",
+];
+
+/// Whether a block is repeated until it prints what its page shows. A reader takes a moment between
+/// two blocks, in which a change reaches the other programs. A test waits for that state instead.
+pub(crate) fn is_read(commands: &str) -> bool {
+    READS.iter().any(|read| commands.starts_with(read))
+}
 
 /// Whether the shown lines are among the printed ones, in order. `…` stands for any text, and
 /// spacing does not count.
@@ -38,86 +68,157 @@ fn fits(line: &str, pattern: &str) -> bool {
         .any(|rest| fits(rest, pattern))
 }
 
+/// The terminal of a page's reader. Its shell ends at the first command that fails.
+struct Terminal {
+    shell: Session,
+    input: ChildStdin,
+    home: TempDir,
+    network: Namespace,
+}
+
+impl Terminal {
+    fn open(page: &Page) -> Terminal {
+        let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
+        let network = Namespace::make(&page.path.replace('/', "-"));
+
+        let control = binaries::control();
+        let ours = control.parent().expect("a binary is in a directory");
+        let path = format!(
+            "{}:{}:{}:/usr/sbin",
+            ours.display(),
+            tools::NOMAD.directory().join("bin").display(),
+            std::env::var("PATH").expect("PATH is set")
+        );
+        let mut bash = network.inside(&needs::program("bash"));
+        bash.arg("-e")
+            .process_group(0)
+            .current_dir(&home)
+            .env_clear()
+            .env("PATH", path)
+            .env("HOME", home.path())
+            .env("TMPDIR", home.path());
+
+        let (process, mut input) = Process::with_input(&mut bash);
+        writeln!(input, "{}", include_str!("run.sh")).expect("the shell runs");
+        Terminal {
+            shell: Session(process),
+            input,
+            home,
+            network,
+        }
+    }
+
+    /// Runs a step, and says how its result differs from the page.
+    fn check(&mut self, step: &Step) -> Result<(), String> {
+        let start = Instant::now();
+        loop {
+            let result = self.run(step).and_then(|printed| {
+                if shows(&printed, &step.shown) {
+                    Ok(())
+                } else {
+                    Err(format!("shows\n{}but prints\n{printed}", step.shown))
+                }
+            });
+
+            let may_repeat = is_read(&step.script) && start.elapsed() < LIMIT;
+            if result.is_ok() || !may_repeat {
+                return result;
+            }
+            std::thread::sleep(Duration::from_millis(300));
+        }
+    }
+
+    /// Returns what the commands of a step have printed.
+    fn run(&mut self, step: &Step) -> Result<String, String> {
+        // Each block has a file of its own, because the programs that it starts go on printing.
+        let output = self.home.path().join(format!(".{}.out", step.line));
+        let block = format!(
+            "{{\n{}\n}} < /dev/null &> '{}'",
+            step.script,
+            output.display()
+        );
+
+        // A read gets a subshell, so that the terminal outlives its failure. The status is not
+        // taken with `||`, which would turn off `-e` inside.
+        let typed = if is_read(&step.script) {
+            format!("set +e; (set -e; {block}); echo $?; set -e")
+        } else {
+            format!("{block}; echo $?")
+        };
+        writeln!(self.input, "{typed}").expect("the shell runs");
+
+        let shell = &mut self.shell.0;
+        let status = shell.line_if_any(LIMIT);
+        let printed = fs::read_to_string(output).unwrap_or_default();
+        match status.as_deref() {
+            Some("0") => Ok(printed),
+            Some(code) => Err(format!("exit status: {code}\n{printed}")),
+            None => {
+                let end = wait::within(Duration::from_secs(5), || {
+                    (!shell.is_alive()).then(|| shell.wait(LIMIT).to_string())
+                });
+                let end = end.as_deref().unwrap_or("no end");
+                Err(format!("{end}\n{printed}{}", shell.stderr()))
+            }
+        }
+    }
+}
+
+impl Drop for Terminal {
+    /// `callboard-sidecar run` takes its application out of the process group of the shell.
+    fn drop(&mut self) {
+        self.network.kill_processes();
+    }
+}
+
 /// Returns the number of blocks that ran.
 fn run(page: &Page) -> Result<usize, String> {
     let steps = steps(page)?;
     if steps.is_empty() {
         return Ok(0);
     }
-    let mut script = include_str!("run.sh").to_owned();
-    if !steps
-        .iter()
-        .any(|step| step.script.starts_with("start_node "))
-    {
-        script += "start_node callboard agent -dev -node n1 &> ~/node.log\n";
-    }
-    for step in &steps {
-        writeln!(script, "{{\n{}\n}} &>> ~/{}.out", step.script, step.line)
-            .expect("a string accepts text");
-    }
 
-    let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let network = Namespace::make(&page.path.replace('/', "-"));
-    let control = binaries::control();
-    let programs = control
-        .parent()
-        .expect("a binary is in a directory")
-        .display();
-    let path = format!(
-        "{programs}:{}:/usr/sbin",
-        std::env::var("PATH").expect("PATH is set")
-    );
-    let mut bash = network.inside(&needs::program("bash"));
-    bash.current_dir(&home)
-        .env_clear()
-        .env("PATH", path)
-        .env("HOME", home.path())
-        .env("TMPDIR", home.path());
-    let mut session = Session::start(bash, &script);
-    let status = wait::within(LIMIT, || {
-        (!session.0.is_alive()).then(|| session.0.wait(LIMIT))
+    // The first node that a page starts is its own. One with another port comes beside that.
+    let has_own_node = steps
+        .iter()
+        .any(|step| step.script.starts_with("start_node ") && !step.script.contains("-http-port"));
+    let default_node = (!has_own_node).then(|| Step {
+        line: 0,
+        script: "start_node callboard agent -dev -node n1".to_owned(),
+        shown: String::new(),
     });
-    network.kill_processes();
 
-    let read = |name: &str| fs::read_to_string(home.path().join(name)).ok();
-    let mut started = steps
-        .iter()
-        .filter_map(|step| Some((step, read(&format!("{}.out", step.line))?)));
-    if !status.is_some_and(|status| status.success()) {
-        let end = status.map_or("no end".to_owned(), |status| status.to_string());
-        let last = started
-            .next_back()
-            .map(|(step, printed)| (step.line, printed));
-        let (line, printed) = last.unwrap_or_else(|| (0, read("node.log").unwrap_or_default()));
-        return Err(format!(
-            "{}:{line}: {end}\n{printed}{}",
-            page.path,
-            session.0.stderr()
-        ));
+    let mut terminal = Terminal::open(page);
+    for step in default_node.iter().chain(&steps) {
+        terminal
+            .check(step)
+            .map_err(|error| format!("{}:{}: {error}", page.path, step.line))?;
     }
-    match started.find(|(step, printed)| !shows(printed, &step.shown)) {
-        Some((step, printed)) => Err(format!(
-            "{}:{}: shows\n{}but prints\n{printed}",
-            page.path, step.line, step.shown
-        )),
-        None => Ok(steps.len()),
-    }
+    Ok(steps.len())
 }
 
 #[test]
-#[ignore = "needs root for network namespaces: cargo verify"]
+#[ignore = "needs Nomad, and root for network namespaces: cargo verify"]
 fn the_blocks_of_all_pages_work_when_pasted() {
-    for program in ["curl", "dig", "dnsmasq", "nginx", "python3"] {
+    for program in ["curl", "dig", "dnsmasq", "jq", "nginx", "python3"] {
         needs::program(program);
     }
-    let results: Vec<_> = Page::all().iter().map(run).collect();
+    assert!(tools::NOMAD.program().is_file());
+
+    let selection = std::env::var(PAGE_VARIABLE).unwrap_or_default();
+    let mut pages = Page::all();
+    pages.retain(|page| page.path.contains(&selection));
+    let results: Vec<_> = pages.iter().map(run).collect();
+
     let errors: Vec<String> = results
         .iter()
         .filter_map(|result| result.clone().err())
         .collect();
     assert!(errors.is_empty(), "{}", errors.join("\n"));
+
     let count: usize = results.into_iter().flatten().sum();
-    assert!(count > 30, "{count}");
+    let expected = if selection.is_empty() { 200 } else { 1 };
+    assert!(count >= expected, "only {count} blocks ran");
     println!("{count} blocks ran");
 }
 
@@ -127,7 +228,7 @@ fn a_wrong_block_is_named() {
     needs::program("curl");
     for (text, error) in [
         (
-            "```sh\ntrue\n```\n```sh\ncallboard kv get absent\ntrue\n```",
+            "```sh\ntrue\n```\n```sh\ncallboard kv history absent\ntrue\n```",
             "wrong:4: exit status: 3",
         ),
         ("```sh\necho 10\n```\n\n```text\n1\n```", "but prints\n10"),

@@ -1,11 +1,15 @@
 # The functions that the steps of a page call. The checks read their block from standard input.
 
-# Starts a node as if in another terminal, and waits until it is in its own catalog.
+# Starts a node as if in another terminal, and waits until it is in its own catalog. With access
+# control, the response names the missing permission instead of the node.
 start_node() {
     local port=8500
     if [[ "$*" =~ -http-port\ ([0-9]+) ]]; then port=${BASH_REMATCH[1]}; fi
     "$@" &
-    until curl --silent "http://127.0.0.1:$port/v1/health/service/consul?passing" | grep --quiet serfHealth; do
+    # It is no job of this terminal, which a page may stop with `kill $(jobs -p)`.
+    disown
+    until curl --silent --include "http://127.0.0.1:$port/v1/health/service/consul?passing" |
+        grep --quiet --ignore-case -e serfHealth -e missing-permission; do
         kill -0 $!
         sleep 0.05
     done
