@@ -26,6 +26,9 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
         path: folder.path().to_owned(),
         source,
     };
+
+    // A running node keeps the log back to the older of two checkpoints, so twice the distance
+    // between checkpoints is its usual maximum.
     let bound = options
         .log_bytes_max(checkpoints.newest_len())
         .saturating_mul(2);
@@ -34,10 +37,13 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
     if !is_long && !is_full && checkpoints.spilled().is_none() {
         return Ok(());
     }
+
+    // First free what the existing checkpoint covers, which makes room for a new one.
     trim(log, checkpoints).await.map_err(unusable)?;
     if state.last() == checkpoints.covered() {
         return Ok(());
     }
+
     let written = match state.freeze().build_snapshot().await {
         Err(_) if is_full && options.data_dir.is_some() => spill(log, state).await,
         written => written.map(drop),
@@ -49,6 +55,8 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
         );
         return Ok(());
     }
+
+    // The new checkpoint is durable, so the log that it replaces may go.
     trim(log, checkpoints).await.map_err(unusable)?;
     state.applied.bytes.store(0, Ordering::Relaxed);
     info!(free_bytes = folder.free_bytes(), "compacted the log");
@@ -62,6 +70,8 @@ async fn trim(log: &LogStore, checkpoints: &Arc<CheckpointStore>) -> io::Result<
     };
     // The last process may have been killed before the name of the checkpoint was durable.
     unblock(checkpoints.folder(), move || folder.sync()).await??;
+
+    // The log goes first: a spilled checkpoint needs its space to move back.
     log.clone().purge(covered).await?;
     log.free_space().await?;
     let store = Arc::clone(checkpoints);
@@ -83,6 +93,7 @@ async fn spill(log: &LogStore, state: &State) -> io::Result<()> {
             let room = log.bytes_before(meta.last_log_id.next_index())? + store.newest_len();
             store.spill(meta, writer, &directory, room)
         };
+
         match unblock(state.checkpoints.folder(), write).await? {
             Ok(()) => {
                 warn!(
@@ -91,6 +102,7 @@ async fn spill(log: &LogStore, state: &State) -> io::Result<()> {
                 );
                 return Ok(());
             }
+            // It would not fit back into the data directory, wherever it is written.
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => return Err(error),
             Err(error) => failures.push(format!("{shown}: {error}")),
         }

@@ -31,6 +31,7 @@ impl DataDir {
             source,
         };
         fs::create_dir_all(path).map_err(unusable)?;
+
         let lock = OpenOptions::new()
             .write(true)
             .create(true)
@@ -46,6 +47,7 @@ impl DataDir {
             }
             Err(TryLockError::Error(source)) => return Err(unusable(source)),
         }
+
         // An existing lock file does not prove that new files can be created.
         sync_dir(path).map_err(unusable)?;
         Ok(Self {
@@ -86,9 +88,11 @@ impl DataDir {
         fs::create_dir_all(&aside)?;
         delete_own_files(&aside)?;
         fs::set_permissions(&aside, fs::metadata(&self.path)?.permissions())?;
+
         for name in own_files(&self.path)? {
             fs::rename(self.path.join(&name), aside.join(name))?;
         }
+
         sync_dir(&aside)?;
         sync_dir(&self.path)?;
         Ok(aside)

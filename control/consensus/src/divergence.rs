@@ -42,13 +42,16 @@ impl Raft {
             .checkpoints
             .newest()
             .ok_or_else(|| failed("there is none".to_owned()))?;
+
         let vote = self.engine().metrics().borrow_watched().vote;
-        let is_own = meta
+        let ends_in_this_term = meta
             .last_log_id
             .is_some_and(|last| last.leader_id == vote.leader_id);
-        if !is_own || vote.leader_id.node_id != self.node_id() {
+        let leads = vote.leader_id.node_id == self.node_id();
+        if !ends_in_this_term || !leads {
             return Err(Error::NotLeader { leader: None });
         }
+
         let sent = transport
             .send_checkpoint(to, encode(&vote)?, CheckpointReader::new(checkpoint))
             .await;

@@ -55,6 +55,8 @@ impl EngineSlot {
     pub(crate) async fn discard_history(&self) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         self.has_discarded.store(true, Ordering::Release);
+
+        // The machine moves to the new engine, and must be taken out while the old one still runs.
         let old = self.get();
         let log = self.network.log.clone();
         let state = old
@@ -65,10 +67,14 @@ impl EngineSlot {
         let state = state
             .map_err(io::Error::other)?
             .ok_or_else(|| io::Error::other("the state is being restored"))?;
-        // After a crash in between, the node starts from a checkpoint and notices the fork again.
+
+        // The log is cleared before the checkpoints, because a purged log without a checkpoint does
+        // not open. After a crash in between, the node starts from a checkpoint and notices the
+        // fork again.
         log.clear().await?;
         let checkpoints = Arc::clone(&state.checkpoints);
         unblock(checkpoints.folder(), move || checkpoints.keep_newest(0)).await??;
+
         let new = Engine::new(
             *old.node_id(),
             Arc::clone(&self.config),

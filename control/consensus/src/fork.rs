@@ -39,12 +39,14 @@ impl ForkCheck {
             if *discarding {
                 return false;
             }
+
             let engine = self.engine.get();
             let committed = self
                 .log
                 .committed()
                 .max(self.log.purged())
                 .max(self.checkpoints.covered());
+
             // The engine refuses a deposed leader, whose entries prove nothing.
             let committed = committed.filter(|_| Some(leader) >= self.log.vote());
             let Some(own) =
@@ -53,10 +55,13 @@ impl ForkCheck {
                 admitted = Ok(engine);
                 return false;
             };
-            // Servers that a recovery has left out must not undo it.
+
+            // Servers that a recovery has left out must not undo it, so the history yields only to
+            // a leader from a later recovery, or to one of its own voters.
             let members = Arc::clone(&engine.metrics().borrow_watched().membership_config);
-            *discarding = era::next(own.leader_id.term) <= leader.leader_id.term
-                || members.voter_ids().any(|id| id == leader.leader_id.node_id);
+            let is_from_later_era = era::next(own.leader_id.term) <= leader.leader_id.term;
+            *discarding =
+                is_from_later_era || members.voter_ids().any(|id| id == leader.leader_id.node_id);
             if *discarding {
                 warn!(
                     last_index = own.index,

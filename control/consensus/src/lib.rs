@@ -4,6 +4,23 @@
 //! makes bytes durable on a quorum, passes them to the machine in log order, and returns the
 //! machine's response.
 //!
+//! # Invariants
+//!
+//! - An entry or a vote is acknowledged only after its sync. After a failed write, the log accepts
+//!   no further one until the process restarts.
+//! - A checkpoint is durable under its final name before the entries that it replaces are purged.
+//! - A proposer gets its response only after the machine has published the new state.
+//! - A node that may have forgotten a promise, by a restart or a damaged log, does not vote.
+//!
+//! # The way of a proposal
+//!
+//! [`Raft::propose`] checks the limits and hands the bytes to the engine, which is openraft. The
+//! engine appends them through `log/store.rs`, and the thread of `log/disk.rs` syncs them.
+//! Meanwhile `network.rs` sends them to the followers, which receive them in [`Raft::answer`]. Once
+//! a quorum has stored the entry, `state.rs` applies it and responds to the proposer.
+//!
+//! # Modules
+//!
 //! | Module | Responsible for |
 //! | --- | --- |
 //! | [`raft`] | the handle: propose, read barrier, shutdown |

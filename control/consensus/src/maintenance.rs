@@ -30,25 +30,27 @@ use crate::timers::{self, QuietUntil};
 #[derive(Clone)]
 pub(crate) struct Checkpointer {
     engine: Arc<EngineSlot>,
-    one: Arc<Mutex<()>>,
+    /// Locked while a checkpoint is taken.
+    taking: Arc<Mutex<()>>,
 }
 
 impl Checkpointer {
     pub(crate) fn new(engine: Arc<EngineSlot>) -> Self {
         Self {
             engine,
-            one: Arc::default(),
+            taking: Arc::default(),
         }
     }
 
     /// Writes a checkpoint of the current state and informs the engine, which may then purge the
     /// log.
     pub(crate) async fn take(&self) -> Result<(), Error> {
-        let _one = self.one.lock().await;
+        let _taking = self.taking.lock().await;
         let engine = self.engine.get();
         let stopped = |fatal: openraft::errors::Fatal<_>| Error::Fatal {
             reason: fatal.to_string(),
         };
+
         let builder = engine.with_state_machine(|state| {
             let builder = state.freeze();
             Box::pin(async move { builder })
@@ -58,6 +60,7 @@ impl Checkpointer {
             .build_snapshot()
             .await
             .map_err(Error::WriteCheckpoint)?;
+
         // The engine stops permanently when its own attempt to build a checkpoint fails, so it is
         // given a finished one.
         let announce = engine.with_state_machine(move |state| {
@@ -100,10 +103,29 @@ struct Progress {
     purged_upto: u64,
 }
 
+impl Progress {
+    /// Waits for the running checkpoint, and returns why it failed, if it did. Waits forever while
+    /// none runs. May be cancelled.
+    async fn checkpoint_ended(&mut self) -> Option<String> {
+        let Some(running) = self.running.as_mut() else {
+            return std::future::pending().await;
+        };
+        let taken = running.await;
+        self.running = None;
+
+        match taken {
+            Ok(Ok(())) => None,
+            Ok(Err(failure)) => Some(chain(&failure)),
+            Err(panicked) => Some(panicked.to_string()),
+        }
+    }
+}
+
 impl Maintenance {
     /// Runs until the engine stops or every handle has been dropped.
     pub(crate) async fn run(mut self) {
         let mut discarding = self.engine.discarding.subscribe();
+        // One turn for each engine: a discarded history ends one engine and starts the next.
         loop {
             let abstention = Arc::clone(&self.abstention);
             let applied = Arc::clone(&self.applied);
@@ -115,6 +137,7 @@ impl Maintenance {
                 may_lead,
             );
             let mut timers = tokio::spawn(timers);
+
             let discards = tokio::select! {
                 () = self.follow_engine() => false,
                 // Without timers the node would neither send heartbeats nor call an election. The
@@ -130,7 +153,9 @@ impl Maintenance {
             if !discards {
                 return;
             }
-            let _no_checkpoint = self.checkpointer.one.lock().await;
+
+            // A checkpoint of the old history must not be completed after the others were deleted.
+            let _no_checkpoint = self.checkpointer.taking.lock().await;
             if let Err(error) = self.engine.discard_history().await {
                 let last = self.published.status.borrow().clone();
                 let fatal = Some(chain(&error));
@@ -147,6 +172,8 @@ impl Maintenance {
         }
     }
 
+    /// Publishes the status and does due work after each change of the engine's metrics. Returns
+    /// when the engine has stopped or every handle has been dropped.
     async fn follow_engine(&mut self) {
         let mut metrics = self.engine.get().metrics();
         let mut progress = Progress::default();
@@ -155,6 +182,7 @@ impl Maintenance {
         // and reads meanwhile.
         let lease = self.options.election_max;
         let mut quorum = QuorumContact::new(lease, lease, Instant::now());
+
         loop {
             let (mut status, leads) = {
                 let metrics = metrics.borrow_and_update();
@@ -163,13 +191,8 @@ impl Maintenance {
             if quorum.is_lost(leads, Instant::now()) && status.role == Role::Leader {
                 status = status.without_quorum();
             }
-            let overdue = async {
-                match quorum.next() {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
             status.checkpoint_failure.clone_from(&progress.failure);
+
             self.report(&status);
             let stopped = status.role == Role::Stopped;
             let applied = status.applied;
@@ -177,26 +200,26 @@ impl Maintenance {
             if stopped {
                 return;
             }
-            let covered = metrics.borrow_watched().snapshot.next_index();
-            self.work(&mut progress, applied, covered).await;
-            let running = async {
-                match progress.running.as_mut() {
-                    Some(running) => running.await,
+
+            let first_uncovered = metrics.borrow_watched().snapshot.next_index();
+            self.start_due_work(&mut progress, applied, first_uncovered)
+                .await;
+
+            let quorum_overdue = async {
+                match quorum.next() {
+                    Some(at) => sleep_until(at).await,
                     None => std::future::pending().await,
                 }
             };
-            let ended = tokio::select! {
-                changed = metrics.changed() => changed.is_err(),
+            tokio::select! {
+                changed = metrics.changed() => if changed.is_err() {
+                    self.published.stop();
+                    return;
+                },
                 _ = &mut self.gone => return,
-                () = overdue => false,
-                taken = running => {
-                    progress.running = None;
-                    progress.failure = match taken {
-                        Ok(Ok(())) => None,
-                        Ok(Err(failure)) => Some(chain(&failure)),
-                        Err(failure) => Some(failure.to_string()),
-                    };
-                    if let Some(reason) = &progress.failure {
+                () = quorum_overdue => {}
+                failure = progress.checkpoint_ended() => {
+                    if let Some(reason) = &failure {
                         error!(
                             reason,
                             "checkpoint failed; the log keeps growing until a later attempt \
@@ -204,18 +227,15 @@ impl Maintenance {
                         );
                         progress.not_before = applied.saturating_add(self.options.checkpoint_every);
                     }
-                    false
+                    progress.failure = failure;
                 }
-            };
-            if ended {
-                self.published.stop();
-                return;
             }
         }
     }
 
-    /// Purges the log and starts a checkpoint, if either is due.
-    async fn work(&self, progress: &mut Progress, applied: u64, covered: u64) {
+    /// Purges the log and starts a checkpoint, if either is due. `first_uncovered` is the first
+    /// entry after the engine's newest checkpoint.
+    async fn start_due_work(&self, progress: &mut Progress, applied: u64, first_uncovered: u64) {
         // Up to the older of two checkpoints, because the newest may turn out to be damaged.
         if let Some(upto) = self.checkpoints.purge_upto()
             && upto > progress.purged_upto
@@ -224,19 +244,24 @@ impl Maintenance {
             debug!(upto, "purging log");
             progress.purged_upto = upto;
         }
-        let entries = (applied + 1).saturating_sub(covered);
-        let bytes = self.applied.bytes.load(Ordering::Relaxed);
-        let since = bytes.saturating_sub(progress.marked_bytes);
-        let last_bytes = self.checkpoints.newest_len();
-        let due = self.options.checkpoint_due(entries, since, last_bytes)
+
+        let entries = (applied + 1).saturating_sub(first_uncovered);
+        let applied_bytes = self.applied.bytes.load(Ordering::Relaxed);
+        let new_bytes = applied_bytes.saturating_sub(progress.marked_bytes);
+        let checkpoint_bytes = self.checkpoints.newest_len();
+        // A state that is known to be wrong is not stored.
+        let due = self
+            .options
+            .checkpoint_due(entries, new_bytes, checkpoint_bytes)
             && !*self.applied.diverged.borrow();
-        let may_try =
-            applied >= progress.not_before || since >= self.options.log_bytes_max(last_bytes);
+        let may_try = applied >= progress.not_before
+            || new_bytes >= self.options.log_bytes_max(checkpoint_bytes);
+
         if due && may_try && progress.running.is_none() {
-            debug!(applied, entries, bytes = since, "taking a checkpoint");
-            progress.marked_bytes = bytes;
-            // Until the engine has recorded this checkpoint, `covered` lags behind and would
-            // trigger another.
+            debug!(applied, entries, bytes = new_bytes, "taking a checkpoint");
+            progress.marked_bytes = applied_bytes;
+            // Until the engine has recorded this checkpoint, `first_uncovered` lags behind and
+            // would trigger another.
             progress.not_before = applied.saturating_add(1);
             let checkpointer = self.checkpointer.clone();
             progress.running = Some(tokio::spawn(async move { checkpointer.take().await }));

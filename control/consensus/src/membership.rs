@@ -86,6 +86,8 @@ impl Raft {
         } else {
             ChangeMembers::RemoveNodes(ids)
         };
+
+        // The engine refuses a change while the entry of an earlier one is not committed.
         let give_up = Instant::now() + CHANGE_WAIT_MAX;
         loop {
             match engine.change_membership(change.clone(), false).await {
@@ -130,6 +132,7 @@ impl Raft {
         let turn = turn.map_err(|_elapsed| Error::Membership {
             reason: "another change is under way".to_owned(),
         })?;
+
         let engine = self.engine();
         let members =
             engine.with_raft_state(|state| state.membership_state.effective().membership().clone());

@@ -111,11 +111,13 @@ impl RaftNetworkV2<Types> for Client {
             // Only an error ends that stream.
             return Err(unreachable(&"the next entries were purged").into());
         }
+
         let within = if self.append == Rpc::Append {
             self.append_max
         } else {
             option.soft_ttl()
         };
+
         #[cfg(feature = "bugs")]
         if crate::bugs::Bug::OverlappingChanges.is_on()
             && !rpc.entries.is_empty()
@@ -129,6 +131,7 @@ impl RaftNetworkV2<Types> for Client {
                 .await
                 .unwrap_or(AppendEntriesResponse::Success));
         }
+
         self.call(self.append, &rpc, within).await
     }
 
@@ -159,6 +162,7 @@ impl RaftNetworkV2<Types> for Client {
         // progress instead.
         let failed =
             |error: &dyn std::fmt::Display| StreamingError::Unreachable(unreachable(error));
+
         let head = encode(&vote).map_err(|error| failed(&error))?;
         let transport = self.transport().map_err(|error| failed(&error))?;
         let sent =

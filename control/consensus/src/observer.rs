@@ -27,6 +27,8 @@ impl Raft {
             bootstrap: Bootstrap::Wait,
             ..options
         };
+
+        // The directory stays locked, but the options lose it, so that the engine runs in memory.
         let mut dir = None;
         if let Some(path) = options.data_dir.take() {
             if DataDir::has_log(&path) {
@@ -39,6 +41,8 @@ impl Raft {
                 let replayed = replay(&opened.log, &mut opened.state, opened.dir.as_ref()).await;
                 opened.log.close().await;
                 replayed?;
+
+                // The old log names the members known so far, and the node keeps its identity.
                 let nodes = opened.state.membership().nodes();
                 known = nodes
                     .map(|(id, node)| Peer {
@@ -52,11 +56,14 @@ impl Raft {
                 dir = Some(DataDir::open(&path)?);
             }
         }
+
+        // An idle engine without a state stands behind the handle, and refuses what needs a leader.
         let config = config(&options)?;
         let options = Arc::new(options);
         let mut opened = open_memory(&options, Box::new(Nothing));
         opened.dir = dir;
         let raft = run(opened, options, Arc::new(config), None, Part::Observer).await?;
+
         if !known.is_empty() {
             raft.observed(Status {
                 voters: known,

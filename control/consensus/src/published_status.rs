@@ -32,6 +32,8 @@ impl PublishedStatus {
             *known = leadership;
             changed
         });
+
+        // The progress of the log is copied before the comparison, so that it counts as no change.
         self.changes.send_if_modified(|known| {
             known.last_log = status.last_log;
             known.committed = status.committed;
@@ -43,6 +45,7 @@ impl PublishedStatus {
             }
             changed
         });
+
         self.status.send_if_modified(|known| {
             let changed = *known != status;
             *known = status;

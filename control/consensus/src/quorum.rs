@@ -48,6 +48,7 @@ impl QuorumContact {
                 ..Self::new(self.lease, self.grace, now)
             };
         }
+
         let answered = leads.and_then(|(_, answered)| answered);
         self.heard = answered.map_or(self.heard, |answered| answered.max(self.heard));
         if term.is_none() || now < self.heard + self.lease {
@@ -55,6 +56,7 @@ impl QuorumContact {
             self.lost = false;
             return false;
         }
+
         let overdue = *self.overdue.get_or_insert(now);
         self.lost |= now >= overdue + self.grace;
         self.lost

@@ -145,6 +145,7 @@ impl Raft {
         self.propose_as(data, Some(term)).await
     }
 
+    /// Proposes as the leader of `term`, or of any term.
     async fn propose_as(&self, data: Vec<u8>, term: Option<u64>) -> Result<Proposed, Error> {
         let Shared {
             options,
@@ -158,20 +159,24 @@ impl Raft {
                 max: options.entry_max,
             });
         }
-        let Ok(_place) = proposals.try_acquire() else {
+
+        // The permits bound the memory of waiting proposals, and are held until the response.
+        let Ok(_count_permit) = proposals.try_acquire() else {
             return Err(Error::Busy {
                 what: "proposals",
                 max: options.proposals_max,
             });
         };
         let units = data.len().div_ceil(BYTES_UNIT).max(1);
-        let Ok(_bytes) = proposal_bytes.try_acquire_many(u32::try_from(units).unwrap_or(u32::MAX))
+        let Ok(_bytes_permit) =
+            proposal_bytes.try_acquire_many(u32::try_from(units).unwrap_or(u32::MAX))
         else {
             return Err(Error::Busy {
                 what: "bytes of proposals",
                 max: options.proposal_bytes_max,
             });
         };
+
         let data = Data(Bytes::from(data));
         let give_up = Instant::now() + options.settle_max;
         loop {
@@ -188,6 +193,7 @@ impl Raft {
                 }))) => Error::NoQuorum,
                 Err(error) => return Err(self.refused(error)),
             };
+
             // A new leader refuses proposals until a quorum has acknowledged it, which takes
             // milliseconds.
             if Instant::now() + SETTLE_STEP > give_up {
@@ -206,6 +212,7 @@ impl Raft {
         let Some(term) = term else {
             return engine.client_write(data).await;
         };
+
         let (responder, written) = ProgressResponder::complete_only();
         let leader = LeaderId {
             term,
@@ -437,6 +444,7 @@ impl Raft {
         }
     }
 
+    /// Handles a leader's entries or heartbeat.
     async fn append(
         &self,
         mut request: AppendEntriesRequest<Types>,
@@ -448,6 +456,7 @@ impl Raft {
             log,
             ..
         } = &*self.shared;
+
         // A leader of an earlier release may skip entries that it has purged, and the engine would
         // store the rest.
         let expected = request.prev_log_id.next_index();
@@ -461,26 +470,33 @@ impl Raft {
                 reason: format!("entry {first} in the place of entry {expected}"),
             });
         }
-        let named = request
+
+        // The engine trusts committed entries without comparing them, so look for a fork first.
+        let mentioned = request
             .entries
             .iter()
             .map(|entry| entry.log_id)
             .chain(request.prev_log_id);
-        let engine = forks.admit(request.vote, named.chain(request.leader_commit))?;
-        let repairs = abstention.is_repaired_by(&request);
-        // See `divergence`. A node that has discarded its history can apply the log from its
-        // beginning.
+        let engine = forks.admit(request.vote, mentioned.chain(request.leader_commit))?;
+        let completes_repair = abstention.is_repaired_by(&request);
+
+        // A diverged node stores entries but must not apply them, so it is not told what is
+        // committed. One that has discarded its history can apply the log from its beginning.
         if self.is_diverged() && engine.metrics().borrow_watched().last_applied.is_some() {
             request.leader_commit = None;
         }
+
         let answer = engine
             .append_entries(request)
             .await
             .map_err(|error| self.failed(error))?;
+        // The sender is the current leader, so this node calls no election during its lease.
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             quiet.extend(self.lease());
         }
-        if repairs && answer.is_success() {
+
+        // The end of the repair is durable, behind the fetched entries, before the node votes.
+        if completes_repair && answer.is_success() {
             log.repaired(true).await.map_err(|error| Error::Fatal {
                 reason: error.to_string(),
             })?;
@@ -507,6 +523,7 @@ impl Raft {
                 false,
             ));
         }
+
         let answer = if rpc == Rpc::Vote {
             engine.vote(request).await
         } else {
@@ -541,11 +558,14 @@ impl Raft {
         if let Some(observer) = &self.shared.observer {
             observer.stop();
         }
+
         let checkpoints = Arc::clone(&self.shared.checkpoints);
         // Waits for a checkpoint that is being written.
         // This fails only if the runtime is stopping too.
         let _ = unblock(checkpoints.folder(), move || checkpoints.close()).await;
         self.shared.log.close().await;
+
+        // The lock is released last, when nothing writes to the directory any more.
         let mut dir = self.shared.dir.lock();
         if let Some(dir) = dir.take()
             && self.shared.outdated.load(Ordering::Relaxed)

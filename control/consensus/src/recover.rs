@@ -48,6 +48,7 @@ impl Raft {
     }
 }
 
+/// Applies the whole log, and replaces it with a checkpoint that has the chosen voters.
 async fn rewrite(
     opened: Opened,
     options: &Options,
@@ -60,8 +61,11 @@ async fn rewrite(
         mut state,
         ..
     } = opened;
+
+    // Any entry may have been acknowledged, so those after the committed position count too.
     catch_up(&log, &mut state, dir.as_ref(), options).await?;
     replay_to(&log, &mut state, dir.as_ref(), log.last().next_index()).await?;
+
     let known: Vec<Peer> = state
         .membership()
         .nodes()
@@ -75,17 +79,22 @@ async fn rewrite(
             reason: "the data directory belongs to no cluster".to_owned(),
         });
     };
+
     let voters = choose(node_id, &known).map_err(|reason| Error::Recovery { reason })?;
     let ids: BTreeSet<u64> = voters.iter().map(|voter| voter.id).collect();
     let membership = openraft::Membership::new(vec![ids], nodes(&voters));
     let membership = membership.map_err(|error| Error::Recovery {
         reason: error.to_string(),
     })?;
+
+    // The checkpoint is durable before the log is purged.
     let mut builder = state.freeze_as(Membership::new(Some(last), membership));
     builder
         .build_snapshot()
         .await
         .map_err(Error::WriteCheckpoint)?;
+
+    // A term of the next era outranks every election that this server may have missed.
     let term = log
         .vote()
         .map_or(0, |vote| vote.leader_id.term)
@@ -97,6 +106,7 @@ async fn rewrite(
         .await
         .map_err(Error::WriteCheckpoint)?;
     log.purge(last).await.map_err(Error::WriteCheckpoint)?;
+    // This log is the history from here on, even if it was damaged, so the node may vote.
     log.repaired(voters.iter().any(|voter| voter.id != node_id))
         .await
         .map_err(Error::WriteCheckpoint)?;

@@ -110,6 +110,7 @@ pub(crate) fn run(
             mut state,
             applied,
         } = opened;
+
         let network = Network {
             transport,
             append_max: options.election_max,
@@ -117,6 +118,7 @@ pub(crate) fn run(
         };
         let abstention = Arc::new(initial_abstention(&log, node_id, &options));
         let quiet = QuietUntil::new(abstention.lease_end());
+
         let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
             Ok(()) => start_engine(node_id, &config, &network, state).await,
             Err(error) => Err(error),
@@ -133,13 +135,16 @@ pub(crate) fn run(
         if log.needs_repair {
             warn!("this server neither votes nor leads until a leader has repaired its log");
         }
+
         let published = PublishedStatus::new(Status::read(&engine.metrics().borrow_watched()));
         let status = published.status.subscribe();
         let changes = published.changes.subscribe();
         let leadership = published.leadership.subscribe();
+
         let (alive, gone) = oneshot::channel();
         let slot = Arc::new(EngineSlot::new(engine.clone(), config, network));
         let checkpointer = Checkpointer::new(Arc::clone(&slot));
+        // The status has one publisher: the maintenance task, or on an observer the handle.
         let observer = match part {
             Part::Observer => Some(published),
             Part::Member => {
@@ -158,6 +163,7 @@ pub(crate) fn run(
                 None
             }
         };
+
         let raft = Raft::new(Shared {
             node_id,
             forks: ForkCheck {
@@ -186,7 +192,8 @@ pub(crate) fn run(
             options,
             _alive: alive,
         });
-        match lead(&engine, &raft).await {
+
+        match bootstrap_and_lead(&engine, &raft).await {
             Ok(()) => Ok(raft),
             Err(error) => {
                 raft.shutdown().await;
@@ -224,56 +231,58 @@ async fn start_engine(
 }
 
 /// Starts a cluster if there is none yet, and leads it if this node is the only voter.
-async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
-    let stopped = |error: &dyn std::fmt::Display| Error::Fatal {
-        reason: error.to_string(),
-    };
+async fn bootstrap_and_lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
     if raft.is_repairing() {
         // The truncated log may show an old membership in which this node was the only voter.
         return Ok(());
     }
-    let options = &raft.options();
-    let me = Peer {
-        id: raft.node_id(),
-        address: options.address.clone(),
-    };
-    if engine
-        .is_initialized()
-        .await
-        .map_err(|error| stopped(&error))?
-    {
+
+    if engine.is_initialized().await.map_err(fatal)? {
         let metrics = engine.metrics().borrow_watched().clone();
-        if metrics.membership_config.voter_ids().eq([me.id]) {
-            // No other node can lead, so an election timeout would be wasted time.
-            engine
-                .trigger()
-                .elect(false)
-                .await
-                .map_err(|error| stopped(&error))?;
-        } else {
+        if !metrics.membership_config.voter_ids().eq([raft.node_id()]) {
             return Ok(());
         }
-    } else {
-        let voters = match &options.bootstrap {
-            Bootstrap::Wait => return Ok(()),
-            Bootstrap::Alone => vec![me.clone()],
-            Bootstrap::Together(voters) => voters.clone(),
-        };
-        info!(voters = voters.len(), "starting a new cluster");
-        match engine.initialize(nodes(&voters)).await {
-            // Another voter has already started the cluster and contacted this node.
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-            Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                return Err(Error::Settings {
-                    reason: error.to_string(),
-                });
-            }
-            Err(error) => return Err(stopped(&error)),
-        }
-        if voters.len() > 1 {
-            return Ok(());
-        }
+        // No other node can lead, so an election timeout would be wasted time.
+        engine.trigger().elect(false).await.map_err(fatal)?;
+        return wait_until_leading(raft).await;
     }
+
+    let options = raft.options();
+    let voters = match &options.bootstrap {
+        Bootstrap::Wait => return Ok(()),
+        Bootstrap::Alone => vec![Peer {
+            id: raft.node_id(),
+            address: options.address.clone(),
+        }],
+        Bootstrap::Together(voters) => voters.clone(),
+    };
+    info!(voters = voters.len(), "starting a new cluster");
+    match engine.initialize(nodes(&voters)).await {
+        // `NotAllowed`: another voter has already started the cluster and contacted this node.
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+        Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
+            return Err(Error::Settings {
+                reason: error.to_string(),
+            });
+        }
+        Err(error) => return Err(fatal(error)),
+    }
+
+    // An election among several needs the others, which may start much later.
+    if voters.len() > 1 {
+        return Ok(());
+    }
+    wait_until_leading(raft).await
+}
+
+fn fatal(error: impl std::fmt::Display) -> Error {
+    Error::Fatal {
+        reason: error.to_string(),
+    }
+}
+
+/// Waits until the only voter accepts writes. A slow disk is no reason to fail the start.
+async fn wait_until_leading(raft: &Raft) -> Result<(), Error> {
     let mut status = raft.subscribe();
     let ready = status.wait_for(|status| status.ready || status.fatal.is_some());
     match tokio::time::timeout(LEAD_MAX, ready).await {
@@ -332,6 +341,7 @@ pub(crate) async fn replay_to(
         path: path.clone(),
         source,
     };
+
     let mut next = state.last().next_index();
     while next < end {
         let entries = log
@@ -344,6 +354,7 @@ pub(crate) async fn replay_to(
                 format!("log entry {next} is missing"),
             )));
         }
+
         next += entries.len() as u64;
         state
             .apply_batch(&entries)
@@ -404,6 +415,7 @@ fn open_folder(
         path: path.clone(),
         source,
     };
+
     let fresh_id = options.node_id.unwrap_or_else(fresh_id);
     let log = Inspected::read(Arc::clone(&folder), fresh_id, options.segment_bytes)
         .map_err(unreadable)?;
@@ -415,12 +427,16 @@ fn open_folder(
             found: node_id,
         });
     }
+
+    // The checkpoint is read before the log becomes writable, because it decides whether damage in
+    // the log is a loss.
     let (checkpoints, meta) = CheckpointStore::open(folder, log.purged().as_ref(), &mut *machine)?;
     let limit = Limit {
         entries: options.tail_entries_max,
         bytes: options.tail_bytes_max,
     };
     let log = LogStore::on_disk(log.open(&meta, Loss::Refused)?, limit).map_err(unreadable)?;
+
     let checkpoints = Arc::new(checkpoints);
     let applied = Arc::new(Applied::default());
     Ok(Opened {

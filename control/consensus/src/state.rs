@@ -146,6 +146,7 @@ impl State {
             machine.clear()?;
             self.applied.end_divergence();
         }
+
         let mut proposals = Vec::with_capacity(entries.len());
         let mut bytes = 0;
         for entry in entries {
@@ -159,6 +160,7 @@ impl State {
                 });
             }
         }
+
         let apply = || {
             if bytes > LONG_WORK_BYTES {
                 long_work(|| machine.apply(&proposals))
@@ -181,6 +183,8 @@ impl State {
                 proposals.len()
             )));
         }
+
+        // The machine saw only the proposals, but the engine expects a response for every entry.
         let mut answers = answers.drain(..);
         let all = entries
             .iter()
@@ -189,6 +193,8 @@ impl State {
                 EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
             })
             .collect();
+
+        // The position advances only after the machine has succeeded.
         for entry in entries {
             if let EntryPayload::Membership(members) = &entry.payload {
                 self.membership = Membership::new(Some(entry.log_id()), members.clone());
@@ -223,8 +229,10 @@ impl RaftStateMachine<Types> for State {
                 batch.push(entry);
                 waiting.push(responder);
             }
+
             if !batch.is_empty() && (ended || batch.len() >= APPLY_MAX) {
                 let answers = self.apply_batch(&batch)?;
+                // The machine has published the new state, so a proposer can read its own write.
                 for (responder, answer) in waiting.drain(..).zip(answers) {
                     if let Some(responder) = responder {
                         responder.send(answer);
@@ -263,9 +271,11 @@ impl RaftStateMachine<Types> for State {
             let result = checkpoints.install(&snapshot, &mut *machine);
             (machine, result)
         };
+
         // Reading and parsing a large state would block the other tasks of this worker.
         let (machine, result) = unblock(self.checkpoints.folder(), install).await?;
         self.machine = Some(machine);
+
         let meta = result?;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership;

@@ -175,6 +175,7 @@ impl Status {
                 .map(|node| node.addr.clone())
                 .unwrap_or_default(),
         };
+
         let role = match metrics.state {
             ServerState::Learner => Role::Learner,
             ServerState::Follower => Role::Follower,
@@ -186,12 +187,14 @@ impl Status {
         let fatal = stopped
             .filter(|fatal| !matches!(fatal, Fatal::Stopped))
             .map(ToString::to_string);
+
         // An applied entry names the leader that proposed it. Entries apply in order: when the last
         // one is from this leader's own term, its first one has been applied too.
-        let own_term = metrics.last_applied.as_ref().is_some_and(|last| {
+        let applied_own_entry = metrics.last_applied.as_ref().is_some_and(|last| {
             let proposer = last.committed_leader_id();
             proposer.term == metrics.current_term && proposer.node_id == metrics.id
         });
+
         Self {
             node_id: metrics.id,
             role: if stopped.is_some() {
@@ -221,7 +224,7 @@ impl Status {
                 .flatten()
                 .map(|(id, matched)| (*id, matched.index().unwrap_or(0)))
                 .collect(),
-            ready: stopped.is_none() && role == Role::Leader && own_term,
+            ready: stopped.is_none() && role == Role::Leader && applied_own_entry,
             checkpoint_failure: None,
             fatal,
         }

@@ -40,7 +40,7 @@ pub(crate) async fn run(
 ) {
     let mut server = engine.server_metrics();
     let mut ticking = false;
-    let mut heartbeat = Instant::now();
+    let mut next_heartbeat = Instant::now();
     loop {
         let (leads, alone) = {
             let server = server.borrow_and_update();
@@ -52,26 +52,31 @@ pub(crate) async fn run(
                     .all(|(id, _)| *id == server.id),
             )
         };
+
+        // The engine's clock only serves to call elections, so it runs only while one is allowed.
         let now = Instant::now();
         let quiet_until = *quiet.0.lock();
         let may_elect = !leads && now >= quiet_until && may_lead();
         if std::mem::replace(&mut ticking, may_elect) != may_elect {
             engine.runtime_config().tick(may_elect);
         }
-        if leads && !alone && now >= heartbeat {
-            heartbeat = now + options.heartbeat;
+
+        if leads && !alone && now >= next_heartbeat {
+            next_heartbeat = now + options.heartbeat;
             if engine.trigger().heartbeat().await.is_err() {
                 return;
             }
         }
-        let next = match (leads, now >= quiet_until) {
-            (true, _) => heartbeat,
+
+        // A leader without other members sleeps until its role or the membership changes.
+        let wake_at = match (leads, now >= quiet_until) {
+            (true, _) => next_heartbeat,
             (false, true) => now + options.election_max,
             (false, false) => quiet_until,
         };
         tokio::select! {
             changed = server.changed() => if changed.is_err() { return },
-            () = sleep_until(next), if !(leads && alone) => {}
+            () = sleep_until(wake_at), if !(leads && alone) => {}
         }
     }
 }

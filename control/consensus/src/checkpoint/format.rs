@@ -23,6 +23,8 @@ const MAGIC: &[u8; 8] = b"CALLBRD\0";
 const VERSION: u32 = 1;
 /// Far above the size of a membership of a hundred thousand nodes.
 const META_MAX: u32 = 16 << 20;
+/// The length of the magic, the version and `meta_len`.
+const HEAD_LEN: usize = 16;
 const CHECKSUM_LEN: u64 = 8;
 const COPY_LEN: usize = 256 << 10;
 
@@ -76,16 +78,19 @@ pub(crate) fn write(
         len: 0,
         failure: None,
     };
+
     let meta = postcard::to_stdvec(meta).map_err(io::Error::other)?;
     let meta_len = u32::try_from(meta.len()).map_err(io::Error::other)?;
     to.write_all(MAGIC)?;
     to.write_all(&VERSION.to_le_bytes())?;
     to.write_all(&meta_len.to_le_bytes())?;
     to.write_all(&meta)?;
+
     // A machine writes many short pieces, and the checksum has a cost for each.
     let mut buffered = BufWriter::with_capacity(COPY_LEN, &mut to);
     state(&mut buffered).map_err(|error| buffered.get_mut().failure.take().unwrap_or(error))?;
     buffered.into_inner().map_err(IntoInnerError::into_error)?;
+
     let sum = to.hash.finish();
     to.write_all(&sum.to_le_bytes())?;
     to.flush()?;
@@ -94,26 +99,31 @@ pub(crate) fn write(
 
 /// Reads a checkpoint of `len` bytes from end to end and checks it.
 pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
-    let mut head = [0; 16];
+    let mut head = [0; HEAD_LEN];
     let mut from = from.take(len);
     read_part(&mut from, &mut head, "it ends within its head")?;
     if &head[..8] != MAGIC {
         return Err(damaged("it does not begin like a checkpoint"));
     }
-    let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+
     // Every version begins with the magic and ends with the checksum, so damage and a newer version
-    // can be told apart.
-    let version = word(8);
-    let meta_len = if version == VERSION { word(12) } else { 0 };
-    let state_at = 16 + u64::from(meta_len);
+    // can be told apart. The rest of an unknown version is only checksummed.
+    let u32_at =
+        |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+    let version = u32_at(8);
+    let meta_len = if version == VERSION { u32_at(12) } else { 0 };
+    let state_at = HEAD_LEN as u64 + u64::from(meta_len);
     if meta_len > META_MAX || state_at + CHECKSUM_LEN > len {
         return Err(damaged("its head is longer than the file"));
     }
+
     let mut hash = XxHash3_64::new();
     hash.write(&head);
     let mut meta = vec![0; meta_len as usize];
     read_part(&mut from, &mut meta, "it ends within its head")?;
     hash.write(&meta);
+
+    // The state may be large, so it passes through one small buffer.
     let state_len = len - state_at - CHECKSUM_LEN;
     let mut left = state_len;
     let mut buffer = vec![0; COPY_LEN];
@@ -125,11 +135,13 @@ pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
         hash.write(&buffer[..n]);
         left -= n as u64;
     }
+
     let mut sum = [0; CHECKSUM_LEN as usize];
     read_part(&mut from, &mut sum, "its checksum is missing")?;
     if u64::from_le_bytes(sum) != hash.finish() {
         return Err(damaged("its checksum does not match"));
     }
+
     if version != VERSION {
         return Err(io::Error::new(
             io::ErrorKind::Unsupported,

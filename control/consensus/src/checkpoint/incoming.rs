@@ -67,6 +67,7 @@ impl Incoming {
                 "fewer bytes than announced",
             ));
         }
+
         let (checkpoint, guard) = match self.to {
             Destination::Memory(bytes) => (
                 Checkpoint {
@@ -80,6 +81,7 @@ impl Incoming {
                 Guard(Some(unfinished)),
             ),
         };
+
         let meta = checkpoint.verify()?.meta;
         Ok((meta, checkpoint, guard))
     }
@@ -113,6 +115,7 @@ impl Unfinished {
 
     /// Makes the file durable under its final name.
     pub(super) fn finish(self, meta: &Meta) -> io::Result<Checkpoint> {
+        // The content is synced first, so that the final name never refers to a partial file.
         self.to.file.sync()?;
         let name = final_name(meta);
         self.folder.rename(&self.name, &name)?;

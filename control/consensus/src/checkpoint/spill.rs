@@ -40,6 +40,7 @@ impl CheckpointStore {
         room: u64,
     ) -> io::Result<()> {
         let folder = self.folder().ok_or(io::ErrorKind::Unsupported)?;
+
         // ext4 stores a target of up to 59 bytes in the inode.
         let path = directory.join(format!(
             "{PREFIX}{:016x}",
@@ -50,6 +51,7 @@ impl CheckpointStore {
             .create_new(true)
             .mode(0o600)
             .open(&path)?;
+
         let name = final_name(&meta);
         let linked = format::write(&file, &meta, state).and_then(|len| {
             if len > room {
@@ -58,6 +60,8 @@ impl CheckpointStore {
                 );
                 return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
             }
+
+            // The file and its name are durable before a link refers to them.
             file.sync_all()?;
             File::open(directory)?.sync_all()?;
             symlink(&path, folder.path().join(&name))
@@ -65,6 +69,8 @@ impl CheckpointStore {
         if linked.is_err() {
             return linked.and(fs::remove_file(&path));
         }
+
+        // The caller deletes the log next, so the link must survive a power failure.
         folder.sync()?;
         self.put(Kept {
             meta,
@@ -91,6 +97,7 @@ impl CheckpointStore {
         else {
             return Ok(());
         };
+
         let copied = Unfinished::create(&folder, &self.serial).and_then(|mut unfinished| {
             io::copy(&mut spilled.reader(), &mut unfinished)?;
             unfinished.finish(&meta)
@@ -105,6 +112,8 @@ impl CheckpointStore {
                 ),
             )
         })?;
+
+        // The spilled file is removed only after its copy in the data directory is durable.
         self.put(Kept { meta, checkpoint });
         fs::remove_file(path)
     }

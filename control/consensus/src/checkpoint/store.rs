@@ -72,8 +72,11 @@ impl CheckpointStore {
             path: folder.path().to_owned(),
             source,
         };
+
+        // The names come newest first. The first intact checkpoint restores the machine; older ones
+        // are kept as its fallback.
         let mut kept: Vec<Kept> = Vec::new();
-        for name in tidy(&*folder).map_err(unusable)? {
+        for name in list_and_clean(&*folder).map_err(unusable)? {
             let path = folder.path().join(&name);
             let readable = Checkpoint::open(&folder, &name)
                 .and_then(|checkpoint| Ok((checkpoint.verify()?, checkpoint)));
@@ -92,13 +95,16 @@ impl CheckpointStore {
                 }
                 Err(source) => return Err(Error::DataDir { path, source }),
             };
+
             if kept.is_empty() {
-                if layout.meta.last_log_id.next_index() < purged.cloned().next_index() {
+                let leaves_gap_before_log =
+                    layout.meta.last_log_id.next_index() < purged.cloned().next_index();
+                if leaves_gap_before_log {
                     break;
                 }
+
                 // An intact file that the machine refuses is not damage: falling back to an older
-                // checkpoint would silently undo writes that a newer version
-                // acknowledged.
+                // checkpoint would silently undo writes that a newer version acknowledged.
                 checkpoint
                     .feed(&layout, machine)
                     .map_err(|source| Error::RestoreCheckpoint {
@@ -112,6 +118,8 @@ impl CheckpointStore {
                 checkpoint,
             });
         }
+
+        // Without a checkpoint, only a complete log can rebuild the state.
         let meta = match (kept.first(), purged) {
             (Some(newest), _) => newest.meta.clone(),
             (None, None) => Meta::default(),
@@ -183,13 +191,8 @@ impl CheckpointStore {
 
     /// Writes a checkpoint and makes it the newest. Blocks.
     pub(crate) fn write(&self, meta: Meta, state: CheckpointWriter) -> io::Result<Checkpoint> {
-        let closed = self.closed.lock();
-        if *closed {
-            return Err(io::Error::new(
-                io::ErrorKind::BrokenPipe,
-                "the node is shutting down",
-            ));
-        }
+        let _writing = self.lock_for_writing()?;
+
         let checkpoint = match &self.folder {
             None => {
                 let mut bytes = Vec::new();
@@ -207,6 +210,7 @@ impl CheckpointStore {
                 unfinished.finish(&meta)?
             }
         };
+
         self.put(Kept {
             meta,
             checkpoint: checkpoint.clone(),
@@ -218,14 +222,9 @@ impl CheckpointStore {
     /// the log continues after it. Blocks. After an error the old state and checkpoints are
     /// kept.
     pub(crate) fn install(&self, from: &Checkpoint, machine: &mut dyn Machine) -> io::Result<Meta> {
-        let closed = self.closed.lock();
-        if *closed {
-            return Err(io::Error::new(
-                io::ErrorKind::BrokenPipe,
-                "the node is shutting down",
-            ));
-        }
+        let _writing = self.lock_for_writing()?;
         let meta = from.restore(machine)?;
+
         let checkpoint = match &self.folder {
             None => {
                 let mut bytes = Vec::new();
@@ -241,6 +240,9 @@ impl CheckpointStore {
                 unfinished.finish(&meta)?
             }
         };
+
+        // The old files are deleted only after the new one is durable. One with the same index had
+        // the same name, and has just been replaced.
         let old = std::mem::take(&mut *self.kept.lock());
         self.put(Kept {
             meta: meta.clone(),
@@ -250,6 +252,18 @@ impl CheckpointStore {
             .filter(|old| old.meta.last_log_id.index() != meta.last_log_id.index())
             .for_each(remove);
         Ok(meta)
+    }
+
+    /// Keeps other writes and [`Self::close`] waiting. Fails if the store is closed.
+    fn lock_for_writing(&self) -> io::Result<parking_lot::MutexGuard<'_, bool>> {
+        let closed = self.closed.lock();
+        if *closed {
+            return Err(io::Error::new(
+                io::ErrorKind::BrokenPipe,
+                "the node is shutting down",
+            ));
+        }
+        Ok(closed)
     }
 
     /// Waits for a write under way and refuses further ones. Blocks.
@@ -275,6 +289,7 @@ impl CheckpointStore {
         kept.retain(|old| old.meta.last_log_id != new.meta.last_log_id);
         kept.insert(0, new);
         kept.sort_by_key(|kept| std::cmp::Reverse(kept.meta.last_log_id));
+
         let keep = KEEP.min(kept.len());
         let gone = kept.split_off(keep);
         // Deleting a large file takes long, and every write waits for this lock.
@@ -284,7 +299,7 @@ impl CheckpointStore {
 }
 
 /// Lists checkpoints, newest first, and removes the unfinished files of an interrupted process.
-fn tidy(folder: &dyn Folder) -> io::Result<Vec<String>> {
+fn list_and_clean(folder: &dyn Folder) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for name in folder.list()? {
         if is_checkpoint(&name) {

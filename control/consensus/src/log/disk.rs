@@ -82,6 +82,8 @@ impl Disk {
             failure: None,
             writing: Arc::clone(&writing),
         };
+
+        // Only a simulated directory has a latency, and its time is that of the runtime.
         match folder.latency() {
             Some(_) => drop(tokio::spawn(writer.run_as_task())),
             None => drop(
@@ -90,6 +92,7 @@ impl Disk {
                     .spawn(|| writer.run_as_thread())?,
             ),
         }
+
         Ok(Self {
             folder,
             salt,
@@ -207,6 +210,8 @@ impl Writer {
                 return ControlFlow::Break(());
             }
         }
+
+        // Purged segments are deleted one at a time; after the first, only while no command waits.
         while self.files.delete_garbage() && self.next.is_none() && self.commands.is_empty() {}
         *self.writing.lock() = None;
         ControlFlow::Continue(())
@@ -229,17 +234,22 @@ impl Writer {
                     committed = newer;
                     callbacks.push(done);
                 }
+                // Any other command ends the group, and keeps its place in the order.
                 other => {
                     self.next = other.ok();
                     break;
                 }
             }
         }
+
         let end = entries.last().map(|entry| entry.log_id.index + 1);
         let result = self.attempt(|files| files.append(entries, committed));
         if let (Ok(()), Some(end)) = (&result, end) {
             self.cache.lock().durable(end);
         }
+
+        // The engine counts these entries towards a quorum, so it hears of them only after the
+        // sync.
         for done in callbacks {
             done.io_completed(result.as_ref().copied().map_err(copy));
         }

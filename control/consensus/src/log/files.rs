@@ -20,7 +20,7 @@ use crate::types::{Entry, LogId, Vote};
 
 /// How far a segment is filled with zeros ahead of the records. A sync within that space changes no
 /// metadata, and so does not wait for the journal of the file system.
-const AHEAD: u64 = 256 << 10;
+const AHEAD_BYTES: u64 = 256 << 10;
 /// Zeros are written in small pieces, because the system caches a large write as one unit and
 /// visits all of it at a sync.
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
@@ -32,8 +32,10 @@ pub(crate) struct Files {
     pub(super) folder: Arc<dyn Folder>,
     pub(super) manifest: Manifest,
     pub(super) index: Arc<Mutex<Index>>,
-    /// The last entry and the committed position when the log was opened.
-    pub(super) found: (Option<LogId>, Option<LogId>),
+    /// The last entry when the log was opened.
+    pub(super) last_at_open: Option<LogId>,
+    /// The committed position when the log was opened.
+    pub(super) committed_at_open: Option<LogId>,
     active: Arc<dyn File>,
     /// Where the next record goes.
     end: Position,
@@ -78,27 +80,32 @@ impl Files {
             end,
             ..
         } = scan;
+
         let name = segment_name(end.segment);
         let active = find(&*folder, &name)?.map_or_else(|| folder.create(&name), Ok)?;
         active.truncate(end.offset)?;
         // The process may have been killed before it synced the last record.
         active.sync()?;
+
+        // The mark claims that the records before it are durable, so it follows their sync.
         let mut mark = EndMark::open(&*folder, manifest.salt)?;
         mark.set(end)?;
         mark.sync()?;
+
+        let live_segments = manifest.start.segment..=end.segment;
         for name in folder.list()? {
-            if segment_number(&name)
-                .is_some_and(|number| !(manifest.start.segment..=end.segment).contains(&number))
-            {
+            if segment_number(&name).is_some_and(|number| !live_segments.contains(&number)) {
                 folder.remove(&name)?;
             }
         }
         folder.sync()?;
+
         Ok(Self {
             folder,
             manifest,
             index: Arc::new(Mutex::new(index)),
-            found: (last, committed),
+            last_at_open: last,
+            committed_at_open: committed,
             active,
             end,
             allocated: end.offset,
@@ -115,6 +122,8 @@ impl Files {
         entries: Vec<Entry>,
         committed: Option<LogId>,
     ) -> io::Result<()> {
+        // The manifest repeats whether there are other voters, because a start must know that even
+        // if the entry with the membership is damaged.
         let has_peers = entries.iter().rev().find_map(|entry| match &entry.payload {
             EntryPayload::Membership(members) => {
                 Some(members.voter_ids().any(|id| id != self.manifest.node_id))
@@ -124,6 +133,7 @@ impl Files {
         if has_peers.is_some() && has_peers != self.manifest.has_peers {
             self.update(|manifest| manifest.has_peers = has_peers)?;
         }
+
         self.write(&Record::Append { committed, entries })
     }
 
@@ -171,6 +181,8 @@ impl Files {
                 index.first().map_or(self.end, |(_, start)| start),
             )
         };
+
+        // The segments become garbage only once the durable manifest has ceased to name them.
         let unused = self.manifest.start.segment..start.segment;
         self.update(|manifest| {
             manifest.purged = purged;
@@ -205,7 +217,7 @@ impl Files {
 
     /// Stores the committed position and the exact end.
     pub(super) fn close(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        if committed != self.found.1 {
+        if committed != self.committed_at_open {
             self.append(Vec::new(), committed)?;
         }
         self.mark.sync()
@@ -216,38 +228,46 @@ impl Files {
         self.manifest.write(&*self.folder)
     }
 
+    /// Appends one record and syncs it.
     fn write(&mut self, record: &Record) -> io::Result<()> {
         if self.end.offset >= self.segment_bytes {
             self.start_segment()?;
         }
+
         let start = self.end;
         record::encode(record, start.seed(self.manifest.salt), &mut self.buffer)?;
         let bytes = self.buffer.len() as u64;
         self.active.write_at(start.offset, &self.buffer)?;
         self.end.offset += bytes;
+
         if self.end.offset > self.allocated {
             self.allocated = self.end.offset;
             // For long records, writing everything twice costs more than the journal.
-            if bytes < AHEAD / 8 {
+            if bytes < AHEAD_BYTES / 8 {
                 self.allocate()?;
             }
         }
+
         #[cfg(feature = "bugs")]
         if crate::bugs::Bug::LostSync.is_on() {
             self.index.lock().add(record, start, bytes);
             return Ok(());
         }
+
+        // The end mark and the index describe durable records only, so the sync comes first.
         self.active.sync()?;
         self.mark.set(self.end)?;
         self.index.lock().add(record, start, bytes);
+
         if self.buffer.capacity() > BUFFER_MAX {
             self.buffer = Vec::new();
         }
         Ok(())
     }
 
+    /// Fills the active segment with zeros ahead of its records.
     fn allocate(&mut self) -> io::Result<()> {
-        let wanted = (self.allocated + AHEAD).min(self.segment_bytes);
+        let wanted = (self.allocated + AHEAD_BYTES).min(self.segment_bytes);
         let piece = ZEROS.len() as u64;
         while self.allocated < wanted {
             let length = (piece - self.allocated % piece).min(wanted - self.allocated);
@@ -260,6 +280,7 @@ impl Files {
 
     fn start_segment(&mut self) -> io::Result<()> {
         let Position { segment, offset } = self.end;
+        // The new file is durable before the manifest names it: a missing segment counts as damage.
         self.active = self.folder.create(&segment_name(segment + 1))?;
         self.folder.sync()?;
         self.end = Position {

@@ -73,6 +73,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
         .map_err(failed)?;
     let read = database.begin_read().map_err(failed)?;
     let meta = read.open_table(META).map_err(failed)?;
+
     let mut manifest =
         Manifest::new(get(&meta, "node_id")?.ok_or_else(|| invalid("it has no identity"))?);
     manifest.vote = get(&meta, "vote")?;
@@ -82,10 +83,12 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
             "it belongs to another node than the files log-*; remove the one or the others",
         ));
     }
+
     // Segments from an interrupted conversion are outdated: release 0.3.0 may have run since.
     delete_segments(&**folder)?;
     let mut last = manifest.purged;
     let mut files = Files::create(Arc::clone(folder), manifest, segment_bytes)?;
+
     let mut entries = Vec::new();
     let mut bytes = 0;
     // An interrupted purge leaves earlier entries.
@@ -109,6 +112,8 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
         }
     }
     files.append(entries, get(&meta, "committed")?)?;
+
+    // The note destroys the database, so the copy is read back first.
     let written = Scan::read(&**folder, &files.manifest)?;
     if (written.rest, written.last) != (Rest::Nothing, last) {
         return Err(invalid("its converted copy cannot be read back"));
@@ -128,14 +133,17 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
         folder,
         manifest,
         index,
-        found: (last, committed),
+        last_at_open: last,
+        committed_at_open: committed,
         ..
     } = files;
+    // Format 1 cannot record that this node must not vote yet.
     if manifest.repair != Repair::None {
         return Err(io::Error::other(
             "the log was damaged; run the server until it has been repaired",
         ));
     }
+
     let file = folder.create(UNFINISHED_LOG)?;
     let path = folder.path().join(UNFINISHED_LOG);
     let database = Database::builder()
@@ -149,6 +157,7 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
         put(&mut meta, "vote", manifest.vote)?;
         put(&mut meta, "purged", manifest.purged)?;
         put(&mut meta, "committed", committed)?;
+
         let mut table = write.open_table(ENTRIES).map_err(failed)?;
         let mut left = manifest.purged.next_index()..last.next_index();
         while !left.is_empty() {
@@ -163,6 +172,9 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
     }
     write.commit().map_err(failed)?;
     drop(database);
+
+    // The rename switches the format: the database is durable before it, and the segments are
+    // deleted after it.
     file.sync()?;
     folder.rename(UNFINISHED_LOG, LOG)?;
     delete_segments(&*folder)

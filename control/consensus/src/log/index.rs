@@ -24,6 +24,16 @@ struct Run {
     bytes: u64,
 }
 
+impl Run {
+    /// The position after the last record.
+    fn end(&self) -> Position {
+        Position {
+            offset: self.start.offset + self.bytes,
+            ..self.start
+        }
+    }
+}
+
 /// The locations of the durable entries.
 #[derive(Debug, Default)]
 pub(super) struct Index {
@@ -43,18 +53,14 @@ impl Index {
             return;
         };
         let entries = first..first + entries.len() as u64;
+
         // After a checkpoint from the leader, the log continues at a later entry.
         if self.runs.back().is_some_and(|run| run.entries.end != first) {
             self.runs.clear();
         }
-        let is_before = |run: &Run| {
-            Position {
-                offset: run.start.offset + run.bytes,
-                ..run.start
-            } == start
-        };
+
         match self.runs.back_mut() {
-            Some(run) if run.bytes < RUN_BYTES && is_before(run) => {
+            Some(run) if run.bytes < RUN_BYTES && run.end() == start => {
                 run.entries.end = entries.end;
                 run.bytes += bytes;
             }
@@ -145,8 +151,10 @@ impl View {
                     offset: at.offset,
                 },
             );
+
+            // A record may also hold entries that were truncated later, or lie outside the view.
             let is_wanted = |index| run.entries.contains(&index) && self.entries.contains(&index);
-            while at.offset < run.start.offset + run.bytes {
+            while at.offset < run.end().offset {
                 let Some((Record::Append { entries, .. }, bytes)) =
                     record::decode(&mut from, at.seed(salt))?
                 else {
@@ -165,11 +173,9 @@ impl View {
                 at.offset += bytes;
             }
         }
-        if !found
-            .iter()
-            .map(|entry| entry.log_id.index)
-            .eq(self.entries.clone())
-        {
+
+        let indexes = found.iter().map(|entry| entry.log_id.index);
+        if !indexes.eq(self.entries.clone()) {
             return Err(invalid(format!(
                 "some of the log entries {:?} are missing",
                 self.entries

@@ -48,8 +48,10 @@ impl Inspected {
         if occupant == Occupant::Database {
             format1::migrate(&folder, segment_bytes)?;
         }
+
         let manifest = match Manifest::read(&*folder)? {
             Some(manifest) => manifest,
+            // Only a directory without any trace of a log gets a new identity and an empty vote.
             None if occupant == Occupant::None && !has_records(&*folder)? => {
                 Files::create(Arc::clone(&folder), Manifest::new(fresh_id), segment_bytes)?.manifest
             }
@@ -63,6 +65,8 @@ impl Inspected {
             }
         };
         manifest.mend_copies(&*folder)?;
+
+        // The note comes last, so an interrupted creation is completed here.
         if occupant == Occupant::None {
             format1::leave_note(&*folder)?;
         }
@@ -94,6 +98,7 @@ impl Inspected {
             path: folder.clone(),
             source,
         };
+
         let path = folder.join(segment_name(self.scan.end.segment));
         let offset = self.scan.end.offset;
         if self.is_damaged() && self.skip_damage(checkpoint.last_log_id).map_err(unusable)? {
@@ -103,6 +108,8 @@ impl Inspected {
                 "the log is damaged in a part that a checkpoint replaces; check the disk"
             );
         }
+
+        // Skipping has moved the end of the intact records, and more damage may follow there.
         let path = folder.join(segment_name(self.scan.end.segment));
         let offset = self.scan.end.offset;
         let intact = self
@@ -111,6 +118,7 @@ impl Inspected {
             .index()
             .max(checkpoint.last_log_id.index())
             .unwrap_or(0);
+
         match self.scan.rest {
             Rest::Nothing => {}
             Rest::Interrupted => {
@@ -146,9 +154,11 @@ impl Inspected {
                 });
             }
         }
+
         self.resume().map_err(unusable)
     }
 
+    /// Whether other voters exist, which can send lost entries again.
     fn has_peers(&self, checkpoint: &Meta) -> bool {
         let in_checkpoint = || {
             checkpoint
@@ -167,6 +177,9 @@ impl Inspected {
         let mut rest = self.scan.rest;
         let mut skipped = false;
         manifest.purged = checkpoint;
+
+        // Scan again from behind each damaged place. A scan is usable if it leaves no gap after the
+        // checkpoint, and the last usable one skips the most damage.
         while let (
             Rest::Damaged {
                 resume: Some(resume),
@@ -177,16 +190,17 @@ impl Inspected {
             manifest.start_at(resume);
             let scan = Scan::read(&*self.folder, &manifest)?;
             rest = scan.rest;
-            if scan
+            let continues_checkpoint = scan
                 .index
                 .first()
-                .is_some_and(|(first, _)| first <= checkpoint.next_index())
-            {
+                .is_some_and(|(first, _)| first <= checkpoint.next_index());
+            if continues_checkpoint {
                 self.manifest = manifest.clone();
                 self.scan = scan;
                 skipped = true;
             }
         }
+
         if skipped {
             self.manifest.write(&*self.folder)?;
         }
@@ -197,6 +211,8 @@ impl Inspected {
     fn remove_damage(&mut self, repair: Repair) -> io::Result<()> {
         let folder = &*self.folder;
         let Position { segment, .. } = self.scan.end;
+
+        // Only the files of the latest damage are kept.
         for name in folder
             .list()?
             .iter()
@@ -204,6 +220,8 @@ impl Inspected {
         {
             folder.remove(name)?;
         }
+
+        // The damaged segment is copied, not renamed: its intact beginning stays part of the log.
         let name = segment_name(segment);
         if let Some(file) = find(folder, &name)? {
             let mut copy = Cursor {
@@ -212,12 +230,16 @@ impl Inspected {
             };
             io::copy(&mut Cursor { file, offset: 0 }, &mut copy)?;
         }
+
+        // One write of the manifest shortens the log and records the repair, so that no crash
+        // leaves a shorter log that seems complete. The later segments are renamed afterwards.
         let later = segment + 1..=self.manifest.active();
         self.manifest
             .sealed
             .truncate((segment - self.manifest.start.segment) as usize);
         self.manifest.repair = repair;
         self.manifest.write(folder)?;
+
         for name in folder
             .list()?
             .iter()
@@ -235,7 +257,7 @@ impl Inspected {
             // Entries that were not committed may have been replaced in the lost part, and
             // contradict the checkpoint.
             files.truncate_after(keep)?;
-            files.found.0 = keep;
+            files.last_at_open = keep;
             files.update(|manifest| manifest.repair = Repair::Fetching)?;
         }
         Ok(files)

@@ -74,15 +74,18 @@ pub(super) fn decode<T: DeserializeOwned>(
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         read => read?,
     }
+
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
     if length == 0 || head[4..8] != hash(seed, &head[..4])[..4] {
         return Ok(None);
     }
+
     let mut content = Vec::with_capacity(length.min(1 << 20) as usize);
     from.take(length.into()).read_to_end(&mut content)?;
     if content.len() != length as usize || head[8..] != hash(seed, &content) {
         return Ok(None);
     }
+
     // Intact bytes that cannot be decoded are not damage, and must not be repaired away.
     let content = postcard::from_bytes(&content).map_err(|error| {
         io::Error::new(

@@ -50,7 +50,9 @@ impl Scan {
         Ok(scan)
     }
 
+    /// Reads the segments in order until one is damaged, and classifies what follows the records.
     fn segments(&mut self, folder: &dyn Folder, manifest: &Manifest) -> io::Result<Rest> {
+        // A sealed segment was durable up to its recorded length, so any other end is damage.
         for length in &manifest.sealed {
             let rest = self.segment(folder, manifest.salt)?;
             let next = Position {
@@ -63,6 +65,8 @@ impl Scan {
                 _ => return Ok(Rest::Damaged { resume: Some(next) }),
             }
         }
+
+        // For the active segment, the end mark tells how much was durable.
         Ok(match self.segment(folder, manifest.salt)? {
             Rest::Nothing | Rest::Interrupted
                 if self.end < EndMark::read(folder, manifest.salt)? =>
@@ -89,6 +93,8 @@ impl Scan {
         while let Some((record, bytes)) = record::decode(&mut from, self.end.seed(salt))? {
             self.add(&record, bytes);
         }
+
+        // Zeros after the records are space that was allocated ahead.
         let mut rest = Vec::new();
         Cursor {
             file,
@@ -98,6 +104,9 @@ impl Scan {
         let Some(last_used) = rest.iter().rposition(|byte| *byte != 0) else {
             return Ok(Rest::Nothing);
         };
+
+        // A record is written only after the one before it is durable. So an intact record at any
+        // later offset shows that these bytes are damage, not an interrupted write.
         for skipped in 1..last_used {
             let at = Position {
                 offset: self.end.offset + skipped as u64,

@@ -47,7 +47,8 @@ impl LogStore {
     /// Starts to write to files. `limit` is how much of them stays in memory.
     pub(crate) fn on_disk(files: Files, limit: Limit) -> io::Result<Self> {
         let manifest = &files.manifest;
-        let (last, committed) = files.found;
+        let last = files.last_at_open;
+        let committed = files.committed_at_open;
         let needs_repair = manifest.repair != Repair::None;
         let cache = Arc::new(Mutex::new(LogCache::new(
             manifest.vote,
@@ -161,6 +162,8 @@ impl LogStore {
             let view = disk.view(found.on_disk.clone(), disk_bytes_max);
             (found, disk, view)
         };
+
+        // A view that the byte limit has shortened does not reach the entries in memory.
         let is_whole = view.entries == found.on_disk;
         let mut entries = disk.read(view).await?;
         if is_whole {
@@ -208,6 +211,7 @@ impl RaftLogReader<Types> for LogStore {
             // `network` for what ends its attempts.
             return Ok(Vec::new());
         }
+
         let mut bytes = 0;
         let fits = entries.iter().take_while(|entry| {
             bytes += weight(entry);

@@ -130,7 +130,7 @@ fn filled(leader: u64) -> TempDir {
 }
 
 fn entries(files: &Files) -> Vec<Entry> {
-    let all = files.manifest.purged.next_index()..files.found.0.next_index();
+    let all = files.manifest.purged.next_index()..files.last_at_open.next_index();
     files
         .index
         .lock()
@@ -341,7 +341,7 @@ fn content(files: &Files) -> Vec<u8> {
         manifest.node_id,
         manifest.vote,
         manifest.purged,
-        files.found,
+        (files.last_at_open, files.committed_at_open),
         entries(files),
     ))
     .unwrap()
@@ -352,7 +352,9 @@ fn a_migration_can_be_interrupted_at_every_step() {
     let whole = released();
     let files = open(&whole).unwrap();
     assert!(
-        files.manifest.purged.is_some() && files.manifest.vote.is_some() && files.found.1.is_some()
+        files.manifest.purged.is_some()
+            && files.manifest.vote.is_some()
+            && files.committed_at_open.is_some()
     );
     assert!(
         redb::Database::create(whole.path().join("log.redb")).is_err(),
