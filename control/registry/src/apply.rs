@@ -12,8 +12,12 @@ impl Registry {
             changed: false,
             touched,
         };
-        let facts = self.facts_at_stake(&command);
+
+        // Two things follow from the effect of any command: the revocations that linked datacenters
+        // must learn of, and the steering of releases. Both compare the state before and after it.
+        let revocations = self.facts_at_stake(&command);
         let steered = self.before_steering();
+
         let outcome = match command {
             Command::Register(registration) => self.register(*registration, &mut change),
             Command::DeregisterNode { node } => self.deregister_node(&node, &mut change),
@@ -59,12 +63,14 @@ impl Registry {
             Command::Release(command) => self.apply_release(command, &mut change),
             Command::Bridge(command) => self.apply_bridge(command, &mut change),
             Command::Noted(command, note) => {
+                // The inner call raises the index, which the history then records.
                 let before = self.before_write(&command);
                 let outcome = self.apply(*command, change.touched);
                 self.apply_note(note, before, change.touched);
                 outcome
             }
             Command::KeepAddresses(write) => {
+                // A service that loses its last mesh instance and gains one keeps its address.
                 self.mesh.defer_releases();
                 let outcome = match write {
                     MeshWrite::Register(registration) => self.register(*registration, &mut change),
@@ -75,11 +81,12 @@ impl Registry {
                 outcome
             }
         };
+
         if change.changed {
             if let Some(before) = steered {
                 self.keep_steering(&before, &mut change);
             }
-            self.record_facts(facts);
+            self.record_facts(revocations);
             self.index = change.at;
         }
         outcome

@@ -29,6 +29,7 @@ impl Registry {
             }
             AutopilotCommand::Begin(settings) | AutopilotCommand::Set { settings, .. } => settings,
         };
+
         if known.is_none_or(|row| row.settings != settings) {
             let at = change.touch(Topic::Autopilot);
             let created = known.map_or(at, |row| row.created);

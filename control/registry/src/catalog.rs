@@ -19,6 +19,7 @@ use crate::table::ServiceRow;
 use crate::topic::Topic;
 
 impl Registry {
+    /// Writes a node, an instance and checks, all or none of them.
     pub(crate) fn register(
         &mut self,
         registration: Registration,
@@ -32,13 +33,20 @@ impl Registry {
             checks_replace,
         } = registration;
         let key = node.name.folded();
-        if let Err(refusal) = self.fits(&key, &node, node_update, instance.as_ref(), &checks) {
+        if let Err(refusal) =
+            self.check_registration(&key, &node, node_update, instance.as_ref(), &checks)
+        {
             return Outcome::Refused(refusal);
         }
+
         match node_update {
             NodeUpdate::Put => {
-                if let Some(before) = self.namesake(&key, &node).map(|before| before.name.clone()) {
-                    self.deregister_node(&before, change);
+                // An id belongs to one node, so a renamed node replaces its former self.
+                if let Some(former_name) = self
+                    .former_self(&key, &node)
+                    .map(|former| former.name.clone())
+                {
+                    self.deregister_node(&former_name, change);
                 }
                 self.put_node(&key, node, change);
             }
@@ -47,12 +55,15 @@ impl Registry {
             }
             NodeUpdate::Ensure | NodeUpdate::Skip => {}
         }
+
         if let Some(instance) = instance {
             if checks_replace {
                 self.drop_unlisted_checks(&key, &instance.id, &checks, change);
             }
             self.put_instance(&key, instance, change);
         }
+
+        // The checks come last, because they copy the service and the tags of their instance.
         for new in checks {
             self.put_check(&key, new, change);
         }
@@ -60,7 +71,7 @@ impl Registry {
     }
 
     /// Returns every possible refusal before anything is written.
-    fn fits(
+    fn check_registration(
         &self,
         key: &NodeName,
         node: &Node,
@@ -68,7 +79,8 @@ impl Registry {
         instance: Option<&Instance>,
         checks: &[NewCheck],
     ) -> Result<(), Refusal> {
-        self.fits_node(key, node, update)?;
+        self.check_node_name(key, node, update)?;
+
         for new in checks {
             let wanted = &new.check.instance;
             let registered = wanted.is_none()
@@ -105,11 +117,14 @@ impl Registry {
         let known = self.instances.get(&place).cloned();
         let instance = self.with_decided_weights(&place, registered, change);
         self.table_indexes.services = change.touch_on(key, Topic::Services);
+
+        // An id that is registered under another service leaves the former one.
         if let Some(known) = &known
             && known.service.folded() != instance.service.folded()
         {
             self.leave_service(&known.service, &place, change);
         }
+
         let service = instance.service.folded();
         let row = self
             .services
@@ -119,6 +134,8 @@ impl Registry {
             self.slots.join(&instance.service.folded(), &place);
         }
         self.bump_service(&instance.service, Some((key, &instance.id)), change);
+
+        // The mesh table is derived from the row, and checks show its service and tags.
         if let Some(known) = &known {
             self.mesh.leave(&place, known);
         }
@@ -128,6 +145,7 @@ impl Registry {
         {
             self.relabel_checks(&place, &instance, change);
         }
+
         self.instances.insert(place.clone(), instance);
         self.restore_maintenance(&place, change);
     }
@@ -167,10 +185,12 @@ impl Registry {
         if self.contradicts_decision(key, &check) {
             return;
         }
+
         if let Some(instance) = self.instances.get(&(key.clone(), check.instance.clone())) {
             check.service = instance.service.clone();
             check.service_tags = instance.tags.clone();
         }
+
         let known = self.check(key, check.id.as_str()).cloned();
         if let Some(known) = &known {
             if check.owner == CheckOwner::Agent && !status_given {
@@ -181,16 +201,19 @@ impl Registry {
             if known.same_as(&check) {
                 return;
             }
+            // The instance is part of the row's key. The check goes on, and so do its sessions.
             if known.instance != check.instance {
                 self.take_check(key, &known.id, change);
             }
         }
+
         check.created = known.map_or(change.at, |known| known.created);
         check.modified = change.touch_on(key, Topic::Checks);
         self.table_indexes.checks = change.at;
         self.bump_for_check(key, &check, change);
         self.check_owners
             .insert((key.clone(), check.id.clone()), check.instance.clone());
+
         if check.status == CheckStatus::Critical {
             self.end_sessions_of_check(key, &check.id, change);
         }
@@ -207,6 +230,7 @@ impl Registry {
         listed: &[NewCheck],
         change: &mut Change<'_>,
     ) {
+        // An owner does not list the checks that an operator or a release has added.
         let gone: Vec<CheckId> = self
             .checks_of(key, id)
             .filter(|check| {
@@ -233,10 +257,14 @@ impl Registry {
         let Some(known) = self.check(&key, id.as_str()) else {
             return Outcome::Refused(Refusal::UnknownCheck(id.clone()));
         };
+
+        // Only the end of the maintenance or of the release changes such a check.
         let is_fixed = self.is_decided(&key, id) || known.is_hold();
-        if known.status == status && known.output == output || is_fixed {
+        let is_unchanged = known.status == status && known.output == output;
+        if is_unchanged || is_fixed {
             return Outcome::Done;
         }
+
         let mut check = (**known).clone();
         check.status = status;
         check.output = output;
@@ -246,6 +274,7 @@ impl Registry {
         if status == CheckStatus::Critical {
             self.end_sessions_of_check(&key, id, change);
         }
+
         self.checks.insert(
             (key, check.instance.clone(), check.id.clone()),
             Arc::new(check),
@@ -265,6 +294,7 @@ impl Registry {
         if !self.remove_instance(&key, id, change) && missing == Missing::Refuse {
             return Outcome::Refused(Refusal::UnknownInstance(id.clone()));
         }
+
         let empty = self.instances_on(&key).next().is_none()
             && self
                 .checks_on(&key)
@@ -301,6 +331,7 @@ impl Registry {
         let Some(instance) = self.instances.remove(&place) else {
             return false;
         };
+
         let checks: Vec<_> = self
             .checks_of(key, id)
             .map(|check| check.id.clone())
@@ -308,6 +339,7 @@ impl Registry {
         for check in checks {
             self.remove_check(key, &check, change);
         }
+
         self.table_indexes.services = change.touch_on(key, Topic::Services);
         self.note_gone(key, id, change);
         self.mesh.leave(&place, &instance);
@@ -393,7 +425,7 @@ impl Registry {
     }
 }
 
-// Reads. Every `key` is a folded name.
+// Reads.
 impl Registry {
     /// All services, by name.
     pub fn services(&self) -> impl Iterator<Item = &ServiceRow> {

@@ -150,6 +150,8 @@ fn read_key(from: &mut Decoder<'_>) -> Result<KvEntry, CheckpointError> {
 fn read_keys(from: &mut Decoder<'_>, present: &Keys) -> Result<Keys, CheckpointError> {
     let mut keys = present.clone();
     let mut unmatched = present.iter().peekable();
+
+    // Both the present keys and the stored ones are sorted, so one pass merges them.
     for _ in 0..from.value::<usize>()?? {
         let mut entry = read_key(from)?;
         let place = KvKey::from(&entry.key);
@@ -163,6 +165,7 @@ fn read_keys(from: &mut Decoder<'_>, present: &Keys) -> Result<Keys, CheckpointE
         }
         keys.insert(place, Arc::new(entry));
     }
+
     for (absent, _) in unmatched {
         keys.remove(absent);
     }
@@ -226,6 +229,7 @@ impl CheckpointV1 {
         })
     }
 
+    /// Collects the rows. Indexes that can be derived from them are left out.
     fn of(registry: &Registry) -> CheckpointV1 {
         CheckpointV1 {
             index: registry.index,
@@ -280,6 +284,7 @@ impl CheckpointV1 {
         }
     }
 
+    /// Builds the tables, and the indexes over their rows.
     fn into_registry(self) -> Result<Registry, String> {
         let mut registry = Registry {
             index: self.index,
@@ -294,12 +299,14 @@ impl CheckpointV1 {
             ..Registry::default()
         };
         registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
+
         let locked = self.kv.values().filter(|entry| !entry.session.is_empty());
         registry.locks = locked
             .map(|entry| (entry.session.clone(), entry.key.clone()))
             .collect();
         registry.kv_bytes = self.kv.values().map(|entry| key_size(entry)).sum();
         registry.kv = self.kv;
+
         registry.tombstones = Tombstones {
             by_index: self
                 .tombstones
@@ -309,6 +316,7 @@ impl CheckpointV1 {
             by_key: self.tombstones.into_iter().collect(),
             floor: self.tombstones_floor,
         };
+
         registry.sessions_on = self
             .sessions
             .iter()
@@ -319,6 +327,7 @@ impl CheckpointV1 {
             .into_iter()
             .map(|session| (session.id.clone(), session))
             .collect();
+
         for (body, created, modified) in self.config {
             let row = ConfigRow::read(body, created, modified)?;
             registry
@@ -327,35 +336,50 @@ impl CheckpointV1 {
                 .insert((row.entry.kind(), folded(row.entry.name())), row);
         }
         registry.config.changed = self.config_changed.into_iter().collect();
+
         for (body, created, modified) in self.queries {
             registry
                 .queries
                 .insert(QueryRow::read(body, created, modified)?);
         }
         registry.queries.changed = self.queries_changed;
+
         registry.mesh = MeshTable::from_rows(self.mesh, registry.instances.iter())?;
         Ok(registry)
     }
 }
 
 impl Registry {
+    /// The oldest format that has room for this state, so that earlier releases can read it.
+    fn oldest_sufficient_format(&self) -> u8 {
+        if self.bridge.is_some() {
+            FORMAT_WITH_BRIDGE
+        } else if !self.releases.rows.is_empty() {
+            FORMAT_WITH_RELEASES
+        } else if self.federation.is_on() {
+            FORMAT_WITH_FACTS
+        } else if self.primary.is_some() {
+            FORMAT_WITH_PRIMARY
+        } else if !self.decisions.is_empty() {
+            FORMAT_WITH_DECISIONS
+        } else if !self.acl.secrets.is_empty() {
+            FORMAT_WITH_SECRETS
+        } else {
+            FORMAT
+        }
+    }
+
     /// Writes the whole registry.
     ///
     /// # Errors
     /// When writing fails.
     pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
-        let format = match (self.decisions.is_empty(), secrets.is_empty()) {
-            _ if self.bridge.is_some() => FORMAT_WITH_BRIDGE,
-            _ if !self.releases.rows.is_empty() => FORMAT_WITH_RELEASES,
-            _ if self.federation.is_on() => FORMAT_WITH_FACTS,
-            _ if self.primary.is_some() => FORMAT_WITH_PRIMARY,
-            (true, true) => FORMAT,
-            (true, false) => FORMAT_WITH_SECRETS,
-            (false, _) => FORMAT_WITH_DECISIONS,
-        };
+        let format = self.oldest_sufficient_format();
         to.write_all(&[format])?;
         postcard::to_io(&CheckpointV1::of(self), &mut to)?;
+        // Each format appends one part to the format before it.
+
         if format >= FORMAT_WITH_SECRETS {
             postcard::to_io(&secrets, &mut to)?;
         }
@@ -375,6 +399,12 @@ impl Registry {
         if format >= FORMAT_WITH_BRIDGE {
             postcard::to_io(&self.bridge, &mut to)?;
         }
+
+        self.write_history(to)
+    }
+
+    /// Writes the history, unless it is empty and has the default limits.
+    fn write_history(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let limits = self.history.limits;
         let rows = self.history.rows();
         let forgets_after = self.history.forgets_after;
@@ -447,7 +477,9 @@ impl Registry {
         if !(FORMAT..=FORMAT_WITH_BRIDGE).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
+
         let rows = CheckpointV1::read(&mut from, self, keys)?;
+        // Each format appends one part to the format before it; see `write_to`.
         let secrets: Vec<(Text, Hidden)> = if format >= FORMAT_WITH_SECRETS {
             from.value()??
         } else {
@@ -458,11 +490,13 @@ impl Registry {
         } else {
             Vec::new()
         };
+
         let mut registry = rows
             .into_registry()
             .map_err(CheckpointError::Inconsistent)?;
         registry.acl.secrets = secrets.into_iter().collect();
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
+
         if format >= FORMAT_WITH_PRIMARY {
             registry.primary = from.value()??;
         }
@@ -475,6 +509,8 @@ impl Registry {
         if format >= FORMAT_WITH_BRIDGE {
             registry.bridge = from.value()??;
         }
+
+        // The history is optional in every format, and one of an unknown format is ignored.
         if !from.is_at_end()? && from.value::<u8>()?? == HISTORY_FORMAT {
             registry.history.limits = from.value()??;
             for _ in 0..from.value::<usize>()?? {
@@ -485,10 +521,12 @@ impl Registry {
                 registry.history.forgets_after = Some(from.value()??);
             }
         }
+
         registry.verify().map_err(CheckpointError::Inconsistent)?;
         Ok(registry)
     }
 
+    /// Fills an empty catalog with rows, and builds the indexes over them.
     pub(crate) fn restore_catalog(
         &mut self,
         nodes: Vec<Arc<Node>>,
@@ -508,6 +546,7 @@ impl Registry {
             let row = ServiceRow::new(name.clone(), index);
             self.services.insert(name.folded(), row);
         }
+
         for (node, instance) in instances {
             let key = (node, instance.id.clone());
             if let Some(row) = self.services.get_mut(&instance.service.folded()) {
@@ -515,6 +554,7 @@ impl Registry {
             }
             self.instances.insert(key, instance);
         }
+
         for check in checks {
             let node = check.node.folded();
             self.check_owners

@@ -37,6 +37,7 @@ impl Registry {
             Ok(row) => row,
             Err(reason) => return Outcome::Refused(Refusal::ConfigEntry(reason)),
         };
+
         let place = (row.entry.kind(), folded(row.entry.name()));
         let known = self.config.rows.get(&place);
         if cas.is_some_and(|index| index != known.map_or(Index::ZERO, |known| known.modified)) {
@@ -45,6 +46,8 @@ impl Registry {
         if known.is_some_and(|known| known.body == row.body) {
             return Outcome::ConditionMet(true);
         }
+
+        // The rules between entries are checked on a copy, so that a refusal leaves no trace.
         let created = known.map_or(change.at, |known| known.created);
         let mut config = self.config.clone();
         config
@@ -67,6 +70,7 @@ impl Registry {
         if cas.is_some_and(|index| index != known.modified) {
             return Outcome::ConditionMet(false);
         }
+
         let mut config = self.config.clone();
         config.rows.remove(&place);
         self.replace_config(config, place, change)

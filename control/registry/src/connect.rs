@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use callboard_proto::Index;
 use callboard_proto::text::Text;
-use imbl::Vector;
 
 use crate::command::{CaRoot, CaSettings, ConnectCommand, Hidden, Outcome, ROOTS_MAX, Refusal};
+use crate::ensure::ensure;
 use crate::state::{Change, Registry};
 use crate::topic::Topic;
 
@@ -22,27 +22,7 @@ impl Registry {
                 trust_domain,
                 root,
                 settings,
-            } => {
-                if !self.connect.roots.is_empty() {
-                    return Outcome::ConditionMet(false);
-                }
-                let at = change.touch(Topic::CaRoots);
-                self.connect.trust_domain = trust_domain;
-                self.connect.serial = self.connect.serial.max(root.serial);
-                self.connect.settings = CaSettings {
-                    created: at,
-                    modified: at,
-                    ..settings
-                };
-                self.connect.roots.push_back(Arc::new(CaRoot {
-                    active: true,
-                    created: at,
-                    modified: at,
-                    ..*root
-                }));
-                self.connect.changed = at;
-                Outcome::ConditionMet(true)
-            }
+            } => self.begin_connect(trust_domain, root, settings, change),
             ConnectCommand::Configure {
                 settings,
                 root,
@@ -67,6 +47,42 @@ impl Registry {
         }
     }
 
+    /// Creates the mesh with its first root. Of several proposers, only the first succeeds.
+    fn begin_connect(
+        &mut self,
+        trust_domain: Text,
+        root: Box<CaRoot>,
+        settings: CaSettings,
+        change: &mut Change<'_>,
+    ) -> Outcome {
+        if !self.connect.roots.is_empty() {
+            return Outcome::ConditionMet(false);
+        }
+
+        let at = change.touch(Topic::CaRoots);
+        self.connect.trust_domain = trust_domain;
+        self.connect.settings = CaSettings {
+            created: at,
+            modified: at,
+            ..settings
+        };
+        self.add_active_root(*root, at);
+        self.connect.changed = at;
+        Outcome::ConditionMet(true)
+    }
+
+    fn add_active_root(&mut self, root: CaRoot, at: Index) {
+        self.connect.serial = self.connect.serial.max(root.serial);
+        self.connect.roots.push_back(Arc::new(CaRoot {
+            active: true,
+            created: at,
+            modified: at,
+            ..root
+        }));
+    }
+
+    /// Replaces the settings and, if one is given, the active root. `seen` is the index of the CA
+    /// on which the proposer based them.
     fn configure_connect(
         &mut self,
         settings: CaSettings,
@@ -78,24 +94,27 @@ impl Registry {
         if self.connect.changed != seen || self.connect.roots.is_empty() {
             return Outcome::Conflict;
         }
+
         let known = &self.connect.settings;
-        let same = known.body == settings.body
+        let same_settings = known.body == settings.body
             && known.force_without_cross_signing == settings.force_without_cross_signing;
-        if same && root.is_none() {
+        if same_settings && root.is_none() {
             return Outcome::ConditionMet(true);
         }
         if root.is_some() && self.connect.roots.len() >= ROOTS_MAX {
             return Outcome::Refused(Refusal::TooManyRoots);
         }
+
         let at = change.touch(Topic::CaRoots);
         self.connect.changed = at;
-        if !same {
+        if !same_settings {
             self.connect.settings = CaSettings {
                 created: known.created,
                 modified: at,
                 ..settings
             };
         }
+
         if let Some(root) = root {
             // A root that becomes active again replaces its old row.
             let kept = self
@@ -104,6 +123,7 @@ impl Registry {
                 .iter()
                 .filter(|known| known.id != root.id)
                 .map(|known| {
+                    // The former root still verifies its certificates, but never signs again.
                     if known.active {
                         Arc::new(CaRoot {
                             active: false,
@@ -116,15 +136,8 @@ impl Registry {
                         known.clone()
                     }
                 });
-            let mut roots: Vector<Arc<CaRoot>> = kept.collect();
-            self.connect.serial = self.connect.serial.max(root.serial);
-            roots.push_back(Arc::new(CaRoot {
-                active: true,
-                created: at,
-                modified: at,
-                ..*root
-            }));
-            self.connect.roots = roots;
+            self.connect.roots = kept.collect();
+            self.add_active_root(*root, at);
         }
         Outcome::ConditionMet(true)
     }
@@ -169,48 +182,46 @@ impl Registry {
 
     /// Exactly the active root has a private key, and no row is newer than the table.
     pub(crate) fn verify_connect(&self) -> Result<(), String> {
-        let fact =
-            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
         let table = &self.connect;
         let active = table.roots.iter().filter(|root| root.active).count();
         let expected = usize::from(!table.roots.is_empty());
-        fact(active == expected, &|| {
-            format!("{active} roots of the mesh are active")
-        })?;
-        fact(
+        ensure!(active == expected, "{active} roots of the mesh are active");
+        ensure!(
             table.roots.is_empty() == table.trust_domain.is_empty(),
-            &|| "roots without a trust domain".to_owned(),
-        )?;
-        fact(table.roots.len() <= ROOTS_MAX, &|| {
-            format!("{} roots of the mesh", table.roots.len())
-        })?;
-        fact(table.changed <= self.index, &|| {
-            "the mesh is past the index".to_owned()
-        })?;
+            "roots without a trust domain"
+        );
+        ensure!(
+            table.roots.len() <= ROOTS_MAX,
+            "{} roots of the mesh",
+            table.roots.len()
+        );
+        ensure!(table.changed <= self.index, "the mesh is past the index");
+
         for root in &table.roots {
-            fact(root.modified <= table.changed, &|| {
-                format!("root {} is newer than its table", root.id)
-            })?;
-            fact(root.serial <= table.serial, &|| {
-                format!("root {} has a serial number of the future", root.id)
-            })?;
-            let kept = root.private_key.reveal().is_empty() != root.active;
-            fact(kept, &|| {
-                format!(
-                    "root {} has no key and signs, or has one and does not",
-                    root.id
-                )
-            })?;
-            let alone = table
-                .roots
-                .iter()
-                .filter(|other| other.id == root.id)
-                .count()
-                == 1;
-            fact(alone, &|| format!("root {} is there twice", root.id))?;
+            ensure!(
+                root.modified <= table.changed,
+                "root {} is newer than its table",
+                root.id
+            );
+            ensure!(
+                root.serial <= table.serial,
+                "root {} has a serial number of the future",
+                root.id
+            );
+            let only_active_has_key = root.private_key.reveal().is_empty() != root.active;
+            ensure!(
+                only_active_has_key,
+                "root {} has no key and signs, or has one and does not",
+                root.id
+            );
+            let namesakes = table.roots.iter().filter(|other| other.id == root.id);
+            ensure!(namesakes.count() == 1, "root {} is there twice", root.id);
         }
-        fact(table.settings.modified <= table.changed, &|| {
-            "the mesh's settings are newer than it".to_owned()
-        })
+
+        ensure!(
+            table.settings.modified <= table.changed,
+            "the mesh's settings are newer than it"
+        );
+        Ok(())
     }
 }

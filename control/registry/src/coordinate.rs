@@ -8,6 +8,7 @@ use std::sync::Arc;
 use callboard_proto::{Index, NodeName};
 
 use crate::command::{NodeCoordinate, Outcome};
+use crate::ensure::ensure;
 use crate::state::{Change, Registry};
 use crate::topic::Topic;
 
@@ -82,18 +83,20 @@ impl Registry {
 
     /// Every coordinate belongs to a node.
     pub(crate) fn verify_coordinates(&self) -> Result<(), String> {
-        let fact =
-            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
-        fact(self.coordinates.changed <= self.index, &|| {
-            "places are past the index".to_owned()
-        })?;
+        ensure!(
+            self.coordinates.changed <= self.index,
+            "places are past the index"
+        );
         for (key, place) in &self.coordinates.rows {
-            fact(*key == place.node.folded(), &|| {
-                format!("the place of {} stands under {key}", place.node)
-            })?;
-            fact(self.nodes.contains_key(key), &|| {
-                format!("a place of the unknown node {key}")
-            })?;
+            ensure!(
+                *key == place.node.folded(),
+                "the place of {} stands under {key}",
+                place.node
+            );
+            ensure!(
+                self.nodes.contains_key(key),
+                "a place of the unknown node {key}"
+            );
         }
         Ok(())
     }

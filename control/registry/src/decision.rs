@@ -19,76 +19,89 @@ use crate::table::DecisionRow;
 use crate::topic::Topic;
 
 impl Registry {
+    /// Makes or ends a decision. The condition is not met if there is nothing to end.
     pub(crate) fn decide(&mut self, command: DecisionCommand, change: &mut Change<'_>) -> Outcome {
         let place = (command.node.folded(), command.instance);
-        let known = self
-            .decisions
-            .get(&place)
-            .map(|row| DecisionRow::clone(row));
-        let row = match (command.verb, known) {
-            (DecisionVerb::Maintain { check, .. }, _) if !is_maintenance_of(&check, &place) => {
-                Err(Refusal::UnknownCheck(check.id))
+        match self.row_after(&place, command.verb) {
+            Ok(Some(row)) => {
+                self.change_decisions(row, change);
+                Outcome::ConditionMet(true)
             }
-            (
-                DecisionVerb::Maintain {
-                    check,
-                    forget_after,
-                },
-                _,
-            ) => self.current(&place).map(|row| DecisionRow {
+            Ok(None) => Outcome::ConditionMet(false),
+            Err(refusal) => Outcome::Refused(refusal),
+        }
+    }
+
+    /// The decisions about an instance or a node after a change; `None` if the change ends a
+    /// decision that does not exist.
+    fn row_after(
+        &self,
+        place: &(NodeName, InstanceId),
+        verb: DecisionVerb,
+    ) -> Result<Option<DecisionRow>, Refusal> {
+        // A decision is made about what is registered, but can be ended after that is gone.
+        let known = self.decisions.get(place).map(|row| DecisionRow::clone(row));
+
+        Ok(match verb {
+            DecisionVerb::Maintain { check, .. } if !is_maintenance_of(&check, place) => {
+                return Err(Refusal::UnknownCheck(check.id));
+            }
+            DecisionVerb::Maintain {
+                check,
+                forget_after,
+            } => Some(DecisionRow {
                 maintenance: Some(check.into()),
                 forget_after,
-                ..row
+                ..self.current(place)?
             }),
-            (DecisionVerb::Weigh { .. }, _) if place.1.is_none() => {
-                Err(Refusal::UnknownInstance(place.1))
+
+            // A node has no weights.
+            DecisionVerb::Weigh { .. } if place.1.is_none() => {
+                return Err(Refusal::UnknownInstance(place.1.clone()));
             }
-            (
-                DecisionVerb::Weigh {
-                    passing,
-                    warning,
-                    forget_after,
-                },
-                _,
-            ) => self.current(&place).map(|row| DecisionRow {
-                passing: Some(passing),
-                warning: warning.or(row.warning),
+            DecisionVerb::Weigh {
+                passing,
+                warning,
                 forget_after,
-                ..row
-            }),
-            (DecisionVerb::EndMaintenance, Some(row)) if row.maintenance.is_some() => {
-                Ok(DecisionRow {
-                    maintenance: None,
+            } => {
+                let row = self.current(place)?;
+                Some(DecisionRow {
+                    passing: Some(passing),
+                    warning: warning.or(row.warning),
+                    forget_after,
                     ..row
                 })
             }
-            (DecisionVerb::ResetWeights, Some(row)) if row.passing.is_some() => Ok(DecisionRow {
-                passing: None,
-                warning: None,
-                ..row
-            }),
-            (DecisionVerb::Expire { gone }, Some(row)) if row.gone == Some(gone) => {
-                Ok(DecisionRow {
-                    maintenance: None,
-                    passing: None,
-                    warning: None,
-                    ..row
-                })
+
+            DecisionVerb::EndMaintenance => {
+                known
+                    .filter(|row| row.maintenance.is_some())
+                    .map(|row| DecisionRow {
+                        maintenance: None,
+                        ..row
+                    })
             }
-            (
-                DecisionVerb::EndMaintenance
-                | DecisionVerb::ResetWeights
-                | DecisionVerb::Expire { .. },
-                _,
-            ) => {
-                return Outcome::ConditionMet(false);
+            DecisionVerb::ResetWeights => {
+                known
+                    .filter(|row| row.passing.is_some())
+                    .map(|row| DecisionRow {
+                        passing: None,
+                        warning: None,
+                        ..row
+                    })
             }
-        };
-        match row {
-            Ok(row) => self.change_decisions(row, change),
-            Err(refusal) => return Outcome::Refused(refusal),
-        }
-        Outcome::ConditionMet(true)
+            // `gone` differs if the instance or node was registered again in the meantime.
+            DecisionVerb::Expire { gone } => {
+                known
+                    .filter(|row| row.gone == Some(gone))
+                    .map(|row| DecisionRow {
+                        maintenance: None,
+                        passing: None,
+                        warning: None,
+                        ..row
+                    })
+            }
+        })
     }
 
     /// The decisions about what is registered at a place; an empty row if there are none.
@@ -132,9 +145,9 @@ impl Registry {
         if row.gone.is_some() {
             return;
         }
-        if let Some(registered) =
-            registered.filter(|_| (row.passing, row.warning) != (before.passing, before.warning))
-        {
+
+        let weights_changed = (row.passing, row.warning) != (before.passing, before.warning);
+        if let Some(registered) = registered.filter(|_| weights_changed) {
             self.publish_instance(&place.0, registered, change);
         }
         match (row.maintenance, &before.maintenance) {
@@ -182,6 +195,7 @@ impl Registry {
     ) -> Arc<Instance> {
         let mut weights = registered.weights;
         match self.decisions.get(place).cloned() {
+            // The row keeps the instance as registered, so that the weights can be reset.
             Some(row) if row.is_about(&registered) => {
                 weights = row.weights(weights);
                 let registered = row.passing.map(|_| registered.clone());
@@ -194,6 +208,7 @@ impl Registry {
                     change,
                 );
             }
+            // The id was registered for another service, which the decisions are not about.
             Some(row) if row.gone.is_none() => {
                 self.note_gone(&place.0, &place.1, change);
                 if let Some(check) = &row.maintenance {
@@ -202,6 +217,7 @@ impl Registry {
             }
             Some(_) | None => {}
         }
+
         if (weights, change.at) == (registered.weights, registered.modified) {
             return registered;
         }
@@ -321,12 +337,14 @@ impl Registry {
             } else {
                 shown.is_some()
             };
+
             let is_maintained = row.maintenance.as_ref().is_none_or(|check| {
                 let is_shown = self
                     .check(&place.0, check.id.as_str())
                     .is_some_and(|row| is_maintenance(row));
                 is_maintenance_of(check, place) && (is_shown || !is_registered)
             });
+
             let is_weighed = match (&row.registered, shown.filter(|_| row.passing.is_some())) {
                 (Some(own), Some(shown)) => shown.same_as(&Instance {
                     weights: row.weights(own.weights),
@@ -334,6 +352,7 @@ impl Registry {
                 }),
                 (own, shown) => own.is_none() && shown.is_none(),
             };
+
             let is_placed = *place == row.key() && !row.is_empty();
             if !(is_placed && is_registered == row.gone.is_none() && is_maintained && is_weighed) {
                 return Err(format!(

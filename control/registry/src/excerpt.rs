@@ -105,6 +105,8 @@ impl Registry {
         excerpt
             .coordinates
             .extend(self.coordinates.rows.get(&own.folded()).cloned());
+
+        // An agent gets only the tokens that it already knows or that its checks read with.
         let readers = readers.filter_map(|check| self.acl_token(check.reader()));
         let tokens: BTreeMap<&Text, &Arc<TokenRow>> = secrets
             .iter()
@@ -112,6 +114,8 @@ impl Registry {
             .chain(readers)
             .map(|token| (&token.accessor, token))
             .collect();
+
+        // It resolves them by itself, so it needs their roles and the policies of both.
         let roles: BTreeSet<&Text> = tokens.values().flat_map(|token| &token.roles).collect();
         excerpt.roles = roles
             .into_iter()
@@ -131,6 +135,7 @@ impl Registry {
             .into_iter()
             .filter_map(|id| self.acl_policy(id).cloned())
             .collect();
+
         // The auth method of a login is of no use without the others, and its settings are secret.
         let without_method = |token: &&Arc<TokenRow>| {
             if token.auth_method.is_empty() {
@@ -185,12 +190,15 @@ impl From<Excerpt> for Registry {
             roles,
             decisions,
         } = excerpt;
+
         // Of two rows with one id, the later one is kept.
         instances.extend(
             decisions
                 .iter()
                 .filter_map(|(row, shown)| Some((row.node.folded(), shown.clone()?))),
         );
+
+        // An excerpt has no indexes of tables, so each is that of the table's newest row.
         let last = |rows: &mut dyn Iterator<Item = Index>| rows.max().unwrap_or_default();
         let nodes_at = last(&mut nodes.iter().map(|row| row.modified));
         let services_at = last(&mut instances.iter().map(|(_, row)| row.modified));
@@ -213,6 +221,7 @@ impl From<Excerpt> for Registry {
             checks: checks_at,
             ..TableIndexes::default()
         };
+
         let coordinates = CoordinateTable::from_rows(CoordinateRows {
             rows: coordinates,
             changed: index,
@@ -224,6 +233,7 @@ impl From<Excerpt> for Registry {
             changed,
             ..AclRows::default()
         });
+
         let mut registry = Registry {
             index,
             table_indexes,
@@ -240,6 +250,7 @@ impl From<Excerpt> for Registry {
             .into_iter()
             .map(|(row, _)| (row.key(), row))
             .collect();
+
         for (place, instance) in &registry.instances {
             registry.slots.join(&instance.service.folded(), place);
         }

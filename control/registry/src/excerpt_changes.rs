@@ -83,17 +83,20 @@ impl Registry {
     ) -> (ExcerptChanges, BTreeSet<NodeName>) {
         let mut changes = ExcerptChanges::default();
         let mut hashes = Vec::new();
-        let mut older = 0;
+        let mut created_earlier = 0;
+        // Notes a row for the checksum and the count, and tells whether the agent lacks it.
         let mut is_news = |hash: u64, created: Index, modified: Index| {
             hashes.push(hash);
-            older += usize::from(created <= known.newest);
+            created_earlier += usize::from(created <= known.newest);
             modified > known.newest
         };
+
+        // The agent's own node comes first; its alias checks name the further nodes to visit.
         let own = own.folded();
         let mut readers = Vec::new();
         let mut nodes = BTreeSet::from([own.clone()]);
-        let mut open = vec![own.clone()];
-        while let Some(name) = open.pop() {
+        let mut unvisited = vec![own.clone()];
+        while let Some(name) = unvisited.pop() {
             let instances = self
                 .instances_on(&name)
                 .filter(|row| is_news(instance_hash(row), row.created, row.modified));
@@ -106,13 +109,15 @@ impl Registry {
                     changes.checks.push(check_for_agent(row, &own));
                 }
                 if is_own {
-                    open.extend(followed_node(row).filter(|node| nodes.insert(node.clone())));
+                    unvisited.extend(followed_node(row).filter(|node| nodes.insert(node.clone())));
                     readers.extend(Some(row).filter(|row| !row.reader().is_empty()));
                 }
             }
         }
+
         changes.checksum = hashes.iter().copied().fold(0, u64::wrapping_add);
-        if older != known.rows {
+        // If the agent has another number of rows than remain from its time, some were removed.
+        if created_earlier != known.rows {
             hashes.sort_unstable();
             changes.kept = Some(hashes);
         }
@@ -124,6 +129,7 @@ impl Registry {
     /// server's rows.
     #[must_use]
     pub fn with_excerpt_changes(&self, changes: ExcerptChanges) -> Option<Registry> {
+        // Instances and checks carry over; all other rows come whole with the changes.
         let Registry {
             instances,
             services,
@@ -142,6 +148,7 @@ impl Registry {
             mesh,
             ..changes.frame.into()
         };
+
         if let Some(kept) = changes.kept {
             let is_gone = |hash| kept.binary_search(&hash).is_err();
             for (place, _) in self
@@ -159,7 +166,7 @@ impl Registry {
                 next.drop_check_row(node, id);
             }
         }
-        let mut indexes = (self.table_indexes.services, self.table_indexes.checks);
+
         let mut touched: Vec<_> = changes
             .instances
             .iter()
@@ -170,12 +177,15 @@ impl Registry {
         if next.nodes != self.nodes || changes.checks.iter().any(|row| row.instance.is_none()) {
             touched.extend(next.services.keys().cloned());
         }
+
+        let mut services_at = self.table_indexes.services;
+        let mut checks_at = self.table_indexes.checks;
         for (node, row) in changes.instances {
-            indexes.0 = indexes.0.max(row.modified);
+            services_at = services_at.max(row.modified);
             next.put_instance_row((node, row.id.clone()), row);
         }
         for row in changes.checks {
-            indexes.1 = indexes.1.max(row.modified);
+            checks_at = checks_at.max(row.modified);
             let node = row.node.folded();
             next.drop_check_row(&node, &row.id);
             next.check_owners
@@ -183,13 +193,16 @@ impl Registry {
             next.checks
                 .insert((node, row.instance.clone(), row.id.clone()), row);
         }
-        (next.table_indexes.services, next.table_indexes.checks) = indexes;
-        next.index = next.index.max(self.index).max(indexes.0).max(indexes.1);
+
+        next.table_indexes.services = services_at;
+        next.table_indexes.checks = checks_at;
+        next.index = next.index.max(self.index).max(services_at).max(checks_at);
         for name in touched {
             if let Some(service) = next.services.get_mut(&name) {
                 service.touch(next.index, None);
             }
         }
+
         let hashes = next.instances.values().map(|row| instance_hash(row));
         let checksum = hashes
             .chain(next.checks.values().map(|row| check_hash(row)))

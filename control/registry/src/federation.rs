@@ -67,11 +67,13 @@ impl Registry {
         }
     }
 
-    /// The facts that a command may change, each with whether it is in effect before.
+    /// The revocations that a command may make or take back, each with whether it is in effect
+    /// before. [`Self::record_facts`] compares them with the state afterwards.
     pub(crate) fn facts_at_stake(&self, command: &Command) -> Vec<(FactKey, bool)> {
         if !self.federation.is_on() {
             return Vec::new();
         }
+
         let stored = |name: &str| {
             self.config(INTENTIONS, name)
                 .map(denials)
@@ -89,6 +91,7 @@ impl Registry {
                 ..
             } => stored(name),
             Command::ConfigSet { body, .. } => {
+                // The new entry may drop a denial as well as add one.
                 let row = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO);
                 row.map(|row| [stored(row.entry.name()), denials(&row)].concat())
                     .unwrap_or_default()
@@ -118,6 +121,7 @@ impl Registry {
             | Command::Bridge(_)
             | Command::Noted(..) => Vec::new(),
         };
+
         facts
             .into_iter()
             .map(|fact| (fact.clone(), self.is_in_effect(&fact)))
@@ -151,6 +155,7 @@ impl Registry {
         }
     }
 
+    /// States the revocations that a command has made, and takes back those that it has undone.
     pub(crate) fn record_facts(&mut self, before: Vec<(FactKey, bool)>) {
         let changed = before
             .into_iter()
@@ -182,6 +187,7 @@ impl Registry {
             .collect()
     }
 
+    /// Deletes and denies again whatever a revocation names and the rows still allow.
     fn enforce(&mut self, change: &mut Change<'_>) -> Result<(), String> {
         for fact in self.contradicted(&self.federation) {
             match fact {
@@ -193,6 +199,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Writes an intention that denies a source, in place of any other for that source.
     fn deny(
         &mut self,
         destination: &str,
@@ -207,6 +214,7 @@ impl Registry {
             .intentions_entry(destination)
             .cloned()
             .unwrap_or_else(new);
+
         entry
             .sources
             .retain(|known| !known.name.eq_ignore_ascii_case(source));
@@ -216,6 +224,7 @@ impl Registry {
             ..SourceIntention::default()
         });
         entry.normalise();
+
         let body = serde_json::to_string(&ConfigEntry::Intentions(Box::new(entry)))
             .map_err(|error| error.to_string())?;
         match self.set_config(body.into(), None, change) {
@@ -235,7 +244,8 @@ impl Registry {
         present.federation.is_on() && !is_foreign
     }
 
-    /// Gives a restored state what must outlast the restore with this id.
+    /// Gives a restored state the primary and the revocations of `present`, so that a backup brings
+    /// back no right that was taken away since. With `revives`, they are taken back instead.
     pub(crate) fn keep_federation(
         &mut self,
         present: &Registry,
@@ -247,6 +257,7 @@ impl Registry {
             let saved = std::mem::replace(&mut self.federation, present.federation.clone());
             self.federation.merge(saved.facts);
         }
+
         if !self.federation.is_on() {
             return Ok(());
         }
@@ -259,6 +270,8 @@ impl Registry {
                     .collect(),
             );
         }
+
+        // A restore must not lock the operators out by deleting every management token.
         let is_managed = |state: &Registry| {
             state
                 .acl_tokens()

@@ -39,8 +39,10 @@ impl Registry {
     #[must_use]
     pub fn global_rows(&self) -> BTreeMap<GlobalKey, GlobalRow> {
         let mut rows = BTreeMap::new();
+        // Each datacenter has its own indexes, so they must not make rows differ.
         let created = Index::ZERO;
         let modified = Index::ZERO;
+
         for (id, row) in &self.acl.policies {
             rows.insert(
                 GlobalKey::Policy(id.clone()),
@@ -61,6 +63,8 @@ impl Registry {
                 }),
             );
         }
+
+        // Local tokens and auth methods belong to one datacenter.
         for (id, row) in self.acl.tokens.iter().filter(|(_, row)| !row.local) {
             let token = Box::new(TokenRow {
                 created,
@@ -73,6 +77,7 @@ impl Registry {
                 GlobalRow::Token(token, self.acl.secrets.get(id).cloned()),
             );
         }
+
         for ((kind, name), row) in &self.config.rows {
             rows.insert(
                 GlobalKey::Config(*kind, name.clone()),
@@ -85,6 +90,7 @@ impl Registry {
                 GlobalRow::Release(Box::new(Release::clone(release))),
             );
         }
+
         let ConnectTable {
             trust_domain,
             roots,
@@ -145,6 +151,8 @@ impl Registry {
         {
             return Outcome::Conflict;
         }
+
+        // The rows are changed in a copy, so that a refusal leaves no trace.
         let mut next = self.clone();
         let mut touched = ChangedTopics::default();
         if let Err(reason) = next.take_over(
@@ -163,7 +171,8 @@ impl Registry {
         Outcome::Done
     }
 
-    /// The rules between entries hold only at the end.
+    /// Applies the primary's changes. The rules between entries hold only after the last one, and
+    /// are checked then.
     fn take_over(
         &mut self,
         Replicate {
@@ -183,12 +192,14 @@ impl Registry {
         }
         self.primary = Some(primary);
         self.index = change.at;
+
         for key in removed {
             self.remove_global(key, change)?;
         }
         for row in changed {
             self.put_global(row, change)?;
         }
+
         if change
             .touched
             .iter()
@@ -235,6 +246,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Writes an entry of the primary with indexes of this datacenter, without checking any rule.
     fn put_global(&mut self, row: GlobalRow, change: &mut Change<'_>) -> Result<(), String> {
         let modified = change.at;
         match row {
@@ -292,22 +304,20 @@ impl Registry {
             .tokens
             .get(&token.accessor)
             .map_or(modified, |known| known.created);
-        for accessor in acl
-            .by_secret
-            .get(&token.secret)
-            .cloned()
-            .iter()
-            .chain([&token.accessor])
-        {
+
+        let same_secret = acl.by_secret.get(&token.secret).cloned();
+        for accessor in same_secret.iter().chain([&token.accessor]) {
             if let Some(old) = acl.tokens.remove(accessor) {
                 acl.by_secret.remove(&old.secret);
                 acl.secrets.remove(accessor);
             }
         }
-        // After a promotion, nobody may get a management token by a bootstrap.
+
+        // Otherwise any client could bootstrap a management token here after a promotion.
         if acl.changed.bootstrapped == Index::ZERO {
             acl.changed.bootstrapped = modified;
         }
+
         acl.secrets
             .extend(secret.map(|secret| (token.accessor.clone(), secret)));
         acl.by_secret.insert(token.secret, token.accessor.clone());
@@ -321,6 +331,7 @@ impl Registry {
         );
     }
 
+    /// Replaces the CA. The last serial number never decreases, so that none is issued twice.
     fn put_authority(
         &mut self,
         trust_domain: Text,

@@ -102,6 +102,7 @@ impl Registry {
         }
     }
 
+    /// The keys and config entries that a command may change, with their present content.
     pub(crate) fn before_write(&self, command: &Command) -> Before {
         let tree = |prefix: &Text| {
             self.kv_under(prefix)
@@ -111,6 +112,7 @@ impl Registry {
             let live = self.live(&subject);
             (subject, live)
         };
+
         match command {
             Command::KvSet { key, .. } | Command::KvDelete { key, .. } => {
                 vec![with_row(Subject::Key(key.clone()))]
@@ -192,6 +194,7 @@ impl Registry {
         touched.add(Topic::History);
     }
 
+    /// Removes the versions in `only`, or all if it is empty. The current version always stays.
     fn purge(
         &mut self,
         subject: Subject,
@@ -204,6 +207,7 @@ impl Registry {
         } else {
             vec![subject]
         };
+
         for subject in subjects {
             let mut row = self.history_up_to(&subject, self.live(&subject).as_ref());
             let old = ..row.versions.len().saturating_sub(1);
@@ -212,6 +216,8 @@ impl Registry {
             });
             let purged: Vec<String> = purged.map(|version| version.index.to_string()).collect();
             self.keep(&subject, row);
+
+            // The purge is itself recorded, as a version that lists what it removed.
             if author.is_some() && !purged.is_empty() {
                 let mut purges = self.history.row(&subject.of_purges());
                 let content = Some(Content {
@@ -230,6 +236,7 @@ impl Registry {
         }
     }
 
+    /// Adds a version for each subject that a command has changed.
     fn record(&mut self, before: Before, author: &Arc<Author>) {
         let changes = before.into_iter().filter_map(|(subject, before)| {
             let after = self.live(&subject);
@@ -238,7 +245,8 @@ impl Registry {
         });
         let changes: Vec<_> = changes.collect();
         let deleted = changes.iter().filter(|(.., after)| after.is_none()).count();
-        let mut added = 0;
+
+        let mut added_bytes = 0;
         for (subject, before, after) in changes {
             let mut row = self.history_up_to(&subject, before.as_ref());
             let content = after.map(|live| live.content);
@@ -251,15 +259,17 @@ impl Registry {
             row.keep_newest(self.history.limits.versions);
             row.keep_share_of(&subject, self.history.limits.bytes);
             self.history.put(&subject, row);
+
             // Further keys of a huge tree would only evict these.
-            added += ROW_OVERHEAD;
-            if added > self.history.limits.bytes {
+            added_bytes += ROW_OVERHEAD;
+            if added_bytes > self.history.limits.bytes {
                 break;
             }
         }
         self.history.fit();
     }
 
+    /// Whether a change is recorded. That of a lock is not, unless its key has a history already.
     fn is_new_version(
         &self,
         subject: &Subject,
@@ -277,6 +287,7 @@ impl Registry {
         !is_only_lock || self.history.rows().contains_key(subject)
     }
 
+    /// Sets the limits, and removes the versions that exceed their age or number.
     fn trim(&mut self, now: Duration, limits: HistoryLimits) {
         self.history.limits = limits;
         let is_old = |version: &Arc<Version>| {
@@ -284,10 +295,12 @@ impl Registry {
                 .time()
                 .is_some_and(|time| now.saturating_sub(time) > limits.age)
         };
+
         for subject in self.history.rows().clone().keys() {
             let mut row = self.history_up_to(subject, self.live(subject).as_ref());
             let is_forgotten = self.is_forgotten_early(subject, &row, now);
             let versions = &row.versions;
+
             // The newest old version has replaced all before it. An unrecorded write is as old as
             // the one before it.
             let expired = match versions.iter().rposition(is_old) {
@@ -301,6 +314,7 @@ impl Registry {
                 }
                 at => at.unwrap_or(0),
             };
+
             let kept = (versions.len() - expired).min(limits.versions);
             if kept < versions.len() {
                 row.keep_newest(kept);

@@ -19,6 +19,7 @@ use crate::table::KvKey;
 use crate::topic::Topic;
 
 impl Registry {
+    /// Writes a key, and acquires or releases its lock, if the condition is met.
     pub(crate) fn kv_set(
         &mut self,
         key: Text,
@@ -30,6 +31,7 @@ impl Registry {
         let known = self.kv.get(&KvKey::from(&key));
         let mut holder = known.map_or_else(Text::default, |known| known.session.clone());
         let mut lock_index = known.map_or(0, |known| known.lock_index);
+
         match condition {
             KvCondition::Always => {}
             KvCondition::Cas(index) => {
@@ -40,11 +42,13 @@ impl Registry {
             KvCondition::Acquire { session, .. } if !self.sessions.contains_key(&session) => {
                 return Outcome::Refused(Refusal::InvalidSession(session));
             }
+            // The holder may write again; that is no new acquisition.
             KvCondition::Acquire { session, .. } if holder == session => {}
             KvCondition::Acquire { .. } if !holder.is_empty() => {
                 return Outcome::ConditionMet(false);
             }
             KvCondition::Acquire { session, seen } => {
+                // The lock may have been lost since the proposer looked for a lock delay.
                 if self.kv_changed(&key) > seen {
                     return Outcome::Conflict;
                 }
@@ -56,11 +60,14 @@ impl Registry {
             }
             KvCondition::Release(_) => holder = Text::default(),
         }
+
+        // Writing the same again moves no index, and wakes no reader.
         if known.is_some_and(|known| {
             known.value == value && known.flags == flags && known.session == holder
         }) {
             return Outcome::ConditionMet(true);
         }
+
         let entry = KvEntry {
             value,
             flags,
@@ -78,7 +85,7 @@ impl Registry {
         Outcome::ConditionMet(true)
     }
 
-    /// Writes a row and updates the lock index.
+    /// Writes a row, and keeps the total size and the table of locks in step.
     fn put_entry(&mut self, entry: KvEntry) {
         let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
         self.kv_bytes += key_size(&entry);

@@ -3,10 +3,43 @@
 //! `apply` is the only way to change it. It uses no clock, no random numbers and no settings, so
 //! replicas that apply the same commands have identical state. Rows are in persistent maps: cloning
 //! is cheap, and a reader keeps the state that it started with. `callboard-cluster` applies the
-//! commands; all other crates read.
+//! commands; all other crates read. This crate knows nothing of the log, the network or HTTP.
 //!
-//! [`prepared_query`] evaluates prepared queries, and [`snapshot`] reads and writes archives of a
-//! registry.
+//! # Invariants
+//!
+//! - A command that changes something raises the index by one, and a restore may raise it further.
+//!   A command that changes nothing moves no index and wakes no reader.
+//! - A refused command has changed nothing: it is checked first, or runs on a copy.
+//! - Stored logs are replayed by later releases, and members of several releases run together. So
+//!   the effect of an existing command never changes; a new effect needs a new command.
+//! - `invariants.rs` checks the rules between tables, after every checkpoint that is read.
+//!
+//! # The way of a command
+//!
+//! `command/` defines it. [`Registry::apply`] passes it to the file of its topic, such as `kv.rs` or
+//! `catalog.rs`, which changes the rows in `state.rs` and `table/`. Each change is reported to
+//! `Change::touch`, which collects the [`Topic`]s whose readers must wake.
+//!
+//! | Files | Responsible for |
+//! | --- | --- |
+//! | `node`, `catalog`, `decision`, `mesh`, `slot`, `coordinate` | the catalog |
+//! | `kv`, `session`, `txn`, `history` | keys, locks, transactions and earlier versions |
+//! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
+//! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
+//! | `release`, `bridge` | guarded releases of services; a move from Consul |
+//! | `global`, `federation`, [`service_copy`] | what datacenters share |
+//! | `excerpt`, `excerpt_changes` | the rows that a client agent gets |
+//! | `checkpoint`, [`snapshot`], `restore` | the whole state as bytes, as an archive, and back |
+//!
+//! # Terms
+//!
+//! | Term | Means |
+//! | --- | --- |
+//! | folded | in lower case, the form of a name in the key of a table |
+//! | to touch a topic | to report its change; returns the index of the command |
+//! | decision | maintenance or weights that an operator has set, and that outlast a registration |
+//! | hold | a critical check that keeps callers from an instance during a release |
+//! | fact | a statement that linked datacenters share, such as the deletion of a token |
 
 mod acl;
 mod apply;
@@ -20,6 +53,7 @@ mod connect;
 mod coordinate;
 mod decision;
 mod decoder;
+mod ensure;
 mod excerpt;
 mod excerpt_changes;
 mod federation;

@@ -31,7 +31,7 @@ impl Registry {
             .services
             .get(&name.folded())
             .into_iter()
-            .flat_map(|speakers| &speakers.members);
+            .flat_map(|row| &row.members);
         members.filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
     }
 
@@ -57,12 +57,12 @@ impl Registry {
 
     /// The mesh table lists exactly the mesh instances, and virtual addresses are unique.
     pub(crate) fn verify_mesh(&self) -> Result<(), String> {
-        let mut speaking = 0;
+        let mut mesh_instances = 0;
         for (place, instance) in &self.instances {
             let Some(service) = instance.mesh_service() else {
                 continue;
             };
-            speaking += 1;
+            mesh_instances += 1;
             let noted = self
                 .mesh
                 .services
@@ -75,8 +75,9 @@ impl Registry {
                 ));
             }
         }
+
         let members = |row: &MeshMembers| row.members.len();
-        if self.mesh.services.values().map(members).sum::<usize>() != speaking {
+        if self.mesh.services.values().map(members).sum::<usize>() != mesh_instances {
             return Err("the mesh has members that are not mesh instances".to_owned());
         }
         if self
@@ -87,6 +88,7 @@ impl Registry {
         {
             return Err("a service without mesh instances has a virtual address".to_owned());
         }
+
         let used = self.mesh.services.values().map(|row| row.number).collect();
         IdAllocator::with_used(used)
             .map(drop)

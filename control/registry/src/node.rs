@@ -28,8 +28,8 @@ impl Registry {
         self.nodes.get(name)
     }
 
-    /// Returns whether a node may be written under its name.
-    pub(crate) fn fits_node(
+    /// Refuses a write that would take the name or the id of another node that is alive.
+    pub(crate) fn check_node_name(
         &self,
         key: &NodeName,
         node: &Node,
@@ -41,34 +41,27 @@ impl Registry {
             NodeUpdate::Skip | NodeUpdate::Ensure => return Ok(()),
             NodeUpdate::Put => {}
         }
-        let reserved = |name: &NodeName, by: &Node| {
-            let id = node.id.clone();
-            let name = name.clone();
-            let holder = by.id.clone();
-            let address = by.address.clone();
-            Err(Refusal::NameReserved {
-                id,
-                name,
-                holder,
-                address,
-            })
-        };
+
+        let name_has_other_id =
+            |known: &Node| !node.id.is_empty() && !known.id.is_empty() && node.id != known.id;
         if let Some(known) = known
-            && !node.id.is_empty()
-            && !known.id.is_empty()
-            && node.id != known.id
+            && name_has_other_id(known)
             && self.is_alive(key)
         {
-            return reserved(&node.name, known);
+            return Err(name_reserved(node, &node.name, known));
         }
-        match self.namesake(key, node) {
-            Some(before) if self.is_alive(&before.name.folded()) => reserved(&before.name, before),
+
+        // A rename removes the node with the former name, which must not be alive then.
+        match self.former_self(key, node) {
+            Some(former) if self.is_alive(&former.name.folded()) => {
+                Err(name_reserved(node, &former.name, former))
+            }
             _ => Ok(()),
         }
     }
 
     /// The node with the same id and another name, which this one replaces.
-    pub(crate) fn namesake(&self, key: &NodeName, node: &Node) -> Option<&Arc<Node>> {
+    pub(crate) fn former_self(&self, key: &NodeName, node: &Node) -> Option<&Arc<Node>> {
         if node.id.is_empty() {
             return None;
         }
@@ -92,6 +85,7 @@ impl Registry {
         if known.as_ref().is_some_and(|known| known.same_as(&node)) {
             return;
         }
+
         node.created = known.as_ref().map_or(change.at, |known| known.created);
         node.modified = change.touch_on(key, Topic::Nodes);
         self.table_indexes.nodes = change.at;
@@ -101,6 +95,7 @@ impl Registry {
         if !node.id.is_empty() {
             self.node_ids.insert((node.id.clone(), key.clone()));
         }
+
         self.nodes.insert(key.clone(), Arc::new(node));
         self.bump_services_on(key, change);
         if known.is_none() {
@@ -113,6 +108,7 @@ impl Registry {
         if !self.nodes.contains_key(&key) {
             return Outcome::Done;
         }
+
         // First, so that removed checks need not search for dependent sessions.
         self.end_sessions_on(&key, change);
         let instances: Vec<_> = self
@@ -126,6 +122,7 @@ impl Registry {
         for id in checks {
             self.remove_check(&key, &id, change);
         }
+
         self.note_gone(&key, &InstanceId::none(), change);
         self.remove_coordinate(&key, change);
         if let Some(node) = self.nodes.remove(&key) {
@@ -133,6 +130,15 @@ impl Registry {
         }
         self.table_indexes.nodes = change.touch_on(&key, Topic::Nodes);
         Outcome::Done
+    }
+}
+
+fn name_reserved(node: &Node, name: &NodeName, holder: &Node) -> Refusal {
+    Refusal::NameReserved {
+        id: node.id.clone(),
+        name: name.clone(),
+        holder: holder.id.clone(),
+        address: holder.address.clone(),
     }
 }
 

@@ -12,6 +12,7 @@ use callboard_proto::prepared::{InvalidQuery, QueryDefinition, uuid_form};
 use callboard_proto::text::Text;
 
 use crate::command::{Outcome, QueryCommand, Refusal};
+use crate::ensure::ensure;
 use crate::state::{Change, Registry};
 use crate::table::{QueryRow, folded};
 use crate::topic::Topic;
@@ -40,6 +41,7 @@ impl Registry {
             Ok(row) => row,
             Err(reason) => return Outcome::Refused(Refusal::Query(reason)),
         };
+
         let definition = row.definition.clone();
         let known = self.queries.rows.get(&*definition.id);
         let refuse = |refusal| Outcome::Refused(refusal);
@@ -53,6 +55,8 @@ impl Registry {
         if known.is_some_and(|known| known.body == row.body) {
             return Outcome::Done;
         }
+
+        // A query is run by its name or its id, so a name must differ from all of both.
         let name = &definition.name;
         if !definition.session.is_empty() && !self.sessions.contains_key(&*definition.session) {
             return refuse(Refusal::InvalidSession(definition.session.as_str().into()));
@@ -67,6 +71,7 @@ impl Registry {
                 "query name {name:?} aliases an existing query ID"
             )));
         }
+
         let created = known.map_or(change.at, |known| known.created);
         self.queries.insert(QueryRow { created, ..row });
         self.queries.changed = change.touch(Topic::Queries);
@@ -129,6 +134,7 @@ impl Registry {
                 query: row.definition.clone(),
             }));
         }
+
         let name = folded(id_or_name);
         let of = |id: &Text| self.queries.rows.get(id);
         if let Some(row) = self.queries.names.get(&name).and_then(of) {
@@ -137,11 +143,13 @@ impl Registry {
                 query: row.definition.clone(),
             }));
         }
-        let cuts = (0..=name.len())
+
+        // Otherwise the template with the longest matching prefix applies.
+        let prefix_lengths = (0..=name.len())
             .rev()
-            .filter(|place| name.is_char_boundary(*place));
-        let Some(row) = cuts
-            .filter_map(|place| self.queries.templates.get(&name[..place]))
+            .filter(|length| name.is_char_boundary(*length));
+        let Some(row) = prefix_lengths
+            .filter_map(|length| self.queries.templates.get(&name[..length]))
             .find_map(of)
         else {
             return Ok(None);
@@ -155,22 +163,22 @@ impl Registry {
 
     /// Every query has the right key, and its session exists.
     pub(crate) fn verify_queries(&self) -> Result<(), String> {
-        let fact =
-            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
         let table = &self.queries;
-        fact(table.changed <= self.index, &|| {
-            "queries are past the index".to_owned()
-        })?;
+        ensure!(table.changed <= self.index, "queries are past the index");
+
         let mut named = 0;
         let mut bound = 0;
         for (id, row) in &table.rows {
             let definition = &row.definition;
-            fact(**id == *definition.id, &|| {
-                format!("query {} stands under {id}", definition.id)
-            })?;
-            fact(row.modified <= table.changed, &|| {
-                format!("query {id} is newer than its table")
-            })?;
+            ensure!(
+                **id == *definition.id,
+                "query {} stands under {id}",
+                definition.id
+            );
+            ensure!(
+                row.modified <= table.changed,
+                "query {id} is newer than its table"
+            );
             let names = if definition.is_template() {
                 &table.templates
             } else {
@@ -179,21 +187,20 @@ impl Registry {
             if definition.is_template() || !definition.name.is_empty() {
                 named += 1;
                 let found = names.get(&folded(&definition.name));
-                fact(found == Some(id), &|| {
-                    format!("query {id} is missing under its name")
-                })?;
+                ensure!(found == Some(id), "query {id} is missing under its name");
             }
             if !definition.session.is_empty() {
                 bound += 1;
                 let lives = self.sessions.contains_key(&*definition.session);
-                fact(lives, &|| format!("query {id} is bound to no session"))?;
+                ensure!(lives, "query {id} is bound to no session");
             }
         }
-        fact(named == table.names.len() + table.templates.len(), &|| {
-            "a name of no query".to_owned()
-        })?;
-        fact(bound == table.bound.len(), &|| {
-            "a session is bound to no query".to_owned()
-        })
+
+        ensure!(
+            named == table.names.len() + table.templates.len(),
+            "a name of no query"
+        );
+        ensure!(bound == table.bound.len(), "a session is bound to no query");
+        Ok(())
     }
 }

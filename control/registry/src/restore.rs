@@ -17,6 +17,17 @@ use crate::state::Registry;
 use crate::table::{RecentKeys, Staged, TableIndexes};
 use crate::topic::ChangedTopics;
 
+/// Which of the commands that finish a restore is applied; see [`RestoreCommand`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Finish {
+    /// The state keeps its own indexes, as in the logs of earlier releases.
+    AsSaved,
+    /// Its indexes rise above the present ones, and revocations stay in effect.
+    Above,
+    /// Its indexes rise, and revocations are taken back.
+    Reviving,
+}
+
 impl Registry {
     /// A copy without the pieces of an unfinished restore, whose space a reader must not keep from
     /// being freed.
@@ -52,6 +63,7 @@ impl Registry {
     /// that are newer than all of it, keep their index.
     fn rise_above(&mut self, present: &Registry) {
         let at = self.index.max(present.index).next();
+
         // Only the reads of a key and of a config entry have the index of their row.
         let reverted = self.kv.iter().filter(|(key, entry)| {
             entry.modified <= present.kv_index() && present.kv.get(*key) != Some(*entry)
@@ -67,9 +79,12 @@ impl Registry {
                 self.config.rows[&key].modified = at;
             }
         }
+
         for name in self.services.clone().keys() {
             self.services[name].index = at;
         }
+
+        // Every other read has the index of a table, so all of these rise.
         self.config.changed = EntryKind::ALL.into_iter().map(|kind| (kind, at)).collect();
         self.table_indexes = TableIndexes {
             nodes: at,
@@ -96,53 +111,63 @@ impl Registry {
         command: RestoreCommand,
         touched: &mut ChangedTopics,
     ) -> Outcome {
-        let refuse = |text: String| Outcome::Refused(Refusal::Restore(text));
-        let revives = matches!(command, RestoreCommand::FinishReviving { .. });
-        let rises = revives || matches!(command, RestoreCommand::FinishAbove { .. });
-        match command {
-            RestoreCommand::Begin { size, .. } if size > RESTORE_MAX => refuse(format!(
+        let applied = match command {
+            RestoreCommand::Begin { size, .. } if size > RESTORE_MAX => Err(format!(
                 "a state of {size} bytes; at most {RESTORE_MAX} are accepted"
             )),
             RestoreCommand::Begin { id, size } => {
                 self.staged = Some(Staged::new(id, size));
-                Outcome::Done
+                Ok(())
             }
             RestoreCommand::Piece { id, offset, bytes } => match &mut self.staged {
                 Some(staged) if staged.id == id && staged.takes(offset, &bytes) => {
                     staged.push(bytes, self.spool.as_deref());
-                    Outcome::Done
+                    Ok(())
                 }
-                _ => refuse("another restore began, or a piece is not the next one".to_owned()),
+                _ => Err("another restore began, or a piece is not the next one".to_owned()),
             },
-            RestoreCommand::Finish { id }
-            | RestoreCommand::FinishAbove { id }
-            | RestoreCommand::FinishReviving { id } => match self
-                .staged
-                .take_if(|staged| staged.id == id)
-            {
-                Some(staged) if staged.length == staged.size => {
-                    match self.read_sharing(&mut staged.into_reader()) {
-                        Ok(mut restored) => {
-                            if rises {
-                                restored.rise_above(self);
-                                if let Err(reason) = restored.keep_federation(self, id, revives) {
-                                    return refuse(reason);
-                                }
-                            }
-                            restored.suspend_move(self);
-                            *self = Registry {
-                                staged: None,
-                                ..restored.replacing(self)
-                            };
-                            touched.replace();
-                            Outcome::Done
-                        }
-                        Err(error) => refuse(error.to_string()),
-                    }
-                }
-                Some(staged) => refuse(format!("{} of {} bytes came", staged.length, staged.size)),
-                None => refuse("another restore began".to_owned()),
-            },
+            RestoreCommand::Finish { id } => self.finish_restore(id, Finish::AsSaved, touched),
+            RestoreCommand::FinishAbove { id } => self.finish_restore(id, Finish::Above, touched),
+            RestoreCommand::FinishReviving { id } => {
+                self.finish_restore(id, Finish::Reviving, touched)
+            }
+        };
+
+        match applied {
+            Ok(()) => Outcome::Done,
+            Err(reason) => Outcome::Refused(Refusal::Restore(reason)),
         }
+    }
+
+    /// Replaces the state with the one in the staged pieces. A refusal drops the pieces of this
+    /// restore, and changes nothing else.
+    fn finish_restore(
+        &mut self,
+        id: Text,
+        finish: Finish,
+        touched: &mut ChangedTopics,
+    ) -> Result<(), String> {
+        let Some(staged) = self.staged.take_if(|staged| staged.id == id) else {
+            return Err("another restore began".to_owned());
+        };
+        if staged.length != staged.size {
+            return Err(format!("{} of {} bytes came", staged.length, staged.size));
+        }
+
+        let mut restored = self
+            .read_sharing(&mut staged.into_reader())
+            .map_err(|error| error.to_string())?;
+        if finish != Finish::AsSaved {
+            restored.rise_above(self);
+            restored.keep_federation(self, id, finish == Finish::Reviving)?;
+        }
+        restored.suspend_move(self);
+
+        *self = Registry {
+            staged: None,
+            ..restored.replacing(self)
+        };
+        touched.replace();
+        Ok(())
     }
 }

@@ -98,6 +98,7 @@ impl Registry {
             table_indexes,
             ..Registry::default()
         };
+
         registry.restore_catalog(
             rows.values().map(|row| row.node.clone()).collect(),
             rows.values()
@@ -110,6 +111,7 @@ impl Registry {
                 .flat_map(|row| row.checks.iter().cloned())
                 .collect(),
         );
+
         // Without stored numbers, no two services can have the same one.
         registry.mesh = MeshTable::from_rows(MeshRows::default(), registry.instances.iter())
             .unwrap_or_default();

@@ -47,6 +47,7 @@ impl Registry {
                 Some(_) => {}
             }
         }
+
         session.created = change.at;
         session.modified = change.touch(Topic::Sessions);
         self.table_indexes.sessions = change.at;
@@ -65,6 +66,7 @@ impl Registry {
         self.table_indexes.sessions = change.touch(Topic::Sessions);
         self.end_queries_of(id, change);
         self.end_bridge_session(id, change);
+
         let held: Vec<Text> = self.locked_by(id).cloned().collect();
         for key in held {
             if !session.lock_delay.is_zero() {

@@ -220,6 +220,7 @@ impl Registry {
         )
     }
 
+    /// Maintenance must be possible at the quota too, so its checks do not count.
     fn grows_by_check(&self, node: &NodeName, check: &Check) -> bool {
         let id = check.id.as_str();
         id != NODE_MAINTENANCE

@@ -118,6 +118,7 @@ fn write_with(
         staged: None,
         ..registry.clone()
     };
+
     // The length precedes the state, so the state is encoded twice.
     let mut measured = Measured::default();
     registry.write_to(&mut measured)?;
@@ -132,9 +133,12 @@ fn write_with(
         version: version.to_owned(),
     };
     let meta = encode(&meta)?;
+
     let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
     tar.append(&header(META, meta.len() as u64)?, meta.as_slice())?;
-    // The builder takes contents only from a reader.
+
+    // The builder takes contents only from a reader, so this entry is written by hand: its header,
+    // the state, and zeros up to the next block.
     tar.get_mut().write_all(header(STATE, size)?.as_bytes())?;
     let mut state = BufWriter::with_capacity(BUFFER, Summed::new(tar.get_mut()));
     registry.write_to(&mut state)?;
@@ -147,6 +151,7 @@ fn write_with(
         &mut io::repeat(0).take(size.next_multiple_of(BLOCK) - size),
         tar.get_mut(),
     )?;
+
     let sums = format!(
         "{}  {META}\n{}  {STATE}\n",
         hex(digest(&SHA256, &meta)),
@@ -165,12 +170,14 @@ pub fn read<E: From<SnapshotError>>(
     archive: &mut dyn Read,
     mut take_state: impl FnMut(u64, &mut dyn Read) -> Result<(), E>,
 ) -> Result<SnapshotMeta, E> {
+    // A small archive may unpack to any size, so the bytes besides the state are limited.
     let left = Cell::new(ENVELOPE_MAX);
     let mut unpacked = GzDecoder::new(BufReader::with_capacity(BUFFER, archive));
     let mut tar = tar::Archive::new(Bounded {
         from: &mut unpacked,
         left: &left,
     });
+
     let mut meta = None;
     let mut state = None;
     let mut sums = None;
@@ -196,22 +203,24 @@ pub fn read<E: From<SnapshotError>>(
                 left.set(left.get() + size);
                 let mut summed = Summed::new(&mut entry);
                 take_state(size, &mut summed)?;
+                // The checksum needs the bytes that the caller has left unread, too.
                 io::copy(&mut summed, &mut io::sink()).map(|_| state = Some(summed.sum.finish()))
             }
             _ => return Err(SnapshotError::Surplus(path.chars().take(64).collect()).into()),
         };
         read.map_err(SnapshotError::Read)?;
     }
+
     // Read to the very end, where gzip's own checksum is.
     io::copy(&mut tar.into_inner(), &mut io::sink()).map_err(SnapshotError::Read)?;
-    if unpacked
+    let trailing_bytes = unpacked
         .into_inner()
         .read(&mut [0])
-        .map_err(SnapshotError::Read)?
-        > 0
-    {
+        .map_err(SnapshotError::Read)?;
+    if trailing_bytes > 0 {
         return Err(SnapshotError::Trailing.into());
     }
+
     let meta = meta.ok_or(SnapshotError::Missing(META))?;
     let state = state.ok_or(SnapshotError::Missing(STATE))?;
     let sums = sums.ok_or(SnapshotError::Missing(SUMS))?;

@@ -39,6 +39,7 @@ impl Registry {
 
     /// Applies all operations or none.
     pub(crate) fn apply_txn(&mut self, mut ops: Vec<TxnOp>, change: &mut Change<'_>) -> Outcome {
+        // A lock is refused if its key has changed since the proposer looked for a lock delay.
         for op in &mut ops {
             if let TxnOp::Kv(
                 key,
@@ -55,6 +56,8 @@ impl Registry {
                 *seen = Index(u64::MAX);
             }
         }
+
+        // The operations run on a copy, which replaces the state only if all of them succeed.
         let mut draft = self.clone();
         let mut touched = ChangedTopics::default();
         let mut inner = Change {
@@ -75,6 +78,7 @@ impl Registry {
         let mut rows = Vec::new();
         let mut faults = Vec::new();
         let mut size = 0;
+        // A failure does not end the run, because the response lists every failed operation.
         for (op, operation) in ops.iter().enumerate() {
             let before = rows.len();
             if let Err(what) = self.run_one(operation, &mut rows, change) {
@@ -104,10 +108,12 @@ impl Registry {
             TxnOp::Node(name, verb) => self.run_node(name, verb, rows, change),
             TxnOp::Instance(node, id, verb) => self.run_instance(node, id, verb, rows, change),
             TxnOp::Check(node, id, verb) => self.run_check(node, id, verb, rows, change),
-            TxnOp::SessionDelete(id) => done(self.end_session(id, change)).map(|_| ()),
+            TxnOp::SessionDelete(id) => condition_met(self.end_session(id, change)).map(|_| ()),
         }
     }
 
+    /// Runs one operation on a key, and adds its rows to the results. As in Consul, only reads
+    /// return the value.
     fn run_kv(
         &mut self,
         key: &Text,
@@ -116,6 +122,7 @@ impl Registry {
         change: &mut Change<'_>,
     ) -> Result<(), String> {
         let known = self.kv_get(key).cloned();
+
         let row = match verb {
             KvVerb::Get => known
                 .ok_or_else(|| format!("key {key:?} doesn't exist"))
@@ -139,21 +146,8 @@ impl Registry {
                     condition.clone(),
                     change,
                 );
-                if !done(outcome)? {
-                    return Err(match condition {
-                        KvCondition::Acquire { .. } => {
-                            format!("failed to lock key {key:?}, lock is already held")
-                        }
-                        KvCondition::Release(_) => {
-                            format!(
-                                "failed to unlock key {key:?}, lock isn't held, or is held by \
-                                 another session"
-                            )
-                        }
-                        KvCondition::Always | KvCondition::Cas(_) => {
-                            format!("failed to set key {key:?}, index is stale")
-                        }
-                    });
+                if !condition_met(outcome)? {
+                    return Err(unmet_condition(key, condition));
                 }
                 self.kv_get(key).map(|entry| entry.without_value())
             }
@@ -183,7 +177,7 @@ impl Registry {
             KvVerb::CheckNotExists if known.is_some() => return Err(format!("key {key:?} exists")),
             KvVerb::CheckNotExists => None,
             KvVerb::Delete(cas) => {
-                if done(self.kv_delete(key, *cas, change))? {
+                if condition_met(self.kv_delete(key, *cas, change))? {
                     None
                 } else {
                     return Err(format!("failed to delete key {key:?}, index is stale"));
@@ -194,6 +188,7 @@ impl Registry {
                 None
             }
         };
+
         rows.extend(row.map(TxnRow::Kv));
         Ok(())
     }
@@ -207,15 +202,19 @@ impl Registry {
     ) -> Result<(), String> {
         let what = || format!("node {:?}", name.as_str());
         let known = self.node(name).map(|row| row.modified);
-        verb.allowed(known, what)?;
+        verb.check_condition(known, what)?;
+
         match verb {
             RowVerb::Get => {}
             RowVerb::Set(node, _) => {
                 let node = Node::clone(node);
-                done(self.register(only(node, NodeUpdate::Put), change))?;
+                condition_met(self.register(of_node_only(node, NodeUpdate::Put), change))?;
             }
-            RowVerb::Delete(_) => return done(self.deregister_node(name, change)).map(|_| ()),
+            RowVerb::Delete(_) => {
+                return condition_met(self.deregister_node(name, change)).map(|_| ());
+            }
         }
+
         rows.extend(self.node(name).cloned().map(TxnRow::Node));
         Ok(())
     }
@@ -230,15 +229,16 @@ impl Registry {
     ) -> Result<(), String> {
         let what = || format!("service {:?} on node {:?}", id.as_str(), node.as_str());
         let known = self.instance(node, id.as_str()).map(|row| row.modified);
-        verb.allowed(known, what)?;
+        verb.check_condition(known, what)?;
+
         match verb {
             RowVerb::Get => {}
             RowVerb::Set(instance, _) => {
                 let instance = Some(Instance::clone(instance));
-                done(self.register(
+                condition_met(self.register(
                     Registration {
                         instance,
-                        ..on(node)
+                        ..on_existing(node)
                     },
                     change,
                 ))?;
@@ -246,9 +246,10 @@ impl Registry {
             RowVerb::Delete(_) => {
                 let outcome =
                     self.deregister_instance(node, id, Prune::Keep, Missing::Ignore, change);
-                return done(outcome).map(|_| ());
+                return condition_met(outcome).map(|_| ());
             }
         }
+
         rows.extend(
             self.instance(node, id.as_str())
                 .cloned()
@@ -267,17 +268,26 @@ impl Registry {
     ) -> Result<(), String> {
         let what = || format!("check {:?} on node {:?}", id.as_str(), node.as_str());
         let known = self.check(node, id.as_str()).map(|row| row.modified);
-        verb.allowed(known, what)?;
+        verb.check_condition(known, what)?;
+
         match verb {
             RowVerb::Get => {}
             RowVerb::Set(check, _) => {
                 let checks = vec![NewCheck::clone(check)];
-                done(self.register(Registration { checks, ..on(node) }, change))?;
+                condition_met(self.register(
+                    Registration {
+                        checks,
+                        ..on_existing(node)
+                    },
+                    change,
+                ))?;
             }
             RowVerb::Delete(_) => {
-                return done(self.deregister_check(node, id, Missing::Ignore, change)).map(|_| ());
+                return condition_met(self.deregister_check(node, id, Missing::Ignore, change))
+                    .map(|_| ());
             }
         }
+
         rows.extend(self.check(node, id.as_str()).cloned().map(TxnRow::Check));
         Ok(())
     }
@@ -285,7 +295,11 @@ impl Registry {
 
 impl<T> RowVerb<T> {
     /// Checks the condition against the index of the row's last change.
-    fn allowed(&self, known: Option<Index>, what: impl Fn() -> String) -> Result<(), String> {
+    fn check_condition(
+        &self,
+        known: Option<Index>,
+        what: impl Fn() -> String,
+    ) -> Result<(), String> {
         match (self, known) {
             (RowVerb::Get, None) => Err(format!("{} doesn't exist", what())),
             (RowVerb::Set(_, Some(index)), known) if known.unwrap_or_default() != *index => {
@@ -309,8 +323,21 @@ impl TxnRow {
     }
 }
 
+/// Why a write to a key failed, in Consul's words.
+fn unmet_condition(key: &Text, condition: &KvCondition) -> String {
+    match condition {
+        KvCondition::Acquire { .. } => format!("failed to lock key {key:?}, lock is already held"),
+        KvCondition::Release(_) => {
+            format!("failed to unlock key {key:?}, lock isn't held, or is held by another session")
+        }
+        KvCondition::Always | KvCondition::Cas(_) => {
+            format!("failed to set key {key:?}, index is stale")
+        }
+    }
+}
+
 /// Returns whether the condition of a write was met.
-fn done(outcome: Outcome) -> Result<bool, String> {
+fn condition_met(outcome: Outcome) -> Result<bool, String> {
     match outcome {
         Outcome::Refused(refusal) => Err(refusal.to_string()),
         outcome => Ok(outcome != Outcome::ConditionMet(false)),
@@ -318,8 +345,8 @@ fn done(outcome: Outcome) -> Result<bool, String> {
 }
 
 /// A registration on an existing node, which is not changed.
-fn on(node: &NodeName) -> Registration {
-    only(
+fn on_existing(node: &NodeName) -> Registration {
+    of_node_only(
         Node {
             name: node.clone(),
             ..Node::default()
@@ -328,7 +355,7 @@ fn on(node: &NodeName) -> Registration {
     )
 }
 
-fn only(node: Node, node_update: NodeUpdate) -> Registration {
+fn of_node_only(node: Node, node_update: NodeUpdate) -> Registration {
     Registration {
         node,
         node_update,

@@ -42,6 +42,8 @@ impl Registry {
             AclCommand::BindingRuleDelete { id } => self.acl_delete_rule(&id, change),
             AclCommand::WithSecrets { write, secrets } => {
                 let outcome = self.write_acl(write.into(), change);
+
+                // Only a token that this write has created gets its secret stored.
                 let is_new = |accessor: &Text| {
                     self.acl
                         .tokens
@@ -56,6 +58,7 @@ impl Registry {
                 return outcome;
             }
         };
+
         match done {
             Ok(()) => Outcome::Done,
             Err(refusal) => Outcome::Refused(Refusal::Acl(refusal)),
@@ -68,6 +71,7 @@ impl Registry {
         at
     }
 
+    /// Creates the built-in rows that are missing. Repeating it changes nothing.
     fn acl_seed(
         &mut self,
         policies: Vec<PolicyRow>,
@@ -77,15 +81,17 @@ impl Registry {
     ) {
         for policy in policies {
             let known = self.acl.policies.get(&policy.id);
-            let same =
+            let is_current =
                 known.is_some_and(|known| known.rules == policy.rules && known.name == policy.name);
-            let taken = self
+            let name_is_taken = self
                 .acl_policy_named(&policy.name)
                 .is_some_and(|other| other.id != policy.id);
-            if !same && !taken {
+            if !is_current && !name_is_taken {
                 self.acl_store_policy(policy, change);
             }
         }
+
+        // The configured token counts as the bootstrap, so that no client can obtain another one.
         if let Some(token) = management
             && self.acl_can_insert(&token).is_ok()
         {
@@ -94,6 +100,7 @@ impl Registry {
                 self.acl.changed.bootstrapped = change.at;
             }
         }
+
         if self.acl_can_insert(&anonymous).is_ok() {
             self.acl_insert(anonymous, change);
         }
@@ -163,12 +170,15 @@ impl Registry {
             self.acl_insert(token, change);
             return Ok(());
         }
+
         let known = self
             .acl
             .tokens
             .get(&token.accessor)
             .ok_or(AclRefusal::NoToken)?;
         self.acl_linked(&token.sources, &token.roles)?;
+        // An update cannot change these fields. The indexes are copied so that an update without a
+        // difference compares equal, and wakes no reader.
         let token = TokenRow {
             secret: known.secret,
             local: known.local,
@@ -179,6 +189,7 @@ impl Registry {
             modified: known.modified,
             ..token
         };
+
         if **known != token {
             let modified = self.acl_touch(AclTopic::Tokens, change);
             self.acl.tokens.insert(
@@ -208,15 +219,16 @@ impl Registry {
     }
 
     fn acl_put_policy(&mut self, policy: PolicyRow, write: Write, change: &mut Change<'_>) -> Done {
-        let named = self
+        let name_is_taken = self
             .acl_policy_named(&policy.name)
             .is_some_and(|other| other.id != policy.id);
-        if named {
+        if name_is_taken {
             return Err(AclRefusal::NameInUse {
                 kind: "Policy".into(),
                 name: policy.name,
             });
         }
+
         let known = self.acl.policies.get(&policy.id).cloned();
         let policy = match (&known, write) {
             (Some(_), Write::Create) => {
@@ -235,6 +247,7 @@ impl Registry {
                     name: known.name.clone(),
                 });
             }
+            // With the old indexes, an update without a difference compares equal below.
             (Some(known), _) => PolicyRow {
                 created: known.created,
                 modified: known.modified,
@@ -242,6 +255,7 @@ impl Registry {
             },
             (None, _) => policy,
         };
+
         if known.as_deref() == Some(&policy) {
             return Ok(());
         }
@@ -257,7 +271,7 @@ impl Registry {
             .as_ref()
             .is_some_and(|known| known.name != policy.name)
         {
-            self.acl_renamed(|sources, _| sources.policies.contains(&policy.id), change);
+            self.acl_touch_linking_rows(|sources, _| sources.policies.contains(&policy.id), change);
         }
         let created = known.map_or(modified, |known| known.created);
         self.acl.policies.insert(
@@ -270,18 +284,23 @@ impl Registry {
         );
     }
 
-    /// Rows that show the name change with it.
-    fn acl_renamed(&mut self, shows: impl Fn(&Sources, &[Text]) -> bool, change: &mut Change<'_>) {
+    /// Wakes the readers of tokens and roles if one of these links to a row that was renamed,
+    /// because responses show a link with its name.
+    fn acl_touch_linking_rows(
+        &mut self,
+        links: impl Fn(&Sources, &[Text]) -> bool,
+        change: &mut Change<'_>,
+    ) {
         let tokens = self
             .acl
             .tokens
             .values()
-            .any(|token| shows(&token.sources, &token.roles));
+            .any(|token| links(&token.sources, &token.roles));
         let roles = self
             .acl
             .roles
             .values()
-            .any(|role| shows(&role.sources, &[]));
+            .any(|role| links(&role.sources, &[]));
         if tokens {
             self.acl_touch(AclTopic::Tokens, change);
         }
@@ -300,8 +319,11 @@ impl Registry {
                 name: known.name.clone(),
             });
         }
+
         self.acl.policies.remove(id);
         self.acl_touch(AclTopic::Policies, change);
+
+        // No role or token may keep a link to a policy that does not exist.
         let roles: Vec<_> = self
             .acl_roles()
             .filter(|role| role.sources.policies.contains(id))
@@ -315,6 +337,7 @@ impl Registry {
             role.sources.policies.retain(|linked| linked != id);
             self.acl.roles.insert(role.id.clone(), Arc::new(role));
         }
+
         self.acl_unlink(
             |token| token.sources.policies.retain(|linked| linked != id),
             change,
@@ -348,6 +371,7 @@ impl Registry {
             });
         }
         self.acl_linked(&role.sources, &[])?;
+
         let known = self.acl.roles.get(&role.id).cloned();
         let role = match (&known, write) {
             (Some(_), Write::Create) => {
@@ -357,6 +381,7 @@ impl Registry {
                 });
             }
             (None, Write::Update) => return Err(AclRefusal::NoRole(role.id)),
+            // With the old indexes, an update without a difference compares equal below.
             (Some(known), _) => RoleRow {
                 created: known.created,
                 modified: known.modified,
@@ -364,12 +389,15 @@ impl Registry {
             },
             (None, _) => role,
         };
+
         if known.as_deref() == Some(&role) {
             return Ok(());
         }
+
         let modified = self.acl_touch(AclTopic::Roles, change);
         let renamed = known.as_ref().is_some_and(|known| known.name != role.name);
         let created = known.map_or(modified, |known| known.created);
+        // Responses show the roles of a token with their names.
         if renamed
             && self
                 .acl
@@ -379,6 +407,7 @@ impl Registry {
         {
             self.acl_touch(AclTopic::Tokens, change);
         }
+
         self.acl.roles.insert(
             role.id.clone(),
             Arc::new(RoleRow {
@@ -404,8 +433,8 @@ impl Registry {
         write: Write,
         change: &mut Change<'_>,
     ) -> Done {
-        let place = folded(&method.name);
-        let known = self.acl.methods.get(&place).cloned();
+        let key = folded(&method.name);
+        let known = self.acl.methods.get(&key).cloned();
         let method = match (&known, write) {
             (Some(_), Write::Create) => {
                 return Err(AclRefusal::NameInUse {
@@ -417,6 +446,7 @@ impl Registry {
             (Some(known), _) if known.kind != method.kind => {
                 return Err(AclRefusal::AuthMethodType(known.kind.clone(), method.kind));
             }
+            // With the old indexes, an update without a difference compares equal below.
             (Some(known), _) => AuthMethodRow {
                 created: known.created,
                 modified: known.modified,
@@ -424,11 +454,12 @@ impl Registry {
             },
             (None, _) => method,
         };
+
         if known.as_deref() != Some(&method) {
             let modified = self.acl_touch(AclTopic::AuthMethods, change);
             let created = known.map_or(modified, |known| known.created);
             self.acl.methods.insert(
-                place,
+                key,
                 Arc::new(AuthMethodRow {
                     created,
                     modified,
@@ -445,6 +476,7 @@ impl Registry {
         };
         self.acl_touch(AclTopic::AuthMethods, change);
         let of_method = |other: &Text| other.eq_ignore_ascii_case(&method.name);
+
         let rules: Vec<Text> = self
             .acl_binding_rules()
             .filter(|rule| of_method(&rule.auth_method))
@@ -453,6 +485,7 @@ impl Registry {
         for id in rules {
             self.acl_delete_rule(&id, change)?;
         }
+
         let tokens = self
             .acl_tokens()
             .filter(|token| of_method(&token.auth_method));
@@ -469,6 +502,7 @@ impl Registry {
         if self.acl_auth_method(&rule.auth_method).is_none() {
             return Err(AclRefusal::NoAuthMethod(rule.auth_method));
         }
+
         let known = self.acl.rules.get(&rule.id).cloned();
         let rule = match (&known, write) {
             (Some(_), Write::Create) => {
@@ -478,6 +512,7 @@ impl Registry {
                 });
             }
             (None, Write::Update) => return Err(AclRefusal::NoBindingRule(rule.id)),
+            // With the old indexes, an update without a difference compares equal below.
             (Some(known), _) => BindingRuleRow {
                 created: known.created,
                 modified: known.modified,
@@ -485,6 +520,7 @@ impl Registry {
             },
             (None, _) => rule,
         };
+
         if known.as_deref() != Some(&rule) {
             let modified = self.acl_touch(AclTopic::BindingRules, change);
             let created = known.map_or(modified, |known| known.created);

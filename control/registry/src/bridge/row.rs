@@ -73,10 +73,13 @@ impl Registry {
 
     fn allows_bridge(&self, command: &BridgeCommand) -> bool {
         let has = |session: &str| self.session(session).is_some();
+        // Without the row, only `Open` is possible, and only once a bridge of the earlier release
+        // has stopped using the keys.
         let Some(BridgeRow { board, .. }) = self.bridge() else {
             return matches!(command, BridgeCommand::Open { force }
                 if *force || self.board_in_keys().active.is_none());
         };
+
         let has_ended = |state: &Arc<Move>| state.phase.leader().is_none();
         match command {
             BridgeCommand::Open { .. } | BridgeCommand::Resume | BridgeCommand::RemoveTask(_) => {
@@ -156,6 +159,7 @@ impl Registry {
 }
 
 impl BridgeRow {
+    /// Applies a command that [`Registry::allows_bridge`] has accepted.
     fn apply(&mut self, command: BridgeCommand) {
         let board = &mut self.board;
         match command {
@@ -169,6 +173,7 @@ impl BridgeRow {
             }
             BridgeCommand::Close => self.close(),
             BridgeCommand::Resume => board.is_restored = false,
+            // A restored move may belong to another cluster, so nothing of it is kept.
             BridgeCommand::Forget if board.is_restored => {
                 *board = BridgeBoard::default();
                 self.claims = Arc::default();
@@ -182,6 +187,7 @@ impl BridgeRow {
             BridgeCommand::RemoveTask(id) => _ = board.tasks.remove(&id),
             BridgeCommand::Ask { session, request } => _ = board.requests.insert(session, request),
             BridgeCommand::Respond { session, response } => {
+                // A request ends with its session, and then gets no response.
                 if board.requests.remove(&session).is_some() {
                     board.responses.insert(session, response);
                 }

@@ -148,6 +148,7 @@ impl AclCommand {
             } => NewTokens::Create(token),
             other => return other,
         };
+
         let tokens = match &write {
             NewTokens::Seed(_, anonymous, management) => vec![Some(anonymous), management.as_ref()],
             NewTokens::Bootstrap(token, _) | NewTokens::Create(token) => vec![Some(token)],
@@ -161,6 +162,7 @@ impl AclCommand {
             .flatten()
             .filter_map(|token| secret(token))
             .collect();
+
         AclCommand::WithSecrets { write, secrets }
     }
 }

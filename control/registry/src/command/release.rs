@@ -78,6 +78,7 @@ fn number(command: &Command) -> Option<u32> {
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }
+        // No wildcard: a new command must get a number, or be listed here on purpose.
         Command::Register(..)
         | Command::DeregisterNode { .. }
         | Command::DeregisterInstance { .. }

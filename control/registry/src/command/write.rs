@@ -198,6 +198,7 @@ impl Command {
                 TxnOp::Instance(_, _, RowVerb::Set(instance, _)) => is_mesh(instance),
                 _ => false,
             }),
+            // A change of the weights writes the row of the instance again.
             Command::Decide(decision) => {
                 matches!(
                     decision.verb,

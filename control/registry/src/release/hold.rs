@@ -171,6 +171,7 @@ fn hold_id(instance: &InstanceId) -> CheckId {
     })
 }
 
+/// The critical check that keeps callers from an instance.
 fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
     let text: Text = format!(
         "held back by the release of {}, which is {}; see `callboard release status {}`",
@@ -179,6 +180,7 @@ fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
         release.service
     )
     .into();
+
     let mut check = Check {
         node: member.node.name.clone(),
         id: hold_id(&member.instance.id),
@@ -196,6 +198,7 @@ fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
         created: Index::ZERO,
         modified: Index::ZERO,
     };
+
     // Agents of every release leave such a check alone.
     check.set_of_application();
     NewCheck {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config_entry::folded;
 use crate::command::Hidden;
+use crate::ensure::ensure;
 use crate::topic::AclTopic;
 
 /// All tables of access control. Names in keys are lower case.
@@ -73,6 +74,11 @@ pub(crate) struct AclRows {
     pub(crate) changed: AclChanged,
 }
 
+fn are_unique(mut names: impl Iterator<Item = Text>) -> bool {
+    let mut seen = std::collections::BTreeSet::new();
+    names.all(|name| seen.insert(name))
+}
+
 impl AclTables {
     pub(crate) fn rows(&self) -> AclRows {
         AclRows {
@@ -85,6 +91,7 @@ impl AclTables {
         }
     }
 
+    /// Builds the tables from a checkpoint. Readable secrets are stored apart, and added later.
     pub(crate) fn from_rows(rows: AclRows) -> AclTables {
         AclTables {
             by_secret: rows
@@ -124,21 +131,23 @@ impl AclTables {
 
     /// Checks all invariants; `index` is that of the registry.
     pub(crate) fn verify(&self, index: Index) -> Result<(), String> {
-        let fact =
-            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
         for changed in self.changed.all() {
-            fact(changed <= index, &|| {
-                format!("a table of access control is at {changed}, past {index}")
-            })?;
+            ensure!(
+                changed <= index,
+                "a table of access control is at {changed}, past {index}"
+            );
         }
-        fact(self.tokens.len() == self.by_secret.len(), &|| {
-            "a token without its secret".to_owned()
-        })?;
+
+        ensure!(
+            self.tokens.len() == self.by_secret.len(),
+            "a token without its secret"
+        );
         let owned = self
             .secrets
             .keys()
             .all(|accessor| self.tokens.contains_key(accessor));
-        fact(owned, &|| "a readable secret without its token".to_owned())?;
+        ensure!(owned, "a readable secret without its token");
+
         let linked = |sources: &Sources| {
             sources
                 .policies
@@ -146,75 +155,65 @@ impl AclTables {
                 .all(|id| self.policies.contains_key(id))
         };
         for (accessor, token) in &self.tokens {
-            fact(*accessor == token.accessor, &|| {
-                format!("token {} stands under {accessor}", token.accessor)
-            })?;
-            fact(token.modified <= self.changed.tokens, &|| {
-                format!("token {accessor} is newer than its table")
-            })?;
+            ensure!(
+                *accessor == token.accessor,
+                "token {} stands under {accessor}",
+                token.accessor
+            );
+            ensure!(
+                token.modified <= self.changed.tokens,
+                "token {accessor} is newer than its table"
+            );
             let found = self.by_secret.get(&token.secret) == Some(accessor);
-            fact(found, &|| {
-                format!("token {accessor} is not found by its secret")
-            })?;
+            ensure!(found, "token {accessor} is not found by its secret");
             let roles = token.roles.iter().all(|id| self.roles.contains_key(id));
-            fact(roles && linked(&token.sources), &|| {
-                format!("token {accessor} has a link to nothing")
-            })?;
+            ensure!(
+                roles && linked(&token.sources),
+                "token {accessor} has a link to nothing"
+            );
             let method = token.auth_method.is_empty()
                 || self.methods.contains_key(&folded(&token.auth_method));
-            fact(method, &|| {
-                format!(
-                    "token {accessor} is of the unknown auth method {}",
-                    token.auth_method
-                )
-            })?;
+            ensure!(
+                method,
+                "token {accessor} is of the unknown auth method {}",
+                token.auth_method
+            );
         }
+
         for (id, role) in &self.roles {
-            fact(*id == role.id && linked(&role.sources), &|| {
-                format!("role {id} is misplaced, or links to nothing")
-            })?;
-            fact(role.modified <= self.changed.roles, &|| {
-                format!("role {id} is newer than its table")
-            })?;
+            ensure!(
+                *id == role.id && linked(&role.sources),
+                "role {id} is misplaced, or links to nothing"
+            );
+            ensure!(
+                role.modified <= self.changed.roles,
+                "role {id} is newer than its table"
+            );
         }
         for (id, policy) in &self.policies {
             let fits = *id == policy.id && policy.modified <= self.changed.policies;
-            fact(fits, &|| {
-                format!("policy {id} is misplaced, or newer than its table")
-            })?;
+            ensure!(fits, "policy {id} is misplaced, or newer than its table");
         }
-        let names = |names: Vec<Text>| {
-            let count = names.len();
-            names
-                .into_iter()
-                .collect::<std::collections::BTreeSet<_>>()
-                .len()
-                == count
-        };
-        let unique = names(
-            self.policies
-                .values()
-                .map(|row| folded(&row.name))
-                .collect(),
-        ) && names(self.roles.values().map(|row| folded(&row.name)).collect());
-        fact(unique, &|| {
-            "two policies or two roles have one name".to_owned()
-        })?;
+
+        let unique = are_unique(self.policies.values().map(|row| folded(&row.name)))
+            && are_unique(self.roles.values().map(|row| folded(&row.name)));
+        ensure!(unique, "two policies or two roles have one name");
+
         for (name, method) in &self.methods {
             let fits = *name == folded(&method.name) && method.modified <= self.changed.methods;
-            fact(fits, &|| {
-                format!("auth method {name} is misplaced, or newer than its table")
-            })?;
+            ensure!(
+                fits,
+                "auth method {name} is misplaced, or newer than its table"
+            );
         }
         for (id, rule) in &self.rules {
             let fits = *id == rule.id && rule.modified <= self.changed.rules;
-            fact(fits, &|| {
-                format!("binding rule {id} is misplaced, or newer than its table")
-            })?;
+            ensure!(
+                fits,
+                "binding rule {id} is misplaced, or newer than its table"
+            );
             let method = self.methods.contains_key(&folded(&rule.auth_method));
-            fact(method, &|| {
-                format!("binding rule {id} is of an unknown auth method")
-            })?;
+            ensure!(method, "binding rule {id} is of an unknown auth method");
         }
         Ok(())
     }

@@ -37,12 +37,12 @@ impl MeshTable {
         let Some(service) = instance.mesh_service() else {
             return;
         };
-        let speakers = self.services.entry(service.folded());
-        let speakers = speakers.or_insert_with(|| MeshMembers {
+        let row = self.services.entry(service.folded());
+        let row = row.or_insert_with(|| MeshMembers {
             members: OrdSet::new(),
             number: self.free.allocate(),
         });
-        speakers.members.insert(place.clone());
+        row.members.insert(place.clone());
     }
 
     /// Removes an instance before it is deleted or changed.
@@ -50,10 +50,10 @@ impl MeshTable {
         let Some(service) = instance.mesh_service().map(|service| service.folded()) else {
             return;
         };
-        let Some(speakers) = self.services.get_mut(&service) else {
+        let Some(row) = self.services.get_mut(&service) else {
             return;
         };
-        speakers.members.remove(place);
+        row.members.remove(place);
         match &mut self.deferred {
             Some(deferred) => deferred.push(service),
             None => self.release_if_empty(&service),
@@ -87,7 +87,7 @@ impl MeshTable {
         MeshRows(
             self.services
                 .iter()
-                .map(|(service, speakers)| (service.clone(), speakers.number))
+                .map(|(service, row)| (service.clone(), row.number))
                 .collect(),
         )
     }
@@ -100,6 +100,7 @@ impl MeshTable {
     ) -> Result<MeshTable, String> {
         let used = rows.0.iter().map(|(_, number)| *number).collect();
         let free = IdAllocator::with_used(used).ok_or("two services have one virtual address")?;
+
         let known = rows.0.into_iter();
         let services = known
             .map(|(service, number)| {
@@ -117,13 +118,15 @@ impl MeshTable {
             free,
             deferred: None,
         };
-        let mut speaking: Vec<_> = instances
+
+        // The order is fixed, so that every replica assigns the same numbers.
+        let mut mesh_instances: Vec<_> = instances
             .filter_map(|(place, instance)| {
                 Some((instance.mesh_service()?.folded(), place, instance))
             })
             .collect();
-        speaking.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
-        for (_, place, instance) in speaking {
+        mesh_instances.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
+        for (_, place, instance) in mesh_instances {
             table.join(place, instance);
         }
         Ok(table)
