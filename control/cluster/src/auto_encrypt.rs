@@ -73,11 +73,16 @@ impl AutoEncrypt {
             .await;
     }
 
+    /// Asks for a certificate while there is none or it is due, and otherwise whether its root is
+    /// still the active one.
     async fn keep(&self, cluster: &Cluster) {
-        // Certificates expire by the wall clock, which also runs while a host is suspended.
+        // The root of the present certificate, and when to renew it. Certificates expire by the
+        // wall clock, which also runs while a host is suspended.
         let mut held: Option<(String, SystemTime)> = None;
+        // Each reason for a failure is logged once, until a request succeeds.
         let mut logged = Vec::new();
         let mut attempt = 1_u32;
+
         loop {
             let longest = if held.is_some() {
                 POLL_INTERVAL
@@ -85,6 +90,7 @@ impl AutoEncrypt {
                 RETRY_INTERVAL
             };
             tokio::time::sleep(backoff::doubling(FIRST_PAUSE, longest, attempt)).await;
+
             let members = cluster.members();
             let servers = members
                 .iter()
@@ -93,6 +99,7 @@ impl AutoEncrypt {
             let Some(server) = fastrand::choice(servers) else {
                 continue;
             };
+
             held = held.filter(|(_, renew_at)| SystemTime::now() < *renew_at);
             match self
                 .ask(cluster, server, held.as_ref().map(|(root, _)| root.clone()))
@@ -120,6 +127,8 @@ impl AutoEncrypt {
         }
     }
 
+    /// Requests a certificate for a new key, and presents and stores it. `None` if the root
+    /// `unless_root` is still active.
     async fn ask(
         &self,
         cluster: &Cluster,
@@ -135,6 +144,8 @@ impl AutoEncrypt {
             addresses,
             unless_root,
         };
+
+        // The gossip key shows that this agent belongs to the cluster; it may have no certificate.
         let body = cluster.gossip().keyring().encrypt_secret(&encode(&request));
         let client =
             RpcClient::new(Arc::new(TcpDialer), Some(self.rpc.of_applicant())).of_agent(&self.node);
@@ -144,6 +155,7 @@ impl AutoEncrypt {
         let Some(certificate) = decode::<Option<AgentCertificate>>(&response)? else {
             return Ok(None);
         };
+
         let issued = Issued {
             certificate: certificate.chain.clone(),
             key: key.serialize_pem(),

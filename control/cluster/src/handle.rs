@@ -121,11 +121,14 @@ impl Cluster {
             return Err(Error::Diverged);
         }
         self.check_quota(std::slice::from_ref(&command))?;
+
+        // The form that keeps virtual addresses is used only if every member can read it.
         let command = if command.may_move_address() && self.keeps_addresses() {
             command.keeping_addresses()
         } else {
             command
         };
+
         let (answer, outcome) = oneshot::channel();
         let begun = Instant::now();
         self.proposals
@@ -137,6 +140,7 @@ impl Cluster {
             .await
             .map_err(|_closed| Error::Stopping)?;
         let outcome = outcome.await.map_err(|_closed| Error::Stopping)??;
+
         if self.is_leader() {
             self.shared.commit_timings.record(begun);
         }
@@ -194,6 +198,7 @@ impl Cluster {
         if self.is_diverged() {
             return Err(Error::Diverged);
         }
+
         let (known_leader, last_contact) = self.forwarder.last_contact();
         let stale = consistency == Consistency::Stale;
         if stale && stale_max.is_none_or(|max| last_contact <= max) {
@@ -203,6 +208,8 @@ impl Cluster {
                 last_contact,
             });
         }
+
+        // A stale read arrives here only if the state is too old, and then becomes a default one.
         let guarantee = match consistency {
             Consistency::Consistent => Some(ReadGuarantee::Quorum),
             Consistency::Stale | Consistency::Leader if self.is_sole_leader() => None,
@@ -212,6 +219,7 @@ impl Cluster {
             // Boxed, because it would be most of the state of every read.
             Box::pin(self.read_barriers.wait(guarantee)).await?;
         }
+
         Ok(View {
             registry: self.registry(),
             known_leader: true,

@@ -4,8 +4,44 @@
 //! [`Cluster`] is the only handle; no type of the consensus engine or of the gossip library is
 //! visible outside. A write returns when it is on disk at a quorum and visible on this node.
 //!
-//! [`acl`] decides what a token may do, [`tls`] holds the certificates of a node, [`watch`] wakes
-//! blocked readers, and [`tasks`] owns background tasks.
+//! It knows nothing of the routes of the HTTP API, of DNS or of health checks: the crates above
+//! plug those in through [`RpcHandlers`].
+//!
+//! # Invariants
+//!
+//! - A new state is published before readers are woken, and before its writer gets a response.
+//! - A write whose response is lost is repeated only if the log shows that it had no effect.
+//! - A command is written only if every node that receives the log has stated that it reads it.
+//! - Raft and gossip run in a runtime of their own, so that no request delays a heartbeat.
+//!
+//! # The way of a write
+//!
+//! [`Cluster::propose`] queues a command, and `write/batch.rs` joins waiting ones into a log entry.
+//! `write/leader_forwarding.rs` hands that to the local log, or to the leader, where it arrives in
+//! `rpc/answer.rs`. Once it is committed, `write/machine.rs` applies it on every node and wakes
+//! readers through [`watch`]. A read passes [`Cluster::query`], which waits in `read/barrier.rs`.
+//!
+//! | Module | Responsible for |
+//! | --- | --- |
+//! | `start`, `handle` | building the [`Cluster`], and its interface |
+//! | `write`, `read`, [`watch`] | writes, the freshness of reads, and blocked readers |
+//! | `gossip`, `membership` | which nodes are up, and which of them receive the log and vote |
+//! | `rpc`, `agent` | requests between nodes; client agents without a copy of the registry |
+//! | [`links`] | connections to other datacenters |
+//! | `comparison`, `upkeep` | background checks of the registry and of this node |
+//! | [`acl`], [`tls`], [`auto_encrypt`] | what a token may do; the certificates of a node |
+//! | [`tasks`] | the owner of background tasks |
+//!
+//! # Terms
+//!
+//! | Term | Means |
+//! | --- | --- |
+//! | statement | what a member tells the others by gossip: its cluster, release and condition |
+//! | excerpt | the rows of the registry that one client agent holds |
+//! | observer | a client agent that has an excerpt, and receives no log |
+//! | diverged | a node whose registry differs from the leader's, although their logs agree |
+//! | duty | a background task whose end is a failure of the node |
+//! | greeting | the message that two linked servers exchange every second |
 
 pub mod acl;
 mod agent;

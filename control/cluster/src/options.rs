@@ -93,6 +93,7 @@ impl ClusterOptions {
                 udp => break (tcp, udp.unwrap()),
             }
         };
+
         let network = Network {
             rpc: Box::new(tokio::net::TcpListener::bind(any).await.unwrap()),
             gossip: GossipSockets::new(udp, tcp),
@@ -111,6 +112,7 @@ impl ClusterOptions {
                 coordinates: true,
             },
         };
+
         let leader_wait = Duration::from_secs(7);
         let autopilot = AutopilotSettings::default();
         ClusterOptions {

@@ -92,16 +92,6 @@ pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name();
-        // A file is replaced by writing `name.new` first.
-        let is_own = |name: &str| {
-            let is_log =
-                name.starts_with("log-") && LOG_ENDINGS.iter().any(|ending| name.ends_with(ending));
-            is_log
-                || OWN.contains(&name)
-                || name.starts_with(OWN_PREFIX)
-                || name.ends_with(".new")
-                || name == OUTDATED
-        };
         let own = name.to_str().is_some_and(is_own);
         if own && entry.file_type()?.is_file() {
             restrict(&entry.metadata()?.permissions(), |own| {
@@ -110,12 +100,25 @@ pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
         }
         shared |= !own;
     }
+
     let found = fs::metadata(folder)?.permissions();
     // The sticky bit marks a directory for all users, such as /tmp.
     if shared || found.mode() & 0o1000 != 0 {
         return Ok(());
     }
     restrict(&found, |own| fs::set_permissions(folder, own))
+}
+
+/// Whether a node writes an entry of this name into its data directory.
+fn is_own(name: &str) -> bool {
+    let is_log =
+        name.starts_with("log-") && LOG_ENDINGS.iter().any(|ending| name.ends_with(ending));
+    // A file is replaced by writing `name.new` first.
+    is_log
+        || OWN.contains(&name)
+        || name.starts_with(OWN_PREFIX)
+        || name.ends_with(".new")
+        || name == OUTDATED
 }
 
 /// Removes the permissions of group and others, if there are any.

@@ -10,7 +10,7 @@ use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use callboard_consensus::{Bootstrap, Options, Raft, Status};
@@ -21,9 +21,11 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::acl::SharedTokens;
 use crate::agent::observer::{Feed, Stored};
 use crate::comparison;
-use crate::gossip::{Gossip, MemberInfo, MemberRole};
+use crate::comparison::state_hash::StateHashes;
+use crate::gossip::{Gossip, MemberInfo, MemberRole, TimedBroadcast};
 use crate::handle::{Cluster, Shared};
 use crate::identity::node_uuid;
 use crate::membership::bootstrap_promise::BootstrapPromise;
@@ -56,187 +58,71 @@ impl Cluster {
     ///
     /// # Errors
     /// When the data directory is in use, unreadable or unwritable; its content is unchanged.
-    #[expect(
-        clippy::too_many_lines,
-        reason = "it builds the parts of a cluster in order, and each needs several earlier ones"
-    )]
     pub fn start(
         options: ClusterOptions,
     ) -> BoxFuture<'static, Result<(Cluster, RpcServer), callboard_consensus::Error>> {
         Box::pin(async move {
-            let ClusterOptions {
-                data_dir,
-                consensus,
-                consensus_runtime,
-                bootstrap,
-                network,
-                leader_wait,
-                raft_multiplier,
-                autopilot,
-                tokens,
-            } = options;
+            // The log comes first, because gossip announces the identity that it stores.
             let tasks = Tasks::default();
-            let consensus_tasks = tasks.on(&consensus_runtime);
-            let (hub, waker) = Hub::new();
-            tasks.duty("waking readers", waker);
-            let registry = Arc::new(ArcSwap::from_pointee(Registry::default()));
-            let lock_delays = LockDelays::default();
-            let outcomes = WriteOutcomes::default();
-            let machine = RegistryMachine::new(
-                registry.clone(),
-                hub.clone(),
-                lock_delays.clone(),
-                outcomes.clone(),
-            );
-            let hashes = machine.hashes.clone();
-            let machine = machine.with_spool(FileSpool::new(data_dir.clone()));
-            let rpc = SocketAddr::new(network.advertise, network.rpc.port());
-            let folder = data_dir.clone();
-            // A client agent without a copy of the registry has nothing that binds it to a cluster.
-            let id_file = data_dir
-                .as_deref()
-                .filter(|_| !network.observer)
-                .map(cluster_id::path);
-            let stored = data_dir.as_deref().and_then(Stored::read);
-            let feed = network
-                .observer
-                .then(|| Arc::new(Feed::new(data_dir.clone(), stored.as_ref())));
-            let options = Options {
-                // If a log exists, its node id takes precedence.
-                node_id: stored
-                    .as_ref()
-                    .map(|stored| stored.id)
-                    .filter(|_| !Raft::has_log(data_dir.as_deref())),
-                data_dir,
-                address: rpc.to_string(),
-                bootstrap: if bootstrap == BootstrapMode::Alone {
-                    Bootstrap::Alone
-                } else {
-                    Bootstrap::Wait
-                },
-                ..consensus.with_timeouts_times(raft_multiplier)
-            };
-            let client = RpcClient::new(network.gossip.dialer.clone(), network.tls.clone());
-            let client = if network.server {
-                client
-            } else {
-                client.of_agent(&network.name)
-            };
-            let recovering = RegistryMachine::new(
-                Arc::default(),
-                hub.clone(),
-                LockDelays::default(),
-                WriteOutcomes::default(),
-            );
-            let raft = if feed.is_some() {
-                let start = Raft::observe(options, machine);
-                let raft = run_in(&consensus_runtime, Box::pin(start)).await?;
-                if let Some(stored) = stored.filter(|_| raft.status().voters.is_empty()) {
-                    raft.observed(Status {
-                        voters: stored.peers(),
-                        ..raft.status()
-                    });
-                }
-                raft
-            } else {
-                recovery::recover(&options, recovering).await?;
-                let start = Raft::start(options, machine, Some(Arc::new(client.clone())));
-                run_in(&consensus_runtime, Box::pin(start)).await?
-            };
-            let since_1970 = SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default();
-            let local = MemberInfo {
-                name: network.name.to_string(),
-                node_id: network.node_id.unwrap_or_else(|| node_uuid(raft.node_id())),
-                datacenter: network.datacenter,
-                gossip: SocketAddr::new(network.advertise, network.gossip.tcp.port()),
-                rpc,
-                wan_port: network.wan_port,
-                raft_id: raft.node_id(),
-                role: match (network.server, bootstrap) {
-                    (false, _) => MemberRole::Client,
-                    (true, BootstrapMode::Expect(expect)) => MemberRole::Server {
-                        bootstrap: false,
-                        expect,
-                    },
-                    (true, mode) => MemberRole::Server {
-                        bootstrap: mode == BootstrapMode::Alone,
-                        expect: 0,
-                    },
-                },
-                incarnation: u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX),
-            };
+            let log = OpenLog::open(&options, &tasks).await?;
+            let local = local_member(&options, log.raft.node_id());
+            let network = options.network;
+
+            let consensus_tasks = tasks.on(&options.consensus_runtime);
             let stop = CancellationToken::new();
-            let keyring = Arc::new(network.keyring);
             let (gossip, events) = Gossip::start(
                 local.clone(),
                 network.gossip,
-                keyring,
+                Arc::new(network.keyring),
                 network.gossip_options,
                 &consensus_tasks,
                 stop.clone(),
             );
-            if let Some(id) = id_file
+
+            // The statement is complete before any task joins other members. A client agent without
+            // a copy of the registry has nothing that binds it to a cluster.
+            let id_file = options
+                .data_dir
                 .as_deref()
-                .map(cluster_id::stored)
-                .filter(|id| !id.is_empty())
-            {
+                .filter(|_| !network.observer)
+                .map(cluster_id::path);
+            let stored_id = id_file.as_deref().map(cluster_id::stored);
+            if let Some(id) = stored_id.filter(|id| !id.is_empty()) {
                 gossip.set_cluster(&id).await;
             }
-            client.state_identity(raft.subscribe(), gossip.clone());
+            log.client
+                .state_identity(log.raft.subscribe(), gossip.clone());
             gossip.state_rpc_tls(network.tls.is_some());
-            if feed.is_some() {
+            if network.observer {
                 gossip.state_observer();
             }
-            let forwarder = Forwarder::new(raft.clone(), client, outcomes, leader_wait, feed);
-            let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
-            tasks.duty("writes", batch::run(forwarder.clone(), received));
-            let status = raft.subscribe_changes();
-            lock_delays.record_while_leading(status.clone());
-            let shared = Arc::new(Shared {
+
+            let shared = shared_state(
                 local,
-                tokens,
-                hashes,
-                bootstrap_promise: BootstrapPromise::default(),
-                leaving: AtomicBool::new(false),
-                stop_reason: OnceLock::new(),
-                cut_off: tokio::sync::watch::Sender::new(false),
-                health_history: HealthHistory::default(),
-                events: Mutex::new(Some(events)),
-                quota: Quota::default(),
-                commit_timings: Timings::default(),
-                forwarded_writes: ForwardedWrites::default(),
+                options.tokens,
+                log.hashes.clone(),
+                events,
                 tasks,
                 stop,
-            });
-            let read_barriers = ReadBarriers::start(&forwarder, &shared.tasks);
-            let cluster = Cluster {
-                forwarder,
-                read_barriers,
-                registry,
-                hub,
-                proposals,
-                status,
-                lock_delays,
-                gossip,
-                shared,
-            };
+            );
+            let cluster = log.into_cluster(gossip, shared, options.leader_wait);
+
             let id = cluster_id::run(cluster.clone(), id_file, cluster.shared.stop.clone());
             cluster.tasks().duty("cluster id", id);
             if !cluster.is_client_agent() {
                 cluster.start_log_upkeep(&consensus_tasks);
             }
-            cluster.start_membership(folder, bootstrap, autopilot);
+            cluster.start_membership(options.data_dir, options.bootstrap, options.autopilot);
             if network.gossip_options.coordinates {
                 let measure = coordinates::run(cluster.clone(), cluster.shared.stop.clone());
                 cluster.tasks().duty("coordinates", measure);
             }
+
             let server = RpcServer {
                 cluster: cluster.clone(),
                 listener: network.rpc,
                 tls: network.tls,
-                consensus_runtime,
+                consensus_runtime: options.consensus_runtime,
                 per_address: network.connections_per_address,
             };
             Ok((cluster, server))
@@ -303,6 +189,217 @@ impl Cluster {
             tasks.job("bootstrap", bootstrap::run(self.clone(), expect, stop()));
         }
     }
+}
+
+/// The running Raft log, and the parts that its state machine shares with the cluster.
+struct OpenLog {
+    raft: Raft,
+    client: RpcClient,
+    /// Set on a client agent without a copy of the registry.
+    feed: Option<Arc<Feed>>,
+    registry: Arc<ArcSwap<Registry>>,
+    hub: Hub,
+    lock_delays: LockDelays,
+    outcomes: WriteOutcomes,
+    hashes: Arc<StateHashes>,
+}
+
+impl OpenLog {
+    /// Rebuilds the registry from the data directory, and starts Raft.
+    async fn open(
+        options: &ClusterOptions,
+        tasks: &Tasks,
+    ) -> Result<OpenLog, callboard_consensus::Error> {
+        let ClusterOptions {
+            data_dir, network, ..
+        } = options;
+
+        let (hub, waker) = Hub::new();
+        tasks.duty("waking readers", waker);
+        let registry = Arc::new(ArcSwap::from_pointee(Registry::default()));
+        let lock_delays = LockDelays::default();
+        let outcomes = WriteOutcomes::default();
+        let machine = RegistryMachine::new(
+            registry.clone(),
+            hub.clone(),
+            lock_delays.clone(),
+            outcomes.clone(),
+        );
+        let hashes = machine.hashes.clone();
+        let machine = machine.with_spool(FileSpool::new(data_dir.clone()));
+
+        let client = RpcClient::new(network.gossip.dialer.clone(), network.tls.clone());
+        let client = if network.server {
+            client
+        } else {
+            client.of_agent(&network.name)
+        };
+
+        // A node that has run as a client agent has its identity and its servers in a file.
+        let stored = data_dir.as_deref().and_then(Stored::read);
+        let feed = network
+            .observer
+            .then(|| Arc::new(Feed::new(data_dir.clone(), stored.as_ref())));
+        let raft_options = raft_options(options, stored.as_ref());
+        let runtime = &options.consensus_runtime;
+        let raft = if network.observer {
+            start_observer(runtime, raft_options, machine, stored).await?
+        } else {
+            // A recovery applies the log to a machine of its own, which no reader sees.
+            let scratch = RegistryMachine::new(
+                Arc::default(),
+                hub.clone(),
+                LockDelays::default(),
+                WriteOutcomes::default(),
+            );
+            recovery::recover(&raft_options, scratch).await?;
+            let start = Raft::start(raft_options, machine, Some(Arc::new(client.clone())));
+            run_in(runtime, Box::pin(start)).await?
+        };
+
+        Ok(OpenLog {
+            raft,
+            client,
+            feed,
+            registry,
+            hub,
+            lock_delays,
+            outcomes,
+            hashes,
+        })
+    }
+
+    /// Builds the handle, and starts the tasks that carry its writes and reads.
+    fn into_cluster(self, gossip: Gossip, shared: Arc<Shared>, leader_wait: Duration) -> Cluster {
+        let status = self.raft.subscribe_changes();
+        let forwarder = Forwarder::new(
+            self.raft,
+            self.client,
+            self.outcomes,
+            leader_wait,
+            self.feed,
+        );
+        let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
+        shared
+            .tasks
+            .duty("writes", batch::run(forwarder.clone(), received));
+        let read_barriers = ReadBarriers::start(&forwarder, &shared.tasks);
+
+        // Not before the replay of the log has ended: the locks in it were lost long ago.
+        self.lock_delays.record_while_leading(status.clone());
+
+        Cluster {
+            forwarder,
+            read_barriers,
+            registry: self.registry,
+            hub: self.hub,
+            proposals,
+            status,
+            lock_delays: self.lock_delays,
+            gossip,
+            shared,
+        }
+    }
+}
+
+fn rpc_address(options: &ClusterOptions) -> SocketAddr {
+    SocketAddr::new(options.network.advertise, options.network.rpc.port())
+}
+
+fn raft_options(options: &ClusterOptions, stored: Option<&Stored>) -> Options {
+    let consensus = options.consensus.clone();
+    Options {
+        // If a log exists, its node id takes precedence.
+        node_id: stored
+            .map(|stored| stored.id)
+            .filter(|_| !Raft::has_log(options.data_dir.as_deref())),
+        data_dir: options.data_dir.clone(),
+        address: rpc_address(options).to_string(),
+        // Servers that expect others find each other by gossip first; see `bootstrap`.
+        bootstrap: match options.bootstrap {
+            BootstrapMode::Alone => Bootstrap::Alone,
+            BootstrapMode::Expect(_) | BootstrapMode::Join => Bootstrap::Wait,
+        },
+        ..consensus.with_timeouts_times(options.raft_multiplier)
+    }
+}
+
+/// Starts a node that keeps no log, with the servers that it knew when it last ran.
+async fn start_observer(
+    runtime: &Handle,
+    options: Options,
+    machine: RegistryMachine,
+    stored: Option<Stored>,
+) -> Result<Raft, callboard_consensus::Error> {
+    let raft = run_in(runtime, Box::pin(Raft::observe(options, machine))).await?;
+    if let Some(stored) = stored.filter(|_| raft.status().voters.is_empty()) {
+        raft.observed(Status {
+            voters: stored.peers(),
+            ..raft.status()
+        });
+    }
+    Ok(raft)
+}
+
+/// How this node describes itself to the other members.
+fn local_member(options: &ClusterOptions, raft_id: u64) -> MemberInfo {
+    let network = &options.network;
+    let role = match (network.server, options.bootstrap) {
+        (false, _) => MemberRole::Client,
+        (true, BootstrapMode::Expect(expect)) => MemberRole::Server {
+            bootstrap: false,
+            expect,
+        },
+        (true, mode) => MemberRole::Server {
+            bootstrap: mode == BootstrapMode::Alone,
+            expect: 0,
+        },
+    };
+
+    // The time of the start ranks this process above earlier ones of the same node.
+    let since_1970 = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    MemberInfo {
+        name: network.name.to_string(),
+        node_id: network
+            .node_id
+            .clone()
+            .unwrap_or_else(|| node_uuid(raft_id)),
+        datacenter: network.datacenter.clone(),
+        gossip: SocketAddr::new(network.advertise, network.gossip.tcp.port()),
+        rpc: rpc_address(options),
+        wan_port: network.wan_port,
+        raft_id,
+        role,
+        incarnation: u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+fn shared_state(
+    local: MemberInfo,
+    tokens: SharedTokens,
+    hashes: Arc<StateHashes>,
+    events: mpsc::Receiver<TimedBroadcast>,
+    tasks: Tasks,
+    stop: CancellationToken,
+) -> Arc<Shared> {
+    Arc::new(Shared {
+        local,
+        tokens,
+        hashes,
+        bootstrap_promise: BootstrapPromise::default(),
+        leaving: AtomicBool::new(false),
+        stop_reason: OnceLock::new(),
+        cut_off: tokio::sync::watch::Sender::new(false),
+        health_history: HealthHistory::default(),
+        events: Mutex::new(Some(events)),
+        quota: Quota::default(),
+        commit_timings: Timings::default(),
+        forwarded_writes: ForwardedWrites::default(),
+        tasks,
+        stop,
+    })
 }
 
 /// Runs a future in a runtime, so that the tasks that it starts run there too.

@@ -12,8 +12,9 @@ use tracing::warn;
 
 use crate::Cluster;
 
-/// The pause after a failed deletion, and the longest sleep: the system clock may be changed.
+/// The pause after a failed deletion.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The longest sleep, because the system clock may be changed meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
 /// The time since 1970.
@@ -53,9 +54,12 @@ pub async fn delete_expired_tokens(
             () = stop.cancelled() => return,
             ready = status.wait_for(|status| status.ready) => if ready.is_err() { return },
         }
+
+        // Subscribe before reading, so that a token that is created in between is not missed.
         let mut tokens = cluster.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
         let (accessors, next) = due(&cluster.registry(), clock());
         let mut pause = next.unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
+
         if !accessors.is_empty() {
             pause = PAUSE;
             let command = Command::Acl(AclCommand::TokensDelete { accessors });
@@ -69,6 +73,7 @@ pub async fn delete_expired_tokens(
                 }
             }
         }
+
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokens.changed() => {}

@@ -24,9 +24,12 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
             let status = status.borrow_and_update();
             (status.ready, status.leader.clone())
         };
+
         let answer = match (leads, &leader) {
             (true, _) => Some(LeaderRules::Own),
             (false, None) => None,
+            // The first response makes unknown tokens count as invalid, so the registry must be
+            // current by then.
             (false, Some(_)) if !acl.is_informed() && !has_caught_up(&cluster, &stop).await => None,
             (false, Some(_)) => match cluster.leader_access_rules().await {
                 Ok(rules) => Some(rules.map_or(LeaderRules::Own, LeaderRules::Are)),
@@ -43,6 +46,7 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
         if let Some(rules) = answer {
             acl.set_leader_rules(rules);
         }
+
         tokio::select! {
             () = stop.cancelled() => return,
             changed = status.wait_for(|status| status.ready != leads || status.leader != leader) => {

@@ -81,8 +81,9 @@ pub struct Acl {
     cluster: Option<Cluster>,
     anonymous: SecretHash,
     tokens: SharedTokens,
-    kept: Cache<SecretHash, CachedRights>,
-    read: Cache<(Text, Index), Arc<RuleSet>>,
+    rights_by_secret: Cache<SecretHash, CachedRights>,
+    /// By the digest of a policy and the index of its last change.
+    parsed_policies: Cache<(Text, Index), Arc<RuleSet>>,
 }
 
 /// Cached permissions, and the state in which they are valid.
@@ -124,8 +125,8 @@ impl Acl {
             cluster: None,
             anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
             tokens: SharedTokens(Arc::new(RwLock::new(tokens))),
-            kept: Cache::new(CACHED_MAX),
-            read: Cache::new(PARSED_MAX),
+            rights_by_secret: Cache::new(CACHED_MAX),
+            parsed_policies: Cache::new(PARSED_MAX),
         }
     }
 
@@ -453,6 +454,8 @@ impl Acl {
         }
     }
 
+    /// The permissions of the token with a hash, from the cache if nothing has changed that they
+    /// depend on.
     fn access_at(
         &self,
         registry: &Registry,
@@ -466,47 +469,36 @@ impl Acl {
             policies: registry.acl_index(AclTopic::Policies),
             roles: registry.acl_index(AclTopic::Roles),
         };
+
         let token = registry
             .acl_token_of(&hash)
             .filter(|token| same(&token.secret, &hash));
         if token.is_none() && !self.has_no_row(&hash) {
             return Err(UnknownToken);
         }
-        let fits = |kept: &CachedRights| {
-            kept.stamp == stamp
-                && match (&kept.token, token) {
-                    (None, None) => true,
-                    (Some(one), Some(two)) => Arc::ptr_eq(one, two),
-                    _ => false,
-                }
+
+        // A changed token is a new row, so comparing the pointers is enough.
+        let is_current = |cached: &CachedRights| {
+            cached.stamp == stamp
+                && cached.token.as_ref().map(Arc::as_ptr) == token.map(Arc::as_ptr)
         };
-        let kept = self.kept.get(&hash).filter(fits).map(|kept| kept.rights);
-        let rights = match kept {
-            Some(rights) => rights,
+        let rights = match self.rights_by_secret.get(&hash).filter(is_current) {
+            Some(cached) => cached.rights,
             None => {
                 let rights = Arc::new(match token {
-                    Some(token) => self.find(registry, token),
-                    None if self.recovers(&hash) => self.recovery(),
-                    None if same(&hash, &self.own_reader.1) => self.rights(
-                        ANONYMOUS.into(),
-                        Authority::of([&templates::reading_everything()], Fallback::Deny),
-                        None,
-                    ),
-                    None => {
-                        self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None)
-                    }
+                    Some(token) => self.rights_of_token(registry, token),
+                    None => self.rights_without_row(&hash, rules),
                 });
-                self.kept.insert(
-                    hash,
-                    CachedRights {
-                        stamp,
-                        token: token.cloned(),
-                        rights: rights.clone(),
-                    },
-                );
+                let cached = CachedRights {
+                    stamp,
+                    token: token.cloned(),
+                    rights: rights.clone(),
+                };
+                self.rights_by_secret.insert(hash, cached);
                 rights
             }
         };
+
         if rights.is_expired(now) {
             return Err(UnknownToken);
         }
@@ -516,7 +508,22 @@ impl Acl {
         })
     }
 
-    fn find(&self, registry: &Registry, token: &Arc<TokenRow>) -> Rights {
+    /// The rights of the recovery token, of [`Self::own_reader`], or else of an anonymous token
+    /// that is not stored yet.
+    fn rights_without_row(&self, hash: &SecretHash, rules: AccessRules) -> Rights {
+        if self.recovers(hash) {
+            return self.recovery();
+        }
+        let authority = if same(hash, &self.own_reader.1) {
+            Authority::of([&templates::reading_everything()], Fallback::Deny)
+        } else {
+            Authority::of([], rules.fallback())
+        };
+        self.rights(ANONYMOUS.into(), authority, None)
+    }
+
+    /// Combines the rules of a stored token with those of its roles.
+    fn rights_of_token(&self, registry: &Registry, token: &Arc<TokenRow>) -> Rights {
         let roles = token
             .roles
             .iter()
@@ -524,7 +531,7 @@ impl Acl {
             .map(|role| &role.sources);
         let mut sets = Vec::new();
         for sources in std::iter::once(&token.sources).chain(roles) {
-            if let Err(error) = self.collect(registry, sources, &mut sets) {
+            if let Err(error) = self.collect_rules(registry, sources, &mut sets) {
                 // The policy was valid when it was written. Ignoring it could drop a rule that
                 // denies, so the token loses all permissions.
                 error!(
@@ -540,7 +547,9 @@ impl Acl {
         self.rights(token.accessor.clone(), authority, Some(token.clone()))
     }
 
-    fn collect(
+    /// Adds the rules of the policies and identities of a token or a role, as far as they apply in
+    /// this datacenter.
+    fn collect_rules(
         &self,
         registry: &Registry,
         sources: &Sources,
@@ -552,6 +561,7 @@ impl Acl {
                     .iter()
                     .any(|one| one.eq_ignore_ascii_case(&self.settings.datacenter))
         };
+
         let policies = sources
             .policies
             .iter()
@@ -559,6 +569,8 @@ impl Acl {
         for policy in policies.filter(|policy| here(&policy.datacenters)) {
             sets.push(self.rules_of(policy)?);
         }
+
+        // The identity of a service or a node stands for the rules of a template.
         let services = sources.services.iter().filter(|row| here(&row.datacenters));
         sets.extend(services.map(|row| Arc::new(Template::Service.rules(&row.service))));
         let nodes = sources
@@ -566,6 +578,7 @@ impl Acl {
             .iter()
             .filter(|row| here(std::slice::from_ref(&row.datacenter)));
         sets.extend(nodes.map(|row| Arc::new(Template::Node.rules(&row.node))));
+
         for row in sources
             .templated
             .iter()
@@ -585,8 +598,8 @@ impl Acl {
             READ_ONLY => return Ok(Arc::new(templates::reading_everything())),
             _ => {}
         }
-        let place = (policy.hash.clone(), policy.modified);
-        self.read.get_or_insert_with(&place, || {
+        let key = (policy.hash.clone(), policy.modified);
+        self.parsed_policies.get_or_insert_with(&key, || {
             RuleSet::read_known(&policy.rules).map(|(rules, _)| Arc::new(rules))
         })
     }

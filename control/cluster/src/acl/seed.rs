@@ -44,6 +44,7 @@ pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand
             modified: Index::ZERO,
         })
     });
+
     let anonymous = TokenRow {
         accessor: ANONYMOUS.into(),
         ..token(
@@ -55,6 +56,7 @@ pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand
     };
     let management = initial_management
         .map(|secret| Box::new(management(secret, "Initial Management Token", now)));
+
     AclCommand::Seed {
         policies: policies.into(),
         anonymous: Box::new(digested(anonymous)),

@@ -97,11 +97,13 @@ impl Cluster {
                             return Ok(response);
                         }
                     }
+                    // Only a request that was not sent, or one that changes nothing, is repeated.
                     Err(RpcError::NotSent { .. }) => {}
                     Err(RpcError::NoResponse { .. }) if request.method().is_safe() => {}
                     Err(error) => return Err(Error::Forwarded(error.to_string().into())),
                 }
             }
+
             self.forwarder.pause(deadline).await?;
         }
     }

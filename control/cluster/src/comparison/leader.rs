@@ -110,6 +110,7 @@ fn participants(cluster: &Cluster) -> Vec<Participant> {
 
 /// Returns whether every member has reported the leader's hash.
 async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Result<bool, Error> {
+    // Every node hashes its registry when it applies this entry, so all hash the same state.
     let log_index = cluster
         .forwarder
         .propose(log_entry::COMPARE.to_vec(), term)
@@ -120,6 +121,8 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
     else {
         return Ok(false);
     };
+
+    // The leader's own time for hashing tells how long a member may need.
     let wait = RESPONSE_MAX + begun.elapsed() * SLOWNESS_MAX;
     let request = Request::Hash {
         log_index,
@@ -132,6 +135,8 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
             .map(|member| ask(cluster, &member.peer, &request, wait)),
     )
     .await;
+
+    // Only voters decide which registry is the right one, but every member must have it.
     let mut hashes = Vec::new();
     let mut silent = 0;
     let mut differing = Vec::new();
@@ -152,6 +157,7 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
             }
         }
     }
+
     match count_votes(own, &hashes, silent) {
         _ if differing.is_empty() => return Ok(!reports.contains(&Report::Unknown)),
         Majority::Open => warn!(
@@ -176,6 +182,7 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
                 nodes = nodes.join(", "),
                 "other nodes have a different registry; sending them a copy"
             );
+            // A member installs the copy only if it has stopped applying entries before.
             stop_serving(cluster, term, &still_serving).await;
             if let Err(error) = send_registry(cluster, term, &differing).await {
                 warn!(

@@ -28,6 +28,7 @@ pub fn only_from(
         }
         is_allowed
     });
+
     let udp = Arc::new(Filtered {
         socket: sockets.udp,
         admits: admits.clone(),

@@ -47,7 +47,9 @@ pub fn gossip(input: &[u8]) {
         return;
     };
     let plain = [&[0], bytes].concat();
+
     match kind % 6 {
+        // A datagram of SWIM.
         0 => {
             let receiver = BroadcastReceiver::default();
             let mut foca = Foca::with_custom_broadcast(
@@ -61,10 +63,12 @@ pub fn gossip(input: &[u8]) {
             let _ = foca.handle_data(bytes, &mut AccumulatingRuntime::new());
             receiver.take_new();
         }
+        // A probe for coordinates, then a broadcast.
         1 => {
             CoordinateProbe::new(fastrand::Rng::with_seed(1)).receive(bytes, Instant::now());
         }
         2 => BroadcastReceiver::default().receive_local(bytes),
+        // A message over TCP without the key, and a plain response.
         3 => {
             assert!(
                 ENCRYPTED.decrypt(bytes).is_none(),
@@ -80,6 +84,7 @@ pub fn gossip(input: &[u8]) {
             let other = Statements::new(3, 1);
             other.receive(&statements.encode());
         }
+        // A member list, merged as the gossip task does it.
         _ => {
             let Ok(Request::PushPull(state)) =
                 push_pull::decode(&PLAIN, &Statements::new(1, 1), &plain)
@@ -90,6 +95,7 @@ pub fn gossip(input: &[u8]) {
             members.member_up(&local(), Instant::now());
             members.merge(state.rows, Instant::now());
             BroadcastReceiver::default().receive_missed(state.events);
+
             let receiver = BroadcastReceiver::default();
             let config = foca_config::config(1);
             let mut foca = Foca::with_custom_broadcast(

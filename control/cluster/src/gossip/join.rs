@@ -57,6 +57,7 @@ impl Gossip {
                     });
                 }
             };
+
             let (answer, merged) = oneshot::channel();
             self.request(TaskRequest::MergeState(theirs, answer))
                 .await?;
@@ -90,6 +91,7 @@ pub(crate) async fn resolve(text: &str, port: u16) -> Result<Vec<SocketAddr>, Jo
     {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
+
     let invalid = |reason: String| JoinError::Address {
         address: text.to_owned(),
         reason,

@@ -140,6 +140,7 @@ impl Keyring {
             send_plain,
         } = options;
         let file = data_dir.map(|data_dir| data_dir.join(FILE));
+        // Without a configured key, gossip is not encrypted, whatever the file contains.
         let stored = match &file {
             Some(path) if key.is_some() && path.exists() => {
                 std::fs::read_to_string(path).map_err(|source| KeyError::Storage {
@@ -149,6 +150,7 @@ impl Keyring {
             }
             _ => String::new(),
         };
+
         let mut keys = Vec::new();
         for line in stored.lines() {
             match Key::parse(line) {
@@ -161,6 +163,8 @@ impl Keyring {
                 ),
             }
         }
+
+        // The stored keys win, because `keyring` may have rotated them since the configuration.
         if let Some(key) = key {
             let key = Key::parse(key)?;
             if keys.is_empty() {
@@ -174,6 +178,7 @@ impl Keyring {
                 );
             }
         }
+
         let mut salt = [0; SALT_LEN];
         SystemRandom::new()
             .fill(&mut salt)
@@ -228,11 +233,13 @@ impl Keyring {
             out.extend_from_slice(plain);
             return out;
         };
+
         let count = self.sent.fetch_add(1, Ordering::Relaxed);
         out.push(ENCRYPTED);
         out.extend_from_slice(&key.id);
         out.extend_from_slice(&self.salt);
         out.extend_from_slice(&count.to_be_bytes());
+
         let mut body = plain.to_vec();
         let cipher = key
             .process_key(&self.salt)

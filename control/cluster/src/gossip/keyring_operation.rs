@@ -33,6 +33,7 @@ impl Gossip {
             report.add(&self.name, own);
             return report;
         }
+
         let members = self.members();
         let mut servers = KeyReport::default();
         let is_own = |member: &&Member| member.info.name.eq_ignore_ascii_case(&self.name);
@@ -44,6 +45,7 @@ impl Gossip {
             servers.add(&self.name, own.clone());
         }
         report.add(&self.name, own);
+
         let others = members
             .iter()
             .filter(|member| member.is_up() && !is_own(member));
@@ -64,6 +66,7 @@ impl Gossip {
             };
             (member, result)
         });
+
         for (member, result) in futures_util::future::join_all(requests).await {
             if member.info.is_server() {
                 servers.add(&member.info.name, result.clone());

@@ -41,7 +41,7 @@ impl MemberStatus {
     }
 }
 
-/// Finds a member by name, in any case.
+/// A member of the cluster, as this node sees it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Member {
     /// The node name.

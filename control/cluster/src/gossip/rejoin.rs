@@ -25,6 +25,7 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
     let mut failed = BTreeSet::new();
     let mut period = tokio::time::interval(PERIOD);
     period.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         let targets = tokio::select! {
             () = stop.cancelled() => return,
@@ -44,6 +45,7 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
             }
             _ = period.tick() => periodic_targets(&gossip),
         };
+
         for target in targets {
             if let Err(error) = gossip.exchange_members(target.gossip).await {
                 debug!(

@@ -35,6 +35,7 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
         let Ok(permit) = permits.clone().acquire_owned().await else {
             return;
         };
+
         match accepted {
             Ok((stream, from)) => {
                 let Ok(descriptor) = Descriptor::take(Purpose::FromNode) else {
@@ -77,6 +78,7 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
         (known.raft_id == node.raft_id || known.node_id == node.node_id)
             && known.gossip != node.gossip
     };
+
     let holder = members
         .iter()
         .filter(|member| member.is_up())
@@ -86,6 +88,7 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
     if holder.name.eq_ignore_ascii_case(&gossip.name) {
         return Some(holder);
     }
+
     // Another member may have the address by now, so the response must come from the holder.
     let request = Request::PushPull(Box::new(gossip.cluster_state().await.ok()?));
     let response = gossip.ask(holder.gossip, &request);
@@ -100,6 +103,7 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
         .then_some(holder)
 }
 
+/// Responds to the request of another member.
 async fn answer(gossip: &Gossip, request: Request) -> Response {
     match request {
         Request::PushPull(theirs) => {
@@ -114,6 +118,8 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
                 );
                 Response::Refused(reason)
             };
+
+            // A copied data directory would let two nodes vote as one.
             if let Some(holder) = identity_holder(gossip, &theirs.sender).await {
                 return refused(format!(
                     "{DUPLICATE}, {}, is in use by member {} at {}; if its data directory is a \
@@ -121,6 +127,7 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
                     theirs.sender.node_id, holder.name, holder.gossip
                 ));
             }
+
             let stopping = || Response::Refused("the control node is stopping".to_owned());
             let (answer, merged) = oneshot::channel();
             if gossip

@@ -43,6 +43,7 @@ impl Gossip {
             events: events_sender,
             coordinate: coordinate_sender,
         };
+
         let statements = Statements::new(local.raft_id, local.incarnation);
         let gossip = Gossip {
             requests,
@@ -54,6 +55,7 @@ impl Gossip {
             name: local.name.as_str().into(),
             port: local.gossip.port(),
         };
+
         let task = GossipTask::new(local, sockets.udp, keyring, statements, outputs, options);
         tasks.duty("gossip", task.run(received, stop.clone()));
         tasks.duty(

@@ -111,6 +111,7 @@ impl GossipTask {
         let broadcasts = BroadcastReceiver::default();
         let mut members = MemberList::default();
         members.member_up(&local, StdInstant::now());
+
         let task = GossipTask {
             foca: Foca::with_custom_broadcast(
                 local,
@@ -139,6 +140,7 @@ impl GossipTask {
             size: 1,
             failed_retention: options.failed_retention,
         };
+
         task.publish_members();
         task
     }
@@ -155,6 +157,7 @@ impl GossipTask {
         let mut probing = tokio::time::interval(PROBE_INTERVAL);
         probing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = self.socket.clone();
+
         loop {
             // A node that knows no other has nothing to probe or to send; its timers fire when one
             // appears.
@@ -181,28 +184,45 @@ impl GossipTask {
                 },
                 _ = probing.tick(), if has_others => {
                     self.probe_member();
-                    // Datagrams get lost, so the statement is repeated.
-                    let others: Vec<SocketAddr> =
-                        self.foca.iter_members().map(|member| member.id().gossip).collect();
-                    self.statement_to.extend(fastrand::choice(others));
+                    self.repeat_statement();
                 }
-                _ = removal.tick() => {
-                    if self.members.remove_expired(self.failed_retention, StdInstant::now()) {
-                        self.publish_members();
-                    }
-                    let members = &self.members;
-                    self.statements.retain(|id| members.by_raft_id(id).is_some());
-                }
+                _ = removal.tick() => self.remove_expired_members(),
             }
+
+            // foca only records what it wants done; nothing is sent or scheduled before this.
             self.flush().await;
         }
     }
 
+    /// Tells a random member the statement of this node again, because datagrams get lost.
+    fn repeat_statement(&mut self) {
+        let others: Vec<SocketAddr> = self
+            .foca
+            .iter_members()
+            .map(|member| member.id().gossip)
+            .collect();
+        self.statement_to.extend(fastrand::choice(others));
+    }
+
+    fn remove_expired_members(&mut self) {
+        if self
+            .members
+            .remove_expired(self.failed_retention, StdInstant::now())
+        {
+            self.publish_members();
+        }
+        let members = &self.members;
+        self.statements
+            .retain(|id| members.by_raft_id(id).is_some());
+    }
+
+    /// Passes a datagram to the part that its first byte names.
     fn receive(&mut self, datagram: &[u8], from: SocketAddr) {
         let Some(plain) = self.keyring.decrypt(datagram) else {
             debug!(%from, "dropped a gossip datagram that no key of this node decrypts");
             return;
         };
+
         let result = match plain.split_first() {
             Some((&FOCA, rest)) => self.foca.handle_data(rest, &mut self.runtime),
             Some((&STATEMENT, rest)) => return self.statements.receive(rest),
@@ -222,6 +242,7 @@ impl GossipTask {
             }
             _ => return,
         };
+
         if let Err(error) = result {
             debug!(
                 error = &error as &dyn std::error::Error,
@@ -286,6 +307,7 @@ impl GossipTask {
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
             TaskRequest::SendStatement => {
+                // A server tells every member; a client agent only the servers.
                 let members = self.foca.iter_members().map(|it| it.id());
                 let is_server = self.foca.identity().is_server();
                 self.statement_to.extend(
@@ -307,6 +329,7 @@ impl GossipTask {
                 let _ = answer.send(());
             }
             TaskRequest::Leave(answer) => {
+                // The announcement of the leave goes out first, or others would see a failure.
                 for result in [
                     self.foca.gossip(&mut self.runtime),
                     self.foca.leave_cluster(&mut self.runtime),
@@ -340,6 +363,7 @@ impl GossipTask {
         }
     }
 
+    /// Takes over the view of another node, unless that node must not be a member here.
     fn merge(&mut self, state: ClusterState) -> Result<(), String> {
         let ClusterState {
             sender,
@@ -348,6 +372,7 @@ impl GossipTask {
             time,
             events,
         } = state;
+
         let local = self.foca.identity();
         if sender.datacenter != local.datacenter {
             return Err(format!(
@@ -355,6 +380,8 @@ impl GossipTask {
                 sender.name, sender.datacenter, local.datacenter
             ));
         }
+
+        // An empty id is that of a node that has not joined a cluster yet.
         let cluster = |id| {
             self.statements
                 .of(id)
@@ -370,6 +397,7 @@ impl GossipTask {
                 sender.name, local.name
             ));
         }
+
         let same_name = if sender.folded_name() == local.folded_name() {
             Some(local)
         } else {
@@ -378,6 +406,7 @@ impl GossipTask {
                 .filter(|known| known.is_up())
                 .map(|known| &known.info)
         };
+        // With the same identity or the same address, it is that member after a restart.
         if let Some(known) = same_name
             .filter(|known| known.raft_id != sender.raft_id && known.gossip != sender.gossip)
         {
@@ -386,7 +415,9 @@ impl GossipTask {
                 known.name, known.gossip
             ));
         }
+
         if self.members.len() == 1 {
+            // This node joins others, and must not receive their earlier events.
             self.broadcasts.join(time);
         }
         self.broadcasts.witness(time);
@@ -406,6 +437,7 @@ impl GossipTask {
     /// start.
     fn surpass_earlier_process(&mut self, members: &[FocaMember<MemberInfo>], rows: &[MemberRow]) {
         let local = self.foca.identity();
+
         let known = members
             .iter()
             .map(FocaMember::id)
@@ -418,6 +450,7 @@ impl GossipTask {
         if highest < local.incarnation {
             return;
         }
+
         let renewed = MemberInfo {
             incarnation: highest.saturating_add(1),
             ..local.clone()
@@ -470,6 +503,7 @@ impl GossipTask {
                 OwnedNotification::MemberUp(member) => {
                     info!(member = member.name, address = %member.gossip, "member is up");
                     self.members.member_up(&member, now);
+                    // Servers and their peers need each other's statements at once.
                     if member.is_server() || self.foca.identity().is_server() {
                         self.statement_to.push(member.gossip);
                     }
@@ -497,9 +531,12 @@ impl GossipTask {
                 OwnedNotification::Defunct => debug!("other members have declared this node down"),
             }
         }
+
         for broadcast in self.broadcasts.take_new() {
             changed |= self.receive_broadcast(broadcast, now);
         }
+
+        // A member that is to be pruned stays listed until it has left.
         let members = &mut self.members;
         self.prune.retain(|name| {
             let left = members
@@ -510,6 +547,7 @@ impl GossipTask {
             }
             !left
         });
+
         if changed {
             self.publish_members();
         }
@@ -527,7 +565,9 @@ impl GossipTask {
                 if prune && self.prune.len() < PRUNE_MAX {
                     self.prune.push(name.clone());
                 }
+
                 let local = self.foca.identity();
+                // A running member refutes a leave that it has not announced itself.
                 if !self.leaving
                     && name.eq_ignore_ascii_case(&local.name)
                     && incarnation >= local.incarnation
@@ -576,6 +616,7 @@ impl GossipTask {
     async fn flush(&mut self) {
         self.process_notifications();
         self.schedule_timers();
+
         let size = self.foca.num_members() + 1;
         if size != self.size {
             self.size = size;
@@ -586,10 +627,12 @@ impl GossipTask {
                 );
             }
         }
+
         // Probes go first, because their round-trip time is measured.
         for (to, message) in std::mem::take(&mut self.probe_messages) {
             self.send(PROBE, &message, to).await;
         }
+
         let statement_to = std::mem::take(&mut self.statement_to);
         if !statement_to.is_empty() {
             let statement = self.statements.encode_own();
@@ -597,6 +640,7 @@ impl GossipTask {
                 self.send(STATEMENT, &statement, to).await;
             }
         }
+
         while let Some((to, packet)) = self.runtime.to_send() {
             self.send(FOCA, &packet, to.gossip).await;
         }

@@ -16,7 +16,7 @@ use crate::sockets::{Dialer, Stream};
 use crate::tls::Tls;
 
 /// The window of a stream bounds how long a large body delays a greeting. That of the connection is
-/// so large that bodies which nobody reads cannot stop the others.
+/// so large that unread bodies cannot stop the others.
 pub(super) const SETTINGS: Settings = Settings {
     stream_window: 256 << 10,
     connection_window: 1 << 30,
@@ -45,6 +45,7 @@ impl Connection {
             dialer.connect(address).await?,
             move |_| arrival.send_replace(()),
         ));
+
         let mut certificate = None;
         if let Some(tls) = tls {
             let secured = TlsConnector::from(tls.config_for_agents())
@@ -59,6 +60,7 @@ impl Connection {
                 .cloned();
             stream = Box::new(secured);
         }
+
         Ok(Self {
             certificate,
             sender: Sender::open(stream, address, &SETTINGS).await?,

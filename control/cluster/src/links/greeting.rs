@@ -49,6 +49,8 @@ impl Greeting {
                 "two clusters are named {ours}; give each its own datacenter"
             ));
         }
+
+        // Otherwise the side without access control would be a way into the other.
         if self.access_control != other.access_control {
             let (on, off) = if self.access_control {
                 (ours, theirs)
@@ -57,6 +59,8 @@ impl Greeting {
             };
             return Err(format!("access control is on in {on} and off in {off}"));
         }
+
+        // Tokens come from the primary, so both sides must have the same one.
         let primaries = (&self.primary.datacenter, &other.primary.datacenter);
         if self.access_control && ours != theirs && !is_federated && primaries.0 != primaries.1 {
             return Err(format!(

@@ -170,6 +170,7 @@ impl Links {
             })
             .ok()
         });
+
         let advertised =
             Mutex::new([(cluster.local_member().name.clone(), options.advertise)].into());
         let directory = watch::Sender::new(directory.unwrap_or_default());
@@ -317,6 +318,7 @@ impl Links {
     ) -> Result<Response<Incoming>, LinkError> {
         let mut changed = self.subscribe();
         let deadline = Instant::now() + SILENCE_MAX;
+        // A link without a sender and without an error is being connected, which is worth a wait.
         let (sender, requests) = loop {
             self.0
                 .directory
@@ -342,7 +344,8 @@ impl Links {
                 }
             }
         };
-        let _place = requests
+
+        let _permit = requests
             .try_acquire()
             .map_err(|_no_permit| LinkError::Busy)?;
         sender
@@ -448,8 +451,8 @@ impl Links {
         ))
     }
 
-    /// Checks the greeting of another server, and learns from it.
-    pub(super) fn hear(
+    /// With TLS, only a server of the datacenter that it names may link.
+    fn check_certificate(
         &self,
         theirs: &Greeting,
         certificate: Option<&CertificateDer<'_>>,
@@ -462,6 +465,38 @@ impl Links {
         if self.0.options.tls.is_some() && !is_server() {
             return Err(format!("{:?} has no certificate for {name:?}", theirs.node));
         }
+        Ok(())
+    }
+
+    /// Notes the address that another server of this datacenter advertises to other datacenters.
+    fn note_sibling(&self, theirs: &Greeting) -> Result<(), String> {
+        if self.0.cluster.members().get(&theirs.node).is_none() {
+            return Err(format!(
+                "{:?} is in {} too, but no member of this cluster",
+                theirs.node,
+                self.own()
+            ));
+        }
+
+        let sender = theirs
+            .own
+            .servers
+            .iter()
+            .find(|server| server.name == theirs.node);
+        self.0
+            .advertised
+            .lock()
+            .extend(sender.map(|server| (server.name.clone(), server.address.ip())));
+        Ok(())
+    }
+
+    /// Checks the greeting of another server, and learns from it.
+    pub(super) fn hear(
+        &self,
+        theirs: &Greeting,
+        certificate: Option<&CertificateDer<'_>>,
+    ) -> Result<(), String> {
+        self.check_certificate(theirs, certificate)?;
         if self.is_expelled(&theirs.datacenter) {
             let name = &theirs.datacenter;
             return Err(format!(
@@ -474,35 +509,26 @@ impl Links {
             proves_key: self.check_key(theirs)? && theirs.own.proves_key,
             ..theirs.own.clone()
         };
-        let rows = self
+
+        // Their claim of a primary counts only if it proves the secret of this federation.
+        let primaries = self
             .primary_row()
             .and_then(|own| Some((theirs.primary.verified(&own)?, own)));
-        self.greeting().admits(theirs, rows.is_some())?;
-        if let Some((heard, _)) =
-            rows.filter(|(heard, own)| heard.outranks(own) && !self.is_expelled(&heard.datacenter))
+        self.greeting().admits(theirs, primaries.is_some())?;
+        if let Some((claimed, own)) = primaries
+            && claimed.outranks(&own)
+            && !self.is_expelled(&claimed.datacenter)
         {
-            *self.0.promotion.lock() = Some(heard);
+            *self.0.promotion.lock() = Some(claimed);
             self.0.changed.send_replace(());
         }
+
         let is_sibling = theirs.datacenter == self.own();
         if is_sibling {
-            if self.0.cluster.members().get(&theirs.node).is_none() {
-                return Err(format!(
-                    "{:?} is in {} too, but no member of this cluster",
-                    theirs.node,
-                    self.own()
-                ));
-            }
-            let sender = theirs
-                .own
-                .servers
-                .iter()
-                .find(|server| server.name == theirs.node);
-            self.0
-                .advertised
-                .lock()
-                .extend(sender.map(|server| (server.name.clone(), server.address.ip())));
+            self.note_sibling(theirs)?;
         }
+
+        // What they know of third datacenters is taken over only if they were accepted themselves.
         let mut met = Ok(());
         self.0.directory.send_if_modified(|directory| {
             let before = directory.clone();

@@ -133,6 +133,8 @@ impl Links {
                     .filter(|name| !self.is_expelled(name))
             };
             let linked: Vec<&String> = names().collect();
+
+            // Dropping the guard of a task cancels it.
             tasks.retain(|name: &String, _| linked.contains(&name));
             self.0.links.lock().retain(|name, _| linked.contains(&name));
             for &name in &linked {
@@ -148,6 +150,7 @@ impl Links {
                 });
             }
             self.0.changed.send_replace(());
+
             if let Some(file) = &self.0.options.file
                 && let Err(error) = private_files::replace_aside(
                     file,
@@ -157,6 +160,7 @@ impl Links {
             {
                 warn!(file = %file.display(), %error, "could not store the known datacenters");
             }
+
             // `self` keeps the channel open.
             tokio::select! {
                 _ = changes.changed() => {}
@@ -270,6 +274,7 @@ impl Links {
     }
 
     /// Connects to the first server that responds and has a leader, or else to any that responds.
+    /// The flag tells whether it has a leader. The server `last` is tried last.
     async fn connect_any(
         &self,
         datacenter: &str,
@@ -278,11 +283,14 @@ impl Links {
         let mut addresses = self.addresses(datacenter);
         fastrand::shuffle(&mut addresses);
         addresses.sort_by_key(|address| Some(*address) == last);
+
+        // The attempts overlap, so that a server that hangs delays the next one only briefly.
         let attempt = |(place, address)| async move {
             sleep(STAGGER * place).await;
             self.connect(address).await
         };
         let mut attempts: FuturesUnordered<_> = (0_u32..).zip(addresses).map(attempt).collect();
+
         let mut leaderless = None;
         let mut reasons = Vec::new();
         while let Some(result) = attempts.next().await {
@@ -298,6 +306,7 @@ impl Links {
                 Err(reason) => reasons.push(reason),
             }
         }
+
         reasons.sort_unstable();
         leaderless.ok_or_else(|| reasons.join("; "))
     }
@@ -340,6 +349,7 @@ impl Links {
         }
     }
 
+    /// Exchanges greetings until the connection fails, and returns the reason.
     async fn greet_regularly(&self, datacenter: &str, connection: &Connection) -> String {
         loop {
             let begun = Instant::now();
@@ -354,7 +364,9 @@ impl Links {
                 Ok(theirs) => theirs,
                 Err(error) => return format!("{}: {error}", connection.sender.address),
             };
+
             self.with_link(datacenter, |link| {
+                // A moving average, in which the new measurement has a weight of one eighth.
                 link.round_trip =
                     Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
                 link.heard = Some(Instant::now());
@@ -365,6 +377,7 @@ impl Links {
                     .or(link.heard)
                     .filter(|_| !theirs.has_leader);
             });
+
             if tokio::time::timeout_at(begun + INTERVAL, connection.sender.closed.cancelled())
                 .await
                 .is_ok()

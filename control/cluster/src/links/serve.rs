@@ -72,6 +72,7 @@ impl Links {
                 refusals: Refusals::default(),
             });
             let clients = ClientConnections::default();
+
             while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
                 let (stream, from) = match accepted {
                     Ok(accepted) => accepted,
@@ -84,6 +85,7 @@ impl Links {
                         continue;
                     }
                 };
+
                 let (Some(place), Ok(descriptor)) = (
                     clients.enter(from.ip(), PER_ADDRESS_MAX),
                     Descriptor::take(Purpose::FromNode),
@@ -95,6 +97,7 @@ impl Links {
                     );
                     continue;
                 };
+
                 let port = port.clone();
                 tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
                     let _held = (place, descriptor);
@@ -108,6 +111,7 @@ impl Links {
 }
 
 impl Port {
+    /// Serves one connection until it ends, falls silent, or its datacenter is expelled.
     async fn connection(
         self: Arc<Self>,
         mut stream: Box<dyn Stream>,
@@ -132,6 +136,8 @@ impl Port {
                 .cloned();
             stream = Box::new(secured);
         }
+
+        // The channel holds the datacenter of the last accepted greeting, and signals each one.
         let (datacenter, mut greetings) = watch::channel(None::<String>);
         let links = self.links.clone();
         let greeted = greetings.clone();
@@ -141,6 +147,7 @@ impl Port {
                 .as_deref()
                 .is_some_and(|name| links.is_expelled(name))
         });
+
         let caller = Arc::new(Caller {
             address,
             certificate,
@@ -151,6 +158,8 @@ impl Port {
             let caller = caller.clone();
             async move { Ok::<_, Infallible>(port.answer(&caller, request).await) }
         });
+
+        // The tasks of its requests end with the connection.
         let closed = CancellationToken::new();
         let mut builder = http2::Builder::new(Until(closed.clone()));
         let _close = closed.drop_guard();
@@ -161,12 +170,14 @@ impl Port {
         builder
             .max_concurrent_streams(4 * REQUESTS_MAX as u32)
             .max_pending_accept_reset_streams(REQUESTS_MAX);
+
         let quiet = async {
             let mut patience = QUIET_MAX;
             while let Ok(Ok(())) = timeout(patience, greetings.changed()).await {
                 patience = BUSY_MAX;
             }
         };
+
         tokio::select! {
             served = builder.serve_connection(TokioIo::new(stream), service) => Ok(served?),
             () = expelled => Err("its datacenter is expelled".into()),
@@ -178,47 +189,55 @@ impl Port {
         let path = request.uri().path();
         let datacenter = caller.datacenter.borrow().clone();
         if path == greeting::PATH {
-            let greeted = self
-                .greeted(caller, request.into_body())
-                .await
-                .map_err(|error| error.to_string());
-            caller.datacenter.send_if_modified(|datacenter| {
-                *datacenter = greeted.clone().ok();
-                greeted.is_ok()
-            });
-            return match greeted {
-                Ok(_) => text(
-                    StatusCode::OK,
-                    serde_json::json!(self.links.greeting()).to_string(),
-                ),
-                Err(reason) => {
-                    self.refusals.log(caller.address, "link", &reason);
-                    text(StatusCode::FORBIDDEN, reason)
-                }
-            };
+            return self.answer_greeting(caller, request.into_body()).await;
         }
-        match (
-            datacenter,
-            self.handlers
-                .iter()
-                .find(|handler| path.starts_with(handler.prefix())),
-        ) {
-            // An empty registry would say that every service is gone.
-            (Some(_), Some(_))
-                if self.links.0.cluster.registry().nodes().next().is_none()
-                    && self.links.0.cluster.leader_address().is_empty() =>
-            {
-                text(
-                    StatusCode::INTERNAL_SERVER_ERROR,
-                    "No cluster leader".to_owned(),
-                )
-            }
-            (Some(datacenter), Some(handler)) => handler.answer_link(datacenter, request).await,
-            (Some(_), None) => text(StatusCode::NOT_FOUND, "links have no such route".to_owned()),
-            (None, _) => text(
+
+        let Some(datacenter) = datacenter else {
+            return text(
                 StatusCode::FORBIDDEN,
                 "this port is for the servers of linked datacenters".to_owned(),
+            );
+        };
+        let Some(handler) = self
+            .handlers
+            .iter()
+            .find(|handler| path.starts_with(handler.prefix()))
+        else {
+            return text(StatusCode::NOT_FOUND, "links have no such route".to_owned());
+        };
+
+        // An empty registry would say that every service is gone.
+        let cluster = &self.links.0.cluster;
+        if cluster.registry().nodes().next().is_none() && cluster.leader_address().is_empty() {
+            return text(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "No cluster leader".to_owned(),
+            );
+        }
+        handler.answer_link(datacenter, request).await
+    }
+
+    async fn answer_greeting(&self, caller: &Caller, body: Incoming) -> Response<Body> {
+        let greeted = self
+            .greeted(caller, body)
+            .await
+            .map_err(|error| error.to_string());
+
+        // A refused greeting takes the admission back, and does not keep the connection open.
+        caller.datacenter.send_if_modified(|datacenter| {
+            *datacenter = greeted.clone().ok();
+            greeted.is_ok()
+        });
+
+        match greeted {
+            Ok(_) => text(
+                StatusCode::OK,
+                serde_json::json!(self.links.greeting()).to_string(),
             ),
+            Err(reason) => {
+                self.refusals.log(caller.address, "link", &reason);
+                text(StatusCode::FORBIDDEN, reason)
+            }
         }
     }
 

@@ -41,9 +41,12 @@ pub(crate) fn next_action(
     let is_up = |id: u64| id == status.node_id || members.by_raft_id(id).is_some_and(Member::is_up);
     let up = status.voters.iter().filter(|voter| is_up(voter.id)).count();
     let quorum = up > status.voters.len() / 2;
+
+    // A voter that has lost its data can never vote again, so nothing is gained by waiting.
     if let Some(id) = replaced.first().filter(|_| quorum) {
         return Some(Action::Remove(*id));
     }
+
     for learner in &status.learners {
         let Some(member) = members.by_raft_id(learner.id) else {
             continue;
@@ -57,6 +60,7 @@ pub(crate) fn next_action(
             return Some(Action::Promote(learner.id));
         }
     }
+
     if !settings.cleanup {
         return None;
     }
@@ -66,10 +70,12 @@ pub(crate) fn next_action(
         MemberRole::Server { expect, .. } => Some(u64::from(expect)),
         MemberRole::Client => None,
     });
-    let enough = quorum
-        && (status.voters.len() as u64)
-            > expected.fold(settings.voters_min.max(TOLERANT), u64::max);
-    status.voters.iter().filter(|_| enough).find_map(|voter| {
+    let voters_needed = expected.fold(settings.voters_min.max(TOLERANT), u64::max);
+    if !quorum || status.voters.len() as u64 <= voters_needed {
+        return None;
+    }
+
+    status.voters.iter().find_map(|voter| {
         let member = members.by_raft_id(voter.id)?;
         let failed = member.status == MemberStatus::Failed && stable(member.since);
         failed.then_some(Action::Remove(voter.id))

@@ -57,11 +57,14 @@ impl Cluster {
             );
             return None;
         }
+
+        // The same order on every server, so that all of them choose the same list.
         servers.sort_by_key(|server| server.raft_id);
         let expect = usize::try_from(expect).unwrap_or(usize::MAX);
         if servers.len() < expect {
             return None;
         }
+
         let voter = |server: &MemberInfo| {
             (
                 InitialVoter {
@@ -79,6 +82,7 @@ impl Cluster {
         let list: Vec<InitialVoter> = voters.iter().map(|(voter, _)| voter.clone()).collect();
         self.promise_bootstrap(list.clone())
             .map_err(|error| error.to_string())?;
+
         for (voter, address) in voters
             .iter()
             .filter(|(voter, _)| voter.id != self.node_id())
@@ -97,6 +101,8 @@ impl Cluster {
             let promised = decode::<Result<(), RequestError>>(&body)?;
             promised.map_err(|error| format!("{}: {error}", voter.address))?;
         }
+
+        // Only with every promise is it certain that no other list starts a second cluster.
         let voters: Vec<Peer> = list.iter().map(Peer::from).collect();
         self.forwarder
             .raft
@@ -116,6 +122,7 @@ pub(crate) async fn run(cluster: Cluster, expect: u32, stop: CancellationToken) 
         if !cluster.status.borrow().voters.is_empty() {
             return;
         }
+
         let Some(voters) = cluster.expected_servers(expect) else {
             continue;
         };

@@ -68,6 +68,9 @@ pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
                 );
             }
         }
+
+        // A leader that has an id keeps it. Any other node polls, because statements send no
+        // signal.
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => match changed {

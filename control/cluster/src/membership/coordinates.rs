@@ -40,11 +40,14 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let begun = Instant::now();
     let mut interval = INITIAL_INTERVAL;
     let mut was_known = false;
+
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
+            // A tenth of jitter keeps the nodes from writing in step.
             () = tokio::time::sleep(interval.mul_f64(0.9 + 0.2 * fastrand::f64())) => {}
         }
+
         let current = cluster.gossip.coordinate();
         let registry = cluster.registry();
         let known = registry.coordinate_of(&node).map(|row| row.coordinate);
@@ -52,6 +55,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         // A node alone measures nothing: it stays where it began.
         let measured = current != Coordinate::default()
             || (begun.elapsed() >= INTERVAL_MIN && cluster.members().len() == 1);
+
         let differs = known.map_or(measured, |known| differs(&known, &current));
         if differs && registry.node(&node).is_some() {
             let row = NodeCoordinate {
@@ -66,6 +70,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
                 );
             }
         }
+
         let usual = interval_for(cluster.members().len());
         interval = match (was_known, is_known) {
             (_, false) => INITIAL_INTERVAL,

@@ -52,6 +52,7 @@ struct Removal {
     last: Command,
 }
 
+/// Plans the removal of a node, or of only its agent's part if applications keep rows on it.
 fn removal(registry: &Registry, name: &NodeName) -> Removal {
     let (stay, go): (Vec<_>, Vec<_>) = registry
         .instances_on(name)
@@ -62,6 +63,7 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
         .checks_of(name, &InstanceId::none())
         .filter(|check| !registry.is_decided(name, &check.id))
         .partition(|check| check.is_of_application() && check.definition.is_some());
+
     let known = registry
         .node(name)
         .filter(|_| !stay.is_empty() || !checks_stay.is_empty());
@@ -71,6 +73,7 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
             last: Command::DeregisterNode { node: name.clone() },
         };
     };
+
     let node = || name.clone();
     let missing = Missing::Ignore;
     let instances = go.into_iter().map(|instance| {
@@ -87,6 +90,8 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
         id: check.id.clone(),
         missing,
     });
+
+    // The node loses the id of the member last: while it has it, the leader repeats the removal.
     let last = Command::Register(Box::new(Registration {
         node: Node {
             id: Text::default(),

@@ -31,6 +31,8 @@ fn assess(
         let member = members
             .by_raft_id(server.raft_id)
             .map(|member| member.status);
+
+        // The leader does not replicate to itself, so its own values come from its status.
         let last_contact = if own {
             Some(Duration::ZERO)
         } else {
@@ -41,6 +43,7 @@ fn assess(
         } else {
             follower.map_or(0, |follower| follower.matched_term)
         };
+
         let responds = member == Some(MemberStatus::Alive)
             && last_contact.is_some_and(|time| time <= settings.contact_max);
         let caught_up = last_term == status.term
@@ -95,6 +98,7 @@ impl Cluster {
             RequestError::Retry("the leader has not written the autopilot settings yet".to_owned())
         };
         let settings = &registry.autopilot().ok_or_else(unset)?.settings;
+
         let status = self.status();
         let followers = self.forwarder.raft.followers();
         let mut servers = assess(
@@ -104,12 +108,15 @@ impl Cluster {
             &self.members(),
             settings,
         );
+
+        // A diverged server responds and stores entries, but serves nothing.
         for row in &mut servers {
             row.healthy &= !self
                 .gossip
                 .statement(row.server.raft_id)
                 .is_some_and(|stated| stated.diverged);
         }
+
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();

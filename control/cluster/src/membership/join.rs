@@ -35,59 +35,15 @@ pub(crate) async fn rejoin_known_peers(
     loop {
         let peers: Vec<Peer> = {
             let status = cluster.status.borrow();
-            let others = status
-                .voters
-                .iter()
-                .chain(&status.learners)
-                .filter(|peer| peer.id != status.node_id);
-            others.cloned().collect()
+            let all = status.voters.iter().chain(&status.learners);
+            all.filter(|peer| peer.id != status.node_id)
+                .cloned()
+                .collect()
         };
-        for peer in peers.into_iter().filter(|_| is_alone(&cluster)) {
-            let client = &cluster.forwarder.client;
-            let Some(address) = client.addresses.of(&peer) else {
-                continue;
-            };
-            let response = client
-                .call(
-                    address,
-                    Lane::General,
-                    "/internal/gossip",
-                    encode(&()),
-                    RESPONSE_MAX,
-                )
-                .await;
-            let Ok(body) = response else { continue };
-            let Ok(gossip) = decode::<SocketAddr>(&body) else {
-                continue;
-            };
-            match cluster.gossip.join(&gossip.to_string()).await {
-                Ok(()) => break,
-                Err(error @ JoinError::Duplicate { .. }) => {
-                    return stop_consensus(&cluster, &error).await;
-                }
-                Err(error) => debug!(
-                    error = &error as &dyn std::error::Error,
-                    "rejoining a member failed; retrying"
-                ),
-            }
+        if let Err(duplicate) = rejoin(&cluster, &peers, &mut members).await {
+            return stop_consensus(&cluster, &duplicate).await;
         }
-        fastrand::shuffle(&mut members);
-        for address in members
-            .iter()
-            .take(MEMBERS_PER_ROUND)
-            .filter(|_| is_alone(&cluster))
-        {
-            match cluster.gossip.join(&address.to_string()).await {
-                Ok(()) => break,
-                Err(error @ JoinError::Duplicate { .. }) => {
-                    return stop_consensus(&cluster, &error).await;
-                }
-                Err(error) => debug!(
-                    error = &error as &dyn std::error::Error,
-                    "rejoining a member failed; retrying"
-                ),
-            }
-        }
+
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(REJOIN_INTERVAL) => {}
@@ -95,6 +51,66 @@ pub(crate) async fn rejoin_known_peers(
     }
 }
 
+/// Tries the peers, then a few of the members, for as long as this node is alone. Fails only with
+/// [`JoinError::Duplicate`].
+async fn rejoin(
+    cluster: &Cluster,
+    peers: &[Peer],
+    members: &mut [SocketAddr],
+) -> Result<(), JoinError> {
+    for peer in peers.iter().filter(|_| is_alone(cluster)) {
+        if let Some(address) = gossip_address_of(cluster, peer).await
+            && try_rejoin(cluster, address).await?
+        {
+            break;
+        }
+    }
+
+    // A random few in each round, so that members that are gone do not hold up the others.
+    fastrand::shuffle(members);
+    for address in members
+        .iter()
+        .take(MEMBERS_PER_ROUND)
+        .filter(|_| is_alone(cluster))
+    {
+        if try_rejoin(cluster, *address).await? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Asks a peer for its gossip address, which the Raft log does not have. `None` if it does not
+/// respond; the next round asks again.
+async fn gossip_address_of(cluster: &Cluster, peer: &Peer) -> Option<SocketAddr> {
+    let client = &cluster.forwarder.client;
+    let address = client.addresses.of(peer)?;
+    let call = client.call(
+        address,
+        Lane::General,
+        "/internal/gossip",
+        encode(&()),
+        RESPONSE_MAX,
+    );
+    decode(&call.await.ok()?).ok()
+}
+
+/// Returns whether the member at an address was joined. Fails only with [`JoinError::Duplicate`].
+async fn try_rejoin(cluster: &Cluster, address: SocketAddr) -> Result<bool, JoinError> {
+    match cluster.gossip.join(&address.to_string()).await {
+        Ok(()) => Ok(true),
+        Err(error @ JoinError::Duplicate { .. }) => Err(error),
+        Err(error) => {
+            debug!(
+                error = &error as &dyn std::error::Error,
+                "rejoining a member failed; retrying"
+            );
+            Ok(false)
+        }
+    }
+}
+
+/// Whether this node sees no other member up that is of use to it, and is not leaving.
 fn is_alone(cluster: &Cluster) -> bool {
     let own = cluster.node_id();
     let observes = cluster.is_client_agent();
@@ -143,6 +159,7 @@ pub async fn retry_join(
         let Some(joined) = stop.run_until_cancelled(attempt).await else {
             return true;
         };
+
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
         match joined {
             Ok(()) if knows_leader() => return true,
@@ -174,6 +191,7 @@ pub async fn retry_join(
                 }
             }
         }
+
         tokio::select! {
             () = stop.cancelled() => return true,
             () = tokio::time::sleep(pause) => {}

@@ -34,6 +34,7 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, stop: CancellationT
     let own = cluster.node_id();
     let path = data_dir.join(FILE);
     let mut written = BTreeSet::new();
+
     loop {
         let addresses = addresses(&members.borrow_and_update(), own);
         // While no other member is up, the last ones are still the most likely to be found.
@@ -48,6 +49,7 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, stop: CancellationT
             }
             written = addresses;
         }
+
         tokio::select! {
             () = stop.cancelled() => return,
             changed = members.changed() => if changed.is_err() { return },

@@ -38,6 +38,7 @@ impl Cluster {
         if self.shared.leaving.swap(true, Ordering::Relaxed) {
             return;
         }
+
         let alone = !self
             .members()
             .iter()
@@ -45,7 +46,8 @@ impl Cluster {
         if alone {
             return;
         }
-        let local = &self.shared.local;
+
+        // The announcement comes first, or the leader would add this node again after its removal.
         if let Err(error) = self.gossip.announce_leave().await {
             warn!(
                 error = &error as &dyn std::error::Error,
@@ -53,29 +55,43 @@ impl Cluster {
                  failed"
             );
         }
+
+        // A leader first hands over, so that its removal needs no election.
         if self.is_leader() && !self.resign().await {
             warn!(
                 "no other voter took over leadership; this node remains a member of the Raft \
                  cluster"
             );
         } else {
-            let node = NodeName::parse(&local.name)
-                .ok()
-                .map(|name| (name, local.node_id.clone()));
-            let removed = self.ask_leader(LeaderRequest::RemoveMember {
-                raft_id: local.raft_id,
-                node,
-            });
-            let message = "the leader did not confirm the leave; it will remove this node when \
-                           gossip reports it";
-            match tokio::time::timeout(STEP_MAX, removed).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => info!(error = &error as &dyn std::error::Error, "{message}"),
-                Err(_) => info!(error = "timeout", "{message}"),
-            }
+            self.ask_for_own_removal().await;
         }
+
         if self.gossip.leave().await.is_ok() {
             tokio::time::sleep(LINGER).await;
+        }
+    }
+
+    /// Has the leader remove this node from the Raft cluster and the catalog.
+    ///
+    /// The wait is limited, because the process must end. Without a confirmation the leader
+    /// removes the node once gossip reports that it has left, provided that the other voters are
+    /// a quorum without it.
+    async fn ask_for_own_removal(&self) {
+        let local = &self.shared.local;
+        let node = NodeName::parse(&local.name)
+            .ok()
+            .map(|name| (name, local.node_id.clone()));
+        let removed = self.ask_leader(LeaderRequest::RemoveMember {
+            raft_id: local.raft_id,
+            node,
+        });
+
+        let message = "the leader did not confirm the leave; it will remove this node when \
+    gossip reports it";
+        match tokio::time::timeout(STEP_MAX, removed).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => info!(error = &error as &dyn std::error::Error, "{message}"),
+            Err(_elapsed) => info!(error = "timeout", "{message}"),
         }
     }
 
@@ -204,6 +220,7 @@ impl Cluster {
             // The leave has been broadcast, so a timeout is no failure.
             let _ = tokio::time::timeout(STEP_MAX, updated).await;
         }
+
         self.remove_from_raft(raft_id).await?;
         let Some((node, id)) = node else {
             return Ok(());

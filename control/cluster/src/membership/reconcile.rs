@@ -36,6 +36,29 @@ const STATEMENT_WAIT: Duration = Duration::from_secs(3);
 /// How long a learner may be missing from the member list before it is removed.
 const UNLISTED_MAX: Duration = Duration::from_secs(600);
 
+/// What the task remembers from one round to the next.
+#[derive(Default)]
+struct Memory {
+    /// The members of the last complete round. Those missing since were removed from the list.
+    previous: HashMap<String, MemberInfo>,
+    /// Since when each member is known, by identity.
+    first_seen: HashMap<u64, Instant>,
+    /// The last known names of the voters, by identity.
+    voter_names: HashMap<u64, String>,
+}
+
+impl Memory {
+    /// Every node does this, because a voter may have left the member list before this one leads.
+    fn note_voter_names(&mut self, members: &MemberList, status: &Status) {
+        let names = members
+            .iter()
+            .map(|member| (member.info.raft_id, member.info.folded_name()));
+        self.voter_names.extend(names);
+        self.voter_names
+            .retain(|id, _| status.voters.iter().any(|voter| voter.id == *id));
+    }
+}
+
 /// Runs until stopped.
 pub(crate) async fn run(
     cluster: Cluster,
@@ -45,71 +68,32 @@ pub(crate) async fn run(
     let mut member_list = cluster.gossip.subscribe();
     let mut status = cluster.status.clone();
     let mut leading_since: Option<Instant> = None;
-    // The members of the last complete round: those missing now were removed from the list.
-    let mut previous: HashMap<String, MemberInfo> = HashMap::new();
-    // Since when each member is known, by identity.
-    let mut seen: HashMap<u64, Instant> = HashMap::new();
-    // The last known names of the voters, by identity.
-    let mut names: HashMap<u64, String> = HashMap::new();
+    let mut memory = Memory::default();
+
     loop {
         let members = member_list.borrow_and_update().clone();
         update_addresses(&cluster, &members);
         let leads = {
             let status = status.borrow_and_update();
-            names.extend(
-                members
-                    .iter()
-                    .map(|member| (member.info.raft_id, member.info.folded_name())),
-            );
-            names.retain(|id, _| status.voters.iter().any(|voter| voter.id == *id));
+            memory.note_voter_names(&members, &status);
             status.ready
         };
+
         leading_since = leads.then(|| leading_since.unwrap_or_else(Instant::now));
-        let mut complete = true;
-        if leading_since.is_none() {
+        let complete = if let Some(since) = leading_since {
+            round_as_leader(&cluster, &members, &mut memory, &initial_autopilot, since).await
+        } else {
             cluster.shared.health_history.clear();
-        }
-        if let Some(since) = leading_since {
-            if !cluster.status.borrow().settled {
-                let finished = cluster.forwarder.raft.finish_change().await;
-                complete &= succeeded(
-                    finished,
-                    "completing a change of the voters failed; retrying",
-                );
-            }
-            seen.retain(|id, _| members.by_raft_id(*id).is_some());
-            for member in members.iter() {
-                let seen_for = seen
-                    .entry(member.info.raft_id)
-                    .or_insert_with(Instant::now)
-                    .elapsed();
-                complete &= reconcile(&cluster, member, seen_for).await;
-            }
-            for info in previous
-                .values()
-                .filter(|info| members.get(&info.name).is_none())
-            {
-                complete &= remove(&cluster, info).await;
-            }
-            let written = cluster.write_initial_autopilot(&initial_autopilot).await;
-            complete &= succeeded(
-                written,
-                "writing the initial autopilot settings failed; retrying",
-            );
-            complete &= run_autopilot(&cluster, &members, &names).await;
-            if since.elapsed() > GRACE {
-                complete &= fail_unlisted_nodes(&cluster, &members).await;
-            }
-            if since.elapsed() > UNLISTED_MAX {
-                remove_unlisted_learners(&cluster, &members).await;
-            }
-        }
+            true
+        };
+        // After a failure, the next round must still see which members have disappeared.
         if complete {
-            previous = members
+            memory.previous = members
                 .iter()
                 .map(|member| (member.info.folded_name(), member.info.clone()))
                 .collect();
         }
+
         tokio::select! {
             () = stop.cancelled() => return,
             changed = member_list.changed() => if changed.is_err() { return },
@@ -121,6 +105,56 @@ pub(crate) async fn run(
             () = tokio::time::sleep(if complete { INTERVAL } else { RETRY }) => {}
         }
     }
+}
+
+/// Takes every step that the member list calls for. Returns whether nothing is left to do.
+async fn round_as_leader(
+    cluster: &Cluster,
+    members: &MemberList,
+    memory: &mut Memory,
+    initial_autopilot: &AutopilotSettings,
+    leading_since: Instant,
+) -> bool {
+    let mut complete = true;
+
+    // An earlier leader may have ended in the middle of a change of the voters.
+    if !cluster.status.borrow().settled {
+        let finished = cluster.forwarder.raft.finish_change().await;
+        complete &= succeeded(
+            finished,
+            "completing a change of the voters failed; retrying",
+        );
+    }
+
+    memory
+        .first_seen
+        .retain(|id, _| members.by_raft_id(*id).is_some());
+    for member in members.iter() {
+        let first_seen = memory.first_seen.entry(member.info.raft_id);
+        let seen_for = first_seen.or_insert_with(Instant::now).elapsed();
+        complete &= reconcile(cluster, member, seen_for).await;
+    }
+    for info in memory.previous.values() {
+        if members.get(&info.name).is_none() {
+            complete &= remove(cluster, info).await;
+        }
+    }
+
+    let written = cluster.write_initial_autopilot(initial_autopilot).await;
+    complete &= succeeded(
+        written,
+        "writing the initial autopilot settings failed; retrying",
+    );
+    complete &= run_autopilot(cluster, members, &memory.voter_names).await;
+
+    // A new leader may have just started, so its member list counts as complete only after a while.
+    if leading_since.elapsed() > GRACE {
+        complete &= fail_unlisted_nodes(cluster, members).await;
+    }
+    if leading_since.elapsed() > UNLISTED_MAX {
+        remove_unlisted_learners(cluster, members).await;
+    }
+    complete
 }
 
 /// Promotes or removes a server if `autopilot` says so. Returns whether nothing is left to do now.
@@ -137,6 +171,7 @@ async fn run_autopilot(
     if cluster.local_health().is_err() {
         return false;
     }
+
     let status = cluster.status();
     let replaced = autopilot::replaced_voters(&status, members, names);
     let name = |id| {
@@ -145,6 +180,8 @@ async fn run_autopilot(
             .map(|member| member.info.name.clone())
             .or_else(|| names.get(&id).cloned())
     };
+
+    // One change at a time: after each, the next round decides on the new state.
     match autopilot::next_action(&status, members, &row.settings, &replaced, Instant::now()) {
         None => true,
         Some(Action::Promote(id)) => {
@@ -230,6 +267,7 @@ async fn reconcile(cluster: &Cluster, member: &Member, seen_for: Duration) -> bo
 }
 
 /// Adds a member to the Raft cluster, unless it is a client agent without a copy of the registry.
+/// Returns whether nothing is left to do; that is also so for a member that is refused.
 async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
     let info = &member.info;
     let stated = cluster.gossip.statement(info.raft_id);
@@ -241,6 +279,7 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
             "removing a client agent from the Raft cluster failed; retrying",
         );
     }
+
     // The statement may arrive after gossip reports the member. Release 0.3.0 sends none.
     if stated.is_none() && !info.is_server() && seen_for < STATEMENT_WAIT {
         return false;
@@ -248,6 +287,7 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
     if find_peer(&cluster.status(), info.raft_id).is_some() {
         return update_address(cluster, info).await;
     }
+
     let own_role = cluster.local_member().role;
     if let (
         MemberRole::Server {
@@ -265,6 +305,7 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         );
         return true;
     }
+
     let theirs = cluster
         .gossip
         .statement(info.raft_id)
@@ -278,6 +319,7 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         );
         return true;
     }
+
     info!(member = info.name, address = %info.rpc, "adding a member to the Raft cluster");
     let peer = Peer {
         id: info.raft_id,
@@ -345,6 +387,7 @@ async fn register(cluster: &Cluster, member: &Member) -> bool {
     let registry = cluster.registry();
     let node = node_row(name, &info.node_id, info.rpc.ip(), info.rpc.ip());
     let known = registry.node(name);
+
     if known.is_some_and(|known| known.id != node.id && !known.id.is_empty()) {
         // Gossip lists one member per name, so the earlier node no longer exists.
         info!(node = %name, "deregistering an earlier node of the same name");
@@ -352,6 +395,8 @@ async fn register(cluster: &Cluster, member: &Member) -> bool {
             return false;
         }
     }
+
+    // Only the parts that differ are written, so that a round without changes writes nothing.
     let registry = cluster.registry();
     let node_fits = registry
         .node(name)
@@ -370,6 +415,7 @@ async fn register(cluster: &Cluster, member: &Member) -> bool {
     if node_fits && check_fits && instance_fits {
         return true;
     }
+
     let registration = Registration {
         node,
         node_update: if node_fits {

@@ -53,12 +53,15 @@ pub(crate) async fn recover(options: &Options, machine: RegistryMachine) -> Resu
             voters(&text, own, known).map_err(|reason| format!("{}: {reason}", path.display()))
         }
     };
+
     let voters = Raft::recover(options.clone(), machine, choose).await?;
     let servers: Vec<&str> = voters.iter().map(|voter| voter.address.as_str()).collect();
     warn!(
         servers = servers.join(", "),
         "recovered the cluster with the servers of raft/peers.json"
     );
+
+    // The file is deleted last: after a crash before this, the next start repeats the recovery.
     delete(simulated, &path)
         .map_err(|error| refused(&path, &format!("deleting the file failed: {error}")))
 }
@@ -95,6 +98,7 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
     let rows: Vec<Row> = serde_json::from_str(text).map_err(|error| {
         format!("expected a list of servers, each with \"id\" and \"address\": {error}")
     })?;
+
     let mut voters: Vec<Peer> = Vec::new();
     for row in rows {
         let (id, address, non_voter) = match row {
@@ -105,12 +109,14 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
                 non_voter,
             } => (id, address, non_voter),
         };
+
         if address.parse::<std::net::SocketAddr>().is_err() {
             return Err(format!(
                 "the address {address:?} is not an IP address with the server port, such as \
                  10.0.0.1:8300"
             ));
         }
+
         // A configured node id is not in the log, so such a server is found by its address.
         let by_id = known
             .iter()
@@ -136,6 +142,7 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
             });
         }
     }
+
     if voters.iter().any(|voter| voter.id == own) {
         Ok(voters)
     } else {

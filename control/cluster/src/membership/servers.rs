@@ -32,6 +32,8 @@ impl Cluster {
                 last_index,
             }
         };
+
+        // A read replica is a learner too, but never becomes a voter.
         let is_server = |id| {
             members
                 .by_raft_id(id)

@@ -56,6 +56,8 @@ impl ReadBarriers {
         {
             return Ok(());
         }
+
+        // A failed confirmation usually means an election, so it is tried again until the deadline.
         let deadline = self.forwarder.deadline();
         loop {
             match self.forwarder.leader() {

@@ -41,6 +41,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut known_at = Instant::now();
     let mut silent_for = Duration::ZERO;
     let mut changes = cluster.forwarder.raft.subscribe_changes();
+
     while stop
         .run_until_cancelled(tokio::time::sleep(INTERVAL))
         .await
@@ -52,6 +53,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             silent_for = silence;
         }
         let is_cut_off = !is_known && known_at.elapsed() + silent_for >= CUT_OFF_AFTER;
+
         let has_changed = cluster
             .shared
             .cut_off
@@ -63,6 +65,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             );
             cluster.hub.abandon();
         }
+
         // The only voter cannot be cut off, so it sleeps until its status changes.
         if is_known && cluster.is_leader() && changes.borrow_and_update().is_only_voter() {
             stop.run_until_cancelled(changes.changed()).await;

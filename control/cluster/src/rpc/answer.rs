@@ -41,6 +41,7 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 /// The beginning of the paths of HTTP requests that clients sent to an agent.
 const HTTP: &str = "/internal/http/";
 
+/// The body of a successful response, or the status and the text of a refusal.
 type Answer = Result<Vec<u8>, (StatusCode, String)>;
 
 /// The beginning of the paths of xDS streams.
@@ -58,7 +59,9 @@ pub(super) async fn handle(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
-    // The log index that a client agent has already shown to its clients.
+
+    // A client agent names the log index that it has shown to its clients, and must not get an
+    // older state.
     let shown = request
         .headers()
         .get(LOG_INDEX)
@@ -70,12 +73,14 @@ pub(super) async fn handle(
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response;
     }
+
     if path.starts_with(HTTP) {
         return answer_http(cluster, handlers, caller, request).await;
     }
     if let Some(streams) = handlers.streams.as_ref().filter(|_| path.starts_with(XDS)) {
         return streams(request).await.map(Either::Right);
     }
+
     let (status, body) = match answer(cluster, handlers, caller, request).await {
         Ok(body) => (StatusCode::OK, body),
         Err((status, text)) => {
@@ -139,6 +144,7 @@ pub(super) fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
     })
 }
 
+/// Checks that the caller may send a request, and passes it on by its path.
 async fn answer(
     cluster: &Cluster,
     handlers: &RpcHandlers,
@@ -151,6 +157,7 @@ async fn answer(
             "the method must be POST".to_owned(),
         ));
     }
+
     let agent = agent_of(caller, request.headers());
     if is_for_servers(request.uri().path()) {
         if cluster.is_client_agent() {
@@ -167,10 +174,12 @@ async fn answer(
     if caller.role == Role::Agent && is_for_servers(path) {
         return Err(servers_only(path));
     }
+
     if path == "/internal/checkpoint" {
         return receive_checkpoint(&cluster.forwarder.raft, body).await;
     }
     let body = read_body(body).await?;
+
     if let Some(name) = path.strip_prefix("/internal/raft/") {
         let rpc = Rpc::ALL.into_iter().find(|rpc| rpc.name() == name);
         let rpc = rpc.ok_or_else(|| {
@@ -179,6 +188,7 @@ async fn answer(
                 format!("unknown Raft message {name:?}"),
             )
         })?;
+        // A leader without a quorum must not make this node's stale reads look fresh.
         if matches!(rpc, Rpc::Append | Rpc::Heartbeat) && has_quorum {
             cluster.forwarder.contact.record();
         }
@@ -189,12 +199,14 @@ async fn answer(
             .await
             .map_err(|error| failed(&error));
     }
+
     if let Some(term) = path.strip_prefix("/internal/write/") {
         let term = term
             .parse()
             .map_err(|_not_a_number| malformed(format!("the term {term:?} is not a number")))?;
         return write(cluster, handlers, agent, body, Some(term)).await;
     }
+
     answer_by_path(cluster, handlers, caller, agent, path, body).await
 }
 
@@ -221,15 +233,7 @@ async fn answer_by_path(
             ))
         }
         "/internal/errand" | "/internal/presence" | "/internal/session-presence" => {
-            let request = LeaderRequest::read(&body).map_err(malformed)?;
-            if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
-                return Err(servers_only("this request"));
-            }
-            if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
-                return Ok(encode(&Err::<LeaderResponse, _>(error)));
-            }
-            let _in_progress = cluster.shared.forwarded_writes.begin();
-            Ok(encode(&cluster.execute(handlers.memory(), request).await))
+            answer_leader_request(cluster, handlers, caller, agent, &body).await
         }
         member::PATH => Ok(encode(
             &member::answer(cluster, decode(&body).map_err(malformed)?).await,
@@ -241,20 +245,7 @@ async fn answer_by_path(
             let voters = decode(&body).map_err(malformed)?;
             Ok(encode(&cluster.promise_bootstrap(voters)))
         }
-        "/internal/excerpt" => {
-            let request = decode(&[&body[..], &[0]].concat()).map_err(malformed)?;
-            let name = agent.unwrap_or_default().name;
-            let members = cluster.members();
-            let member = members.get(&name).filter(|member| !member.info.is_server());
-            let Some(member) = member else {
-                let unknown =
-                    RequestError::Retry(format!("no client agent {name:?} is a member yet"));
-                return Ok(encode(&Err::<Vec<u8>, _>(unknown)));
-            };
-            Ok(encode(
-                &observer::answer(cluster, &member.name, request).await,
-            ))
-        }
+        "/internal/excerpt" => answer_excerpt(cluster, agent, &body).await,
         "/internal/lookup" => {
             let look_up = handlers.name_lookup.as_ref().ok_or_else(not_served)?;
             let question: Vec<u8> = decode(&body).map_err(malformed)?;
@@ -280,6 +271,43 @@ async fn answer_by_path(
     }
 }
 
+/// Executes a request that only the leader can, if the caller's role and token allow it.
+async fn answer_leader_request(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    caller: &Caller,
+    agent: Option<Agent>,
+    body: &[u8],
+) -> Answer {
+    let request = LeaderRequest::read(body).map_err(malformed)?;
+    if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
+        return Err(servers_only("this request"));
+    }
+    if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
+        return Ok(encode(&Err::<LeaderResponse, _>(error)));
+    }
+
+    // A planned stop waits for the request.
+    let _in_progress = cluster.shared.forwarded_writes.begin();
+    Ok(encode(&cluster.execute(handlers.memory(), request).await))
+}
+
+/// Responds to a client agent that waits for changes of its rows.
+async fn answer_excerpt(cluster: &Cluster, agent: Option<Agent>, body: &[u8]) -> Answer {
+    // Earlier releases do not send the last field; the zero byte stands for `None`.
+    let request = decode(&[body, &[0]].concat()).map_err(malformed)?;
+
+    let name = agent.unwrap_or_default().name;
+    let members = cluster.members();
+    let Some(member) = members.get(&name).filter(|member| !member.info.is_server()) else {
+        let unknown = RequestError::Retry(format!("no client agent {name:?} is a member yet"));
+        return Ok(encode(&Err::<Vec<u8>, _>(unknown)));
+    };
+    Ok(encode(
+        &observer::answer(cluster, &member.name, request).await,
+    ))
+}
+
 /// Refuses a Raft message for another server, from another cluster, or from or to a server whose
 /// data is outdated. The members in the log of this node belong to its cluster, whatever id they
 /// state.
@@ -295,13 +323,16 @@ fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCo
         );
         return Err((StatusCode::MISDIRECTED_REQUEST, reason));
     }
+
     cluster
         .check_data(&parties)
         .map_err(|reason| (StatusCode::CONFLICT, reason))?;
+
     let own = cluster.id();
     if own.is_empty() || parties.cluster.is_empty() || own == parties.cluster {
         return Ok(());
     }
+
     let status = cluster.status.borrow();
     let is_member = status
         .voters
@@ -346,6 +377,9 @@ async fn write(
     if let Err(error) = cluster.check_quota(&batch) {
         return Ok(encode(&Err::<CommittedWrite, _>(RequestError::from(error))));
     }
+
+    // Only the leader may know that every member reads the form that keeps virtual addresses. The
+    // suffix stays, because the sender recognizes its entry by it.
     let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
         let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();
         [
@@ -356,6 +390,7 @@ async fn write(
     } else {
         entry.to_vec()
     };
+
     let _in_progress = cluster.shared.forwarded_writes.begin();
     let written = match cluster.forwarder.leader() {
         Leader::Local(now) if term.is_none_or(|term| term == now) => cluster
@@ -436,6 +471,8 @@ async fn read_frames(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
 
 /// Receives a checkpoint: the length of its header, the header, the length of the data, the data.
 async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
+    // The frames have any size, so they are collected until the header and the length after it are
+    // complete.
     let mut first = BytesMut::new();
     let head = loop {
         if let [a, b, c, d, rest @ ..] = &first[..] {
@@ -453,10 +490,12 @@ async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
         }
         first.extend_from_slice(&next_data(&mut body).await?.ok_or_else(truncated)?);
     };
+
     let total = first.get_u64();
     let mut receiver = raft
         .receive_checkpoint(&head, total)
         .map_err(|error| failed(&error))?;
+    // The rest of those frames is the beginning of the data.
     if !first.is_empty() {
         receiver = receiver
             .write(first.freeze())

@@ -73,22 +73,28 @@ impl Applicant<'_> {
             },
             request.headers(),
         );
+
         let body = Limited::new(request.into_body(), REQUEST_MAX)
             .collect()
             .await;
         let body = body
             .map_err(|error| format!("reading a request of at most {REQUEST_MAX} bytes: {error}"))?
             .to_bytes();
+
+        // The gossip key shows that the caller belongs to the cluster, so a plain request is
+        // refused even while plain gossip is accepted.
         let plain = self
             .keyring
             .decrypt(&body)
             .filter(|_| Keyring::is_encrypted(&body) || !self.keyring.is_encrypting());
         let request =
             decode(&plain.ok_or("a request for a certificate needs the gossip key (encrypt)")?)?;
+
         let issued = self
             .issuer
             .issue(agent.unwrap_or_default(), request)
             .await?;
+
         // The root of the mesh may also be in `ca_file`.
         let leaf = issued
             .as_ref()

@@ -195,6 +195,7 @@ impl RpcClient {
                 .map_or(0, |matched| status.committed.min(*matched));
             (status.node_id, status.last_index(), acknowledged)
         };
+
         let cluster = gossip
             .statement(from)
             .map(|statement| statement.cluster)
@@ -203,6 +204,7 @@ impl RpcClient {
             .statement(to.id)
             .map_or(0, |statement| statement.kept)
             .max(acknowledged);
+
         let parties = Parties {
             from,
             to: to.id,
@@ -312,11 +314,13 @@ impl RpcClient {
                 result => return result,
             }
         }
+
         let connection = self.connect(to, lane, deadline).await?;
         self.exchange(connection, to, lane, request.map(whole_body), deadline)
             .await
     }
 
+    /// Sends one request on a connection, and returns that to the pool if it stays open.
     async fn exchange(
         &self,
         mut connection: PooledConnection,
@@ -330,6 +334,7 @@ impl RpcClient {
             request.headers_mut().insert(HOST, host);
         }
         self.name_agent(&mut request);
+
         let PooledConnection { sender, socket } = &mut connection;
         let exchange = socket.during(async {
             let response = sender
@@ -337,6 +342,7 @@ impl RpcClient {
                 .await
                 .map_err(|mut error| {
                     let reason = error.error().to_string();
+                    // hyper gives the request back only if it has sent nothing of it.
                     match error.take_message() {
                         Some(_) => RpcError::NotSent { to, reason },
                         None => no_response(reason),
@@ -356,6 +362,7 @@ impl RpcClient {
             Ok(exchanged) => exchanged?,
             Err(_) => return Err(no_response("timed out".to_owned())),
         };
+
         if is_open {
             let mut idle = self.idle.lock();
             let connections = idle.entry((to, lane)).or_default();
@@ -407,6 +414,8 @@ impl RpcClient {
             .retain(|(address, _), _| addresses.contains(address));
     }
 
+    /// Sends a checkpoint on a new connection: the length of its header, the header, the length of
+    /// the data, the data.
     async fn send_stream(
         &self,
         peer: &Peer,
@@ -416,11 +425,13 @@ impl RpcClient {
         body: CheckpointReader,
     ) -> Result<Bytes, RpcError> {
         let connection = self.connect(to, lane, Instant::now() + CONNECT_MAX).await?;
-        let pieces = Arc::new(AtomicU64::new(0));
+
         let mut first = Vec::with_capacity(12 + head.len());
         first.extend_from_slice(&u32::try_from(head.len()).unwrap_or(u32::MAX).to_be_bytes());
         first.extend_from_slice(&head);
         first.extend_from_slice(&body.total().to_be_bytes());
+
+        let pieces = Arc::new(AtomicU64::new(0));
         let counted = pieces.clone();
         let rest = futures_util::stream::try_unfold(
             (Some(Bytes::from(first)), body),
@@ -436,6 +447,7 @@ impl RpcClient {
             },
         );
         let body = BodyExt::boxed_unsync(StreamBody::new(rest));
+
         // The time limit is on progress: it restarts with every piece that is sent, and once more
         // for the response.
         let unlimited = Instant::now() + Duration::from_secs(24 * 3600);
@@ -523,6 +535,7 @@ impl Transport for RpcClient {
             } else {
                 Lane::Raft(rpc)
             };
+
             let sent = async {
                 let mut request = message(address, &path, Bytes::from(body))?;
                 self.address(&mut request, to);

@@ -53,6 +53,7 @@ impl RpcHandlers {
                 author,
                 ..
             } => {
+                // A lock needs the same permission as a write of its key.
                 let key = key.clone();
                 let value = value.clone();
                 let condition = KvCondition::Always;

@@ -105,6 +105,7 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
         consensus_runtime,
         general_runtime,
     });
+
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else {
             return;
@@ -113,6 +114,7 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
             () = stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
+
         match accepted {
             Ok((stream, from)) => {
                 let Some(place) = clients.enter(from.ip(), per_address) else {
@@ -126,6 +128,7 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
                 let Ok(descriptor) = Descriptor::take(purpose) else {
                     continue;
                 };
+
                 // Thousands of client agents may begin a TLS handshake at the same moment.
                 let runtime = if service.tls.is_some() && purpose != Purpose::FromServer {
                     &service.general_runtime
@@ -191,6 +194,7 @@ async fn open(service: Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr, 
     });
 }
 
+/// Serves the requests of a connection, with the rights that its handshake has shown.
 async fn connection(
     service: &Arc<Service>,
     stream: Box<dyn Stream>,
@@ -214,19 +218,20 @@ async fn connection(
             return Box::pin(applicant.serve(stream, &service.refusals)).await;
         }
     };
+
     let caller = Caller {
         address: from.ip(),
         role,
     };
     let service = service.clone();
-    let asked = Arc::new(AtomicBool::new(false));
-    let is_used = asked.clone();
+    let has_request = Arc::new(AtomicBool::new(false));
+    let is_used = has_request.clone();
     let answer = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
         // An issued certificate decides which agent calls.
         if let Some(node) = &node {
             request.headers_mut().insert(AGENT, node.clone());
         }
-        asked.store(true, Ordering::Relaxed);
+        has_request.store(true, Ordering::Relaxed);
         let service = service.clone();
         async move {
             Ok::<_, Infallible>(
@@ -241,6 +246,7 @@ async fn connection(
             )
         }
     });
+
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -252,6 +258,7 @@ async fn connection(
         .timer(TokioTimer::new())
         .keep_alive_interval(IDLE_MAX)
         .max_concurrent_streams(REQUESTS_MAX);
+
     // No time limit for headers covers a caller that stops within the preface of HTTP/2.
     let silent = async {
         tokio::time::sleep(IDLE_MAX).await;

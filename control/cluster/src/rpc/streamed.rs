@@ -91,6 +91,7 @@ impl Cluster {
         // others.
         let own = self.server();
         servers.sort_by_key(|server| Some(*server) != own);
+
         for server in first.into_iter().chain(servers) {
             match self
                 .forwarder

@@ -95,6 +95,7 @@ pub(super) async fn accept(
     accepted.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
+/// Accepts a connection with the configuration that its ALPN protocol asks for.
 async fn handshake(
     RpcTls { tls, name, .. }: &RpcTls,
     issuer: Option<&dyn CertificateIssuer>,
@@ -106,6 +107,7 @@ async fn handshake(
         .alpn()
         .and_then(|mut offered| offered.next())
         .map(<[u8]>::to_vec);
+
     match (protocol.as_deref(), issuer) {
         (Some(APPLICANT | ISSUED), None) => Err(io::Error::other(
             "the caller needs auto_encrypt.allow_tls on this server",
@@ -134,6 +136,7 @@ async fn handshake(
         }
         _ => {
             let stream = start.into_stream(tls.server_config()).await?;
+            // Without verified names, every certificate of a trusted CA counts as a server's.
             let role = if tls.verifies_server_names() {
                 let certificates = stream.get_ref().1.peer_certificates();
                 Role::of(certificates.and_then(<[_]>::first), name)
@@ -160,6 +163,7 @@ pub(super) async fn connect(
     else {
         return Ok(stream);
     };
+
     let mut config = if to_agent {
         tls.config_for_agents()
     } else {
@@ -173,6 +177,7 @@ pub(super) async fn connect(
         }
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
     }
+
     Ok(Box::new(
         TlsConnector::from(config)
             .connect(name.clone(), stream)

@@ -150,6 +150,7 @@ pub fn certificate_for(
         super::signing_key::signing_key(&authority.key)?,
     )?;
     let key = super::signing_key::signing_key(key)?;
+
     let name = format!(
         "{}.{}.{}",
         options.role.as_str(),
@@ -172,6 +173,8 @@ pub fn certificate_for(
             .chain(options.addresses.iter().copied())
             .map(SanType::IpAddress),
     );
+
+    // Nodes both accept and open connections; a command only opens them.
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = match options.role {
@@ -189,6 +192,7 @@ pub fn certificate_for(
             uris: vec![uri.clone()],
         })
         .collect();
+
     let certificate = params.signed_by(&key, &issuer)?;
     Ok(Issued {
         certificate: certificate.pem(),

@@ -47,6 +47,7 @@ pub(super) fn read(
         field,
         reason,
     };
+
     let mut hasher = XxHash3_64::default();
     let mut roots = Vec::new();
     let folder = settings
@@ -62,21 +63,19 @@ pub(super) fn read(
     {
         roots.extend(certificates(&path, &mut hasher)?);
     }
+
     if roots.is_empty() && settings.verify_incoming {
         return Err(missing("ca_file", "verify_incoming needs trusted CAs"));
     }
     if roots.is_empty() && settings.verify_outgoing {
         return Err(missing("ca_file", "verify_outgoing needs trusted CAs"));
     }
+
     let own =
         match (issued, &settings.cert_file) {
             (Some(issued), _) => {
                 hasher.write(issued.certificate.as_bytes());
-                let chain = CertificateDer::pem_slice_iter(issued.certificate.as_bytes())
-                    .collect::<Result<_, _>>();
-                let own = chain
-                    .ok()
-                    .zip(PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok());
+                let own = parse_issued(issued);
                 Some(own.ok_or_else(|| {
                     failed(purpose, &"the issued certificate or its key is not PEM")
                 })?)
@@ -87,22 +86,40 @@ pub(super) fn read(
                     .as_ref()
                     .ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
                 let (chain, key) = own(cert, key, &mut hasher)?;
-                let renewal = settings.renewal_file.as_ref().filter(|path| path.exists());
-                let renewal = renewal
-                    .map(|path| certificates(path, &mut hasher))
-                    .transpose()?;
-                let applies = |new: &Vec<CertificateDer<'_>>| {
-                    check_renewal(&new[0], &chain[0]).is_ok() && verify(new, &roots).is_ok()
-                };
-                Some((renewal.filter(applies).unwrap_or(chain), key))
+                Some((renewed(chain, settings, &roots, &mut hasher)?, key))
             }
             (None, None) => None,
         };
+
     Ok(Material {
         roots,
         own,
         fingerprint: hasher.finish(),
     })
+}
+
+fn parse_issued(issued: &Issued) -> Option<Own> {
+    let chain: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(issued.certificate.as_bytes()).collect();
+    chain
+        .ok()
+        .zip(PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok())
+}
+
+/// The stored renewal of a certificate, or else the certificate itself. A renewal that does not
+/// apply is ignored, because an operator may have replaced `cert_file` since.
+fn renewed(
+    chain: Vec<CertificateDer<'static>>,
+    settings: &TlsSettings,
+    roots: &[CertificateDer<'static>],
+    hasher: &mut XxHash3_64,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let Some(path) = settings.renewal_file.as_ref().filter(|path| path.exists()) else {
+        return Ok(chain);
+    };
+    let renewal = certificates(path, hasher)?;
+    let applies = check_renewal(&renewal[0], &chain[0]).is_ok() && verify(&renewal, roots).is_ok();
+    Ok(if applies { renewal } else { chain })
 }
 
 /// Checks that a certificate with its intermediates is valid now, and signed by one of the CAs.
@@ -230,6 +247,7 @@ pub(super) fn server(
     let builder = builder
         .with_protocol_versions(versions(settings))
         .map_err(|error| failed(&error))?;
+
     // Servers show by their certificates that they are servers, also where client agents need none.
     let asks = purpose == Purpose::InternalRpc && settings.verifies_server_names();
     let builder = if settings.verify_incoming || asks {
@@ -244,6 +262,7 @@ pub(super) fn server(
     } else {
         builder.with_no_client_auth()
     };
+
     let config = match &material.own {
         Some((chain, key)) => builder.with_single_cert(chain.clone(), key.clone_key()),
         // Without a certificate, every handshake fails.
@@ -267,6 +286,8 @@ pub(super) fn client(
     let builder = builder
         .with_protocol_versions(versions(settings))
         .map_err(|error| failed(&error))?;
+
+    // As in Consul, the CA and the name are verified only as far as the settings ask for it.
     let builder = if !settings.verify_outgoing {
         builder
             .dangerous()
@@ -280,6 +301,7 @@ pub(super) fn client(
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
     };
+
     let config = match &material.own {
         Some((chain, key)) => builder.with_client_auth_cert(chain.clone(), key.clone_key()),
         None => Ok(builder.with_no_client_auth()),

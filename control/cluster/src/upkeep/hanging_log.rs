@@ -38,6 +38,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
         }
+
         if !hangs(&cluster) {
             if warned.take().is_some() {
                 info!("the log can be written again");
@@ -48,6 +49,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             warned = Some(Instant::now());
             warn!("the log cannot be written: its disk hangs or is too slow");
         }
+
         if cluster.is_leader()
             && another_stores_more(&cluster.status(), cluster.forwarder.raft.stored_index())
         {

@@ -24,10 +24,12 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
     let mut voters = Vec::<Peer>::new();
     let mut repeat = tokio::time::interval_at(tokio::time::Instant::now() + REPEAT, REPEAT);
     repeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     loop {
         let now = leadership.borrow_and_update().clone();
         let members = cluster.members();
         report_leader(&cluster, &members, &before, &now);
+
         let present = status.borrow_and_update().voters.clone();
         // A voter may only have moved to another address.
         if !present
@@ -41,6 +43,7 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
         }
         voters = present;
         before = now;
+
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },
@@ -57,16 +60,17 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
 /// Logs a change of the leader, or of this leader's contact to a quorum.
 fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, now: &Leadership) {
     let id = cluster.node_id();
-    let lost =
+    // A leader that loses its quorum shows as a candidate, in the same term.
+    let lost_quorum =
         now.role == Role::Candidate && now.term == before.term && before.role == Role::Leader;
-    if lost && hanging_log::hangs(cluster) {
+    if lost_quorum && hanging_log::hangs(cluster) {
         warn!(
             "this node no longer leads, and serves no request that needs a leader until its disk \
              works again"
         );
         return;
     }
-    if lost {
+    if lost_quorum {
         let missing = missing(members, &cluster.status().voters, id);
         warn!(
             missing,
@@ -74,6 +78,7 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
         );
         return;
     }
+
     let leader = |view: &Leadership| view.leader.as_ref().map(|leader| leader.id);
     if leader(now) == leader(before) {
         return;
@@ -142,6 +147,7 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
         warn!(expect, found, "{what}");
         return;
     }
+
     let (known, silence) = cluster.forwarder.last_contact();
     // A disk that hangs has a warning of its own.
     if !known && !hanging_log::hangs(cluster) {

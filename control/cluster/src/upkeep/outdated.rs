@@ -57,6 +57,8 @@ impl Cluster {
             self.stop_outdated(&reason);
             return Err(reason);
         }
+
+        // A sender that is outdated is only refused; it stops when it receives a message itself.
         let kept = self
             .gossip
             .statement(parties.from)

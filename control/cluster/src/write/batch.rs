@@ -36,6 +36,7 @@ pub(crate) struct Proposal {
 pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal>) {
     // The writes are polled in this task: a task for each entry would wake another thread.
     let mut in_flight = FuturesUnordered::new();
+    // Whether the last batch had several commands. A single writer never waits for others.
     let mut is_busy = false;
     loop {
         let mut collected = Vec::new();
@@ -48,6 +49,7 @@ pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
                 return in_flight.collect().await;
             }
         }
+
         if is_busy || !in_flight.is_empty() {
             // This task runs right after the first sender, before the other requests that have
             // already arrived.
@@ -56,6 +58,7 @@ pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
             collected.reserve(queue.len().min(room));
             collected.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
         }
+
         is_busy = collected.len() > 1;
         in_flight.push(process_by_token(&forwarder, collected));
     }
@@ -88,6 +91,7 @@ async fn process(
     if entry.len() > ENTRY_MAX && batch.len() > 1 {
         return process_halves(forwarder, token, batch, answers).await;
     }
+
     // A cancelled request has dropped its receiver, so a failed send is ignored.
     match propose(forwarder, token, &entry, batch).await {
         Ok(outcomes) => {

@@ -291,14 +291,17 @@ impl Forwarder {
         token: Option<&Secret>,
     ) -> Result<CommittedWrite, Error> {
         let deadline = self.deadline();
+        // The first attempt keeps the commands, which saves decoding the entry when it is applied.
         let mut commands = Some(commands);
         loop {
+            // Each attempt has a mark of its own, by which this node recognizes it in the log.
             let (marked, pending) = self.outcomes.mark(entry, commands.take());
             let attempt = match self.leader() {
                 Leader::Local(term) => self.attempt_here(marked, term).await,
                 Leader::Remote(leader) => self.attempt_at(leader, marked, token).await,
                 Leader::Unknown => Attempt::NotWritten,
             };
+
             match attempt {
                 Attempt::Applied(write) => return Ok(write),
                 Attempt::Written(write) => {
@@ -326,6 +329,7 @@ impl Forwarder {
                     }
                 },
             }
+
             self.pause(deadline).await?;
         }
     }
@@ -338,6 +342,7 @@ impl Forwarder {
         entry: Vec<u8>,
         term: u64,
     ) -> Result<CommittedWrite, callboard_consensus::Error> {
+        // Ends when another term begins, or when the quorum is lost and does not return in time.
         let deposed = async {
             let mut leadership = self.leadership.clone();
             let leads = |now: &Leadership| matches!(now.role, Role::Leader | Role::Stopped);
@@ -356,6 +361,7 @@ impl Forwarder {
                 }
             }
         };
+
         tokio::select! {
             biased;
             done = self.raft.propose_in_term(entry, term) => {
@@ -365,6 +371,7 @@ impl Forwarder {
         }
     }
 
+    /// Tries to write an entry as the leader of a term.
     async fn attempt_here(&self, entry: Vec<u8>, term: u64) -> Attempt {
         match self.propose(entry, term).await {
             Ok(write) => Attempt::Applied(write),
@@ -381,6 +388,7 @@ impl Forwarder {
             }
             Err(error) => match RequestError::from(&error) {
                 RequestError::Retry(_) => Attempt::NotWritten,
+                // A stopped engine applies no further entry, so its log cannot show the outcome.
                 RequestError::OutcomeUnknown(reason)
                     if !matches!(error, callboard_consensus::Error::Fatal { .. }) =>
                 {
@@ -395,12 +403,14 @@ impl Forwarder {
         }
     }
 
+    /// Tries to write an entry at another node, which leads.
     async fn attempt_at(
         &self,
         leader: RemoteLeader,
         entry: Vec<u8>,
         token: Option<&Secret>,
     ) -> Attempt {
+        // Whether the leader accepts the entry in this term only.
         let bound = AtomicBool::new(true);
         let RemoteLeader { address, term } = leader;
         let response = async {
@@ -420,6 +430,7 @@ impl Forwarder {
                 response => response,
             }
         };
+
         let loss = LostResponse::harmless_if(self.feed.is_none());
         let response = self.while_leading(leader, loss, response).await;
         let bound = bound.into_inner();
@@ -453,6 +464,7 @@ impl Forwarder {
                 tokio::time::sleep(RETRY).await;
             }
         };
+
         tokio::select! {
             biased;
             applied = pending.applied() => return applied.map_or(Effect::Unknown, Effect::Applied),

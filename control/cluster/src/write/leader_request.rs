@@ -201,6 +201,7 @@ impl Cluster {
         if self.is_diverged() {
             return Err(Error::Diverged);
         }
+
         let deadline = self.forwarder.deadline();
         loop {
             if self.is_leader() {
@@ -220,6 +221,7 @@ impl Cluster {
             {
                 return Ok(response.result);
             }
+
             self.forwarder.pause(deadline).await?;
         }
     }
@@ -235,9 +237,13 @@ impl Cluster {
                 "this node is not the leader".to_owned(),
             ));
         }
+
         let missing = || RequestError::Failed("this node has no timers for the request".to_owned());
         let checks = || memory.checks.ok_or_else(missing);
         let sessions = || memory.sessions.ok_or_else(missing);
+
+        // The index that the asking node waits for: 0 for requests that only use this node's
+        // memory.
         let mut log_index = 0;
         let result = match request {
             LeaderRequest::RenewSession { id } => {
@@ -344,6 +350,8 @@ impl Cluster {
         in_status.max(self.forwarder.outcomes.last_applied())
     }
 
+    /// Proposes a transaction unless one of its locks is delayed. Starts again if such a key
+    /// changes between that check and the write.
     async fn transact_on_leader(
         &self,
         author: Option<Arc<Author>>,
@@ -366,6 +374,7 @@ impl Cluster {
             if !faults.is_empty() {
                 return Ok(Err(faults));
             }
+
             for op in &mut ops {
                 op.saw(seen);
             }
@@ -376,6 +385,7 @@ impl Cluster {
                 return Ok(outcome);
             }
         }
+
         let locks = ops
             .iter()
             .enumerate()
@@ -389,6 +399,8 @@ impl Cluster {
             .collect()))
     }
 
+    /// Proposes a lock unless it is delayed. Starts again if the key changes between that check
+    /// and the write.
     async fn acquire_on_leader(
         &self,
         author: Option<Arc<Author>>,
@@ -404,6 +416,7 @@ impl Cluster {
             if self.lock_delays.is_delayed(&key, Instant::now()) {
                 return Ok(false);
             }
+
             let condition = KvCondition::Acquire {
                 session: session.clone(),
                 seen,

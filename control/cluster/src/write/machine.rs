@@ -136,6 +136,7 @@ fn apply_all(
 ) -> Result<(Vec<Vec<u8>>, ChangedTopics)> {
     let before = registry.clone();
     let mut refused = BTreeSet::new();
+    // After a panic the registry may be half changed, so all entries are applied again.
     loop {
         let mut answers = Vec::with_capacity(entries.len());
         let mut changed = ChangedTopics::default();
@@ -158,6 +159,7 @@ fn apply_all(
             }
             Ok(())
         }));
+
         match applied {
             Ok(Ok(())) => return Ok((answers, changed)),
             Ok(Err(error)) => {
@@ -165,6 +167,7 @@ fn apply_all(
                 return Err(error);
             }
             Err(_) => {
+                // Each entry before the one that panicked has added its response.
                 let log_index = entries[answers.len()].log_index;
                 error!(
                     log_index,
@@ -186,6 +189,7 @@ impl Machine for RegistryMachine {
                 registry.apply(command, changed)
             }
         };
+
         let (answers, changed) = apply_all(
             &mut self.registry,
             entries,
@@ -193,7 +197,11 @@ impl Machine for RegistryMachine {
             &self.hashes,
             apply,
         )?;
+        // A node that has lost a piece of a restore stops before it publishes a differing state.
         self.spool.check()?;
+
+        // The order matters: note the log index, publish the state, wake its readers, and only then
+        // tell the writers.
         self.outcomes.note_applied(entries);
         if !changed.is_empty()
             || self.registry.restore_progress() != self.published.load().restore_progress()

@@ -82,6 +82,8 @@ impl Restore {
         self.send_held().await?;
         let generation = self.cluster.registry().restore_generation();
         let id = self.id.clone();
+
+        // The newer ways to finish need servers that can read them, as those of a federation can.
         let is_federated = self.cluster.registry().federation().is_on();
         let finish = if is_federated && self.revives {
             RestoreCommand::FinishReviving { id }
@@ -94,6 +96,7 @@ impl Restore {
             );
             RestoreCommand::Finish { id }
         };
+
         let finished = self.step(finish).await;
         if let Err(Error::Behind | Error::Forwarded(_)) = finished {
             // Decoding a large state takes longer than a forwarded write may.

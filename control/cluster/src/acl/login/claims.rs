@@ -129,6 +129,24 @@ impl Keyed for Named<Vec<Text>> {
     }
 }
 
+/// A claim as text; `None` unless it is a single value.
+fn word(value: &Json) -> Option<String> {
+    match value {
+        Json::String(text) => Some(text.clone()),
+        Json::Number(number) => Some(number.to_string()),
+        Json::Bool(flag) => Some(flag.to_string()),
+        Json::Null | Json::Array(_) | Json::Object(_) => None,
+    }
+}
+
+/// A claim as a list of texts. A single value counts as a list of one.
+fn words(value: &Json) -> Vec<Text> {
+    match value {
+        Json::Array(list) => list.iter().filter_map(word).map(Text::from).collect(),
+        value => word(value).map(Text::from).into_iter().collect(),
+    }
+}
+
 /// Gives the claims of a JWT the names of the mappings, which lead from a claim to its name.
 pub(super) fn mapped(
     claims_map: Map<String, Json>,
@@ -136,22 +154,13 @@ pub(super) fn mapped(
     lists: &BTreeMap<String, String>,
 ) -> Claims {
     let claims_map = Json::Object(claims_map);
+    // A name with a leading slash is a JSON pointer (RFC 6901) to a nested claim.
     let find = |claim: &str| {
         if claim.starts_with('/') {
             claims_map.pointer(claim)
         } else {
             claims_map.get(claim)
         }
-    };
-    let word = |value: &Json| match value {
-        Json::String(text) => Some(text.clone()),
-        Json::Number(number) => Some(number.to_string()),
-        Json::Bool(flag) => Some(flag.to_string()),
-        Json::Null | Json::Array(_) | Json::Object(_) => None,
-    };
-    let words = |value: &Json| match value {
-        Json::Array(list) => list.iter().filter_map(word).map(Text::from).collect(),
-        value => word(value).map(Text::from).into_iter().collect::<Vec<_>>(),
     };
 
     Claims {

@@ -255,6 +255,7 @@ fn check_times(
         0 => default,
         _ => given.to_std(),
     };
+
     let issued = time("iat")?;
     let start = time("nbf")?;
     let end = time("exp")?;
@@ -265,6 +266,7 @@ fn check_times(
     let start = start
         .or(issued)
         .unwrap_or_else(|| end.saturating_sub(leeway(settings.not_before_leeway, LEEWAY)));
+
     let skew = leeway(settings.clock_skew_leeway, SKEW);
     if now >= end.saturating_add(skew) {
         return Err("BearerToken has expired");

@@ -3,7 +3,7 @@
 use jsonwebtoken::DecodingKey;
 use serde_json::Value as Json;
 
-/// The maximum number of keys in a key set. Anybody may have a token tried with each.
+/// The maximum number of keys in a key set, because any caller can have a token tried with each.
 const SET_MAX: usize = 256;
 
 /// Public keys; the default has none.

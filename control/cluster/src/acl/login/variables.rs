@@ -1,7 +1,7 @@
 //! The names that the binding rules of an auth method may use.
 //!
 //! A claim that does not exist is unequal to everything. With a mistyped name, the selector
-//! `serviceaccount.namspace != "untrusted"` would therefore admit everybody.
+//! `serviceaccount.namspace != "untrusted"` would therefore admit every login.
 
 use callboard_proto::acl::rows::AuthMethodRow;
 use callboard_proto::filter::{Comparison, Expression, Operator};

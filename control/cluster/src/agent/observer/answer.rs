@@ -28,16 +28,20 @@ pub(crate) async fn answer(
         version,
     } = request;
     let deadline = Instant::now() + wait.min(WAIT_MAX);
+    // An agent must never go back to an older state than it has shown.
     if !cluster.forwarder.catches_up(seen.log_index).await {
         return Err(RequestError::Retry(
             "this server is behind the one that the agent asked before".to_owned(),
         ));
     }
+
     let acl = [AclTopic::Tokens, AclTopic::Policies, AclTopic::Roles].map(Topic::Acl);
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
     let generation = cluster.registry().restore_generation();
+    // The nodes whose rows the agent needs. Its alias checks may add others, see below.
     let mut nodes = BTreeSet::from([node.folded()]);
     loop {
+        // Subscribe before reading, so that no change in between is missed.
         let topics: Vec<_> = nodes
             .iter()
             .cloned()
@@ -53,6 +57,7 @@ pub(crate) async fn answer(
             .as_ref()
             .filter(|_| known)
             .map_or(0, |leader| leader.id);
+
         let registry = cluster.registry();
         let (changes, needed) =
             registry.excerpt_changes(node, &tokens, version.unwrap_or_default());
@@ -65,6 +70,7 @@ pub(crate) async fn answer(
             term: status.term,
             leader,
         };
+
         // A restore, too, can bring other rows with the same indexes.
         let is_restored = registry.restore_generation() != generation;
         let is_news =
@@ -75,6 +81,8 @@ pub(crate) async fn answer(
                 address: cluster.address_of(peer),
             };
             let voters = status.voters.iter().map(voter).collect();
+            // The agent gets no rows if it has them, the difference within one history, and
+            // otherwise all of them.
             let (rows, changes) = match version {
                 _ if digest == seen.digest && !is_restored => (None, None),
                 Some(_) if now.term == seen.term && !is_restored => (None, Some(changes)),
@@ -88,7 +96,9 @@ pub(crate) async fn answer(
                 changes,
             }));
         }
+
         drop((registry, changes));
+        // The subscription must cover every node of the excerpt before this waits.
         if needed != nodes {
             nodes = needed;
             continue;

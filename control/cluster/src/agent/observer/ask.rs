@@ -94,7 +94,7 @@ impl Cluster {
     ) -> Result<Response<Bytes>, Error> {
         let (server, mut response) = self.ask_in_order(request, timeout).await?;
         if response.headers_mut().remove(LOG_INDEX).is_none() {
-            return Err(self.left(server, "it is not ready, or lags"));
+            return Err(self.give_up_on(server, "it is not ready, or lags"));
         }
         Ok(response)
     }
@@ -111,7 +111,7 @@ impl Cluster {
             .map_err(|error| Error::Forwarded(error.to_string().into()))?;
         let (server, response) = self.ask_in_order(request, LOOKUP_MAX).await?;
         if !response.status().is_success() {
-            return Err(self.left(server, &String::from_utf8_lossy(response.body())));
+            return Err(self.give_up_on(server, &String::from_utf8_lossy(response.body())));
         }
         Ok(response.into_body())
     }
@@ -133,6 +133,7 @@ impl Cluster {
             )
         };
         let server = self.server().or_else(leader).ok_or(Error::NoLeader)?;
+
         let shown = &self.forwarder.shown;
         request
             .headers_mut()
@@ -142,7 +143,8 @@ impl Cluster {
             .client
             .ask_over_http(server, request, timeout)
             .await;
-        let response = response.map_err(|error| self.left(server, &error.to_string()))?;
+        let response = response.map_err(|error| self.give_up_on(server, &error.to_string()))?;
+
         if let Some(index) = response
             .headers()
             .get(LOG_INDEX)
@@ -162,7 +164,8 @@ impl Cluster {
             .choose(&self.servers_up(), Instant::now())
     }
 
-    fn left(&self, server: SocketAddr, reason: &str) -> Error {
+    /// Makes the next attempt ask another server, and returns the error of this one.
+    fn give_up_on(&self, server: SocketAddr, reason: &str) -> Error {
         debug!(%server, reason, "a server did not respond; asking another one");
         if let Some(feed) = &self.forwarder.feed {
             feed.servers.failed(server, Instant::now());

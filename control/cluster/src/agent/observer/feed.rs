@@ -43,6 +43,46 @@ enum ServerContact {
     CutOff,
 }
 
+/// What [`Feed::follow`] remembers from one request to the next.
+struct Following {
+    /// The requests that have failed in a row.
+    failures: usize,
+    /// The server whose use was last logged.
+    connected: Option<SocketAddr>,
+    /// When any server last responded.
+    last_response: Instant,
+    /// Whether the agent has left its cluster since.
+    has_left_cluster: bool,
+    /// The servers that responded without a leader, since the last one with a leader.
+    cut_off: BTreeSet<SocketAddr>,
+}
+
+impl Following {
+    fn record_response(&mut self) {
+        self.failures = 0;
+        self.last_response = Instant::now();
+        self.has_left_cluster = false;
+    }
+
+    /// Stays with a server that has a leader.
+    fn settle_on(&mut self, server: Option<SocketAddr>, cluster: &Cluster) {
+        // Requests that still wait at the cut-off servers start again at this one.
+        for other in std::mem::take(&mut self.cut_off) {
+            if Some(other) != server {
+                cluster.forwarder.client.disconnect(other);
+            }
+        }
+
+        if self.connected != server {
+            info!(
+                server = server.map(tracing::field::display),
+                "asking a server for this client agent"
+            );
+            self.connected = server;
+        }
+    }
+}
+
 /// Runs until stopped.
 pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationToken) {
     tokio::select! {
@@ -56,13 +96,15 @@ pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationTok
 impl Feed {
     /// Waits for changes at a server, and moves to another server when it fails or is cut off.
     async fn follow(&self, cluster: &Cluster) {
-        let mut failures = 0;
-        let mut connected = None;
-        // The last contact, and whether the agent has left its cluster since.
-        let mut contact = Instant::now();
-        let mut left = false;
-        let mut cut_off = BTreeSet::new();
+        let mut state = Following {
+            failures: 0,
+            connected: None,
+            last_response: Instant::now(),
+            has_left_cluster: false,
+            cut_off: BTreeSet::new(),
+        };
         let mut reach = Reach::default();
+
         loop {
             let up = cluster.servers_up();
             let server = self.servers.choose(&up, Instant::now());
@@ -75,34 +117,18 @@ impl Feed {
 
             match (asked, server) {
                 (Ok(ServerContact::CutOff), Some(server)) => {
-                    failures = 0;
-                    contact = Instant::now();
-                    left = false;
+                    state.record_response();
                     debug!(%server, "a server has no leader; asking another one");
                     self.servers.failed(server, Instant::now());
-                    if !cut_off.is_empty() {
+                    // If no server has a leader, the agent must not spin between them.
+                    if !state.cut_off.is_empty() {
                         tokio::time::sleep(SEARCH_PAUSE).await;
                     }
-                    cut_off.insert(server);
+                    state.cut_off.insert(server);
                 }
                 (Ok(_), _) => {
-                    failures = 0;
-                    contact = Instant::now();
-                    left = false;
-                    // Requests that still wait at those servers start again at this one.
-                    for other in std::mem::take(&mut cut_off)
-                        .into_iter()
-                        .filter(|other| Some(*other) != server)
-                    {
-                        cluster.forwarder.client.disconnect(other);
-                    }
-                    if connected != server {
-                        info!(
-                            server = server.map(tracing::field::display),
-                            "asking a server for this client agent"
-                        );
-                        connected = server;
-                    }
+                    state.record_response();
+                    state.settle_on(server, cluster);
                 }
                 (Err(reason), server) => {
                     debug!(
@@ -113,26 +139,33 @@ impl Feed {
                         self.servers.failed(server, Instant::now());
                         cluster.forwarder.client.disconnect(server);
                     }
-                    failures += 1;
-                    if failures >= up.len() {
-                        if connected.take().is_some() {
-                            warn!(reason, "no server responds; serving the last known state");
-                        }
-                        self.lose_leader(cluster);
-                        if !left && contact.elapsed() > LEAVE_AFTER {
-                            left = true;
-                            info!(
-                                "no server of the cluster responds; this client agent follows the \
-                                 next one that does"
-                            );
-                            self.forget(cluster);
-                            cluster.gossip.set_cluster("").await;
-                        }
-                        tokio::time::sleep(RETRY).await;
+
+                    state.failures += 1;
+                    if state.failures >= up.len() {
+                        self.all_servers_failed(cluster, &mut state, &reason).await;
                     }
                 }
             }
         }
+    }
+
+    /// Reports that there is no leader. After a while, the agent also becomes free to follow another
+    /// cluster.
+    async fn all_servers_failed(&self, cluster: &Cluster, state: &mut Following, reason: &str) {
+        if state.connected.take().is_some() {
+            warn!(reason, "no server responds; serving the last known state");
+        }
+        self.lose_leader(cluster);
+
+        if !state.has_left_cluster && state.last_response.elapsed() > LEAVE_AFTER {
+            state.has_left_cluster = true;
+            info!(
+                "no server of the cluster responds; this client agent follows the next one that does"
+            );
+            self.forget(cluster);
+            cluster.gossip.set_cluster("").await;
+        }
+        tokio::time::sleep(RETRY).await;
     }
 
     /// Asks the leader whenever the agent has to show a write that its excerpt lacks. The other
@@ -201,7 +234,7 @@ impl Feed {
         wait: Duration,
         log_index: u64,
     ) -> Result<ServerContact, String> {
-        let (mut tokens, version) = {
+        let (mut tokens, tokens_version) = {
             let tokens = self.tokens.lock();
             (
                 tokens.used.iter().copied().collect::<Vec<_>>(),
@@ -209,11 +242,13 @@ impl Feed {
             )
         };
         tokens.extend(cluster.shared.tokens.hashes());
+
         let known = self.latest.lock().seen;
         let seen = Seen {
             log_index: known.log_index.max(log_index),
             ..known
         };
+        // Without an excerpt there is no version, and the server sends all rows.
         let rows = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
         let request = encode(&ExcerptRequest {
             tokens,
@@ -221,6 +256,7 @@ impl Feed {
             wait,
             version: rows,
         });
+
         let client = &cluster.forwarder.client;
         let body = client
             .ask(server, "/internal/excerpt", request, wait + ANSWER_MAX)
@@ -228,10 +264,12 @@ impl Feed {
         let body = body.map_err(|error| error.to_string())?;
         let body =
             decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
+        // Earlier releases do not send the last field; the zero byte stands for `None`.
         let response: ExcerptResponse =
             postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
+
         let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
-        self.take(cluster, response, version)?;
+        self.apply_response(cluster, response, tokens_version)?;
         Ok(if is_cut_off {
             ServerContact::CutOff
         } else {
@@ -239,8 +277,9 @@ impl Feed {
         })
     }
 
-    /// Applies a response, unless a newer one arrived first.
-    fn take(
+    /// Applies a response, unless a newer one arrived first. `tokens` is the version of the list of
+    /// tokens that the request had.
+    fn apply_response(
         &self,
         cluster: &Cluster,
         response: ExcerptResponse,
@@ -254,10 +293,11 @@ impl Feed {
             changes,
         } = response;
         let mut latest = self.latest.lock();
-        let mut is_news = false;
         if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
             return Ok(());
         }
+
+        // After all servers were lost, a shorter log is accepted only from a cluster with a leader.
         if latest.lost_at.is_some_and(|index| seen.log_index < index) {
             if seen.leader == 0 {
                 return Err(
@@ -269,6 +309,8 @@ impl Feed {
                 .shown
                 .fetch_min(seen.log_index, Ordering::Relaxed);
         }
+
+        // A new excerpt is published before the status names its log index, for which writers wait.
         let registry = match (rows, changes) {
             (Some(rows), _) => Some(Registry::from(
                 Excerpt::decode(rows).map_err(|error| error.to_string())?,
@@ -280,9 +322,10 @@ impl Feed {
             }
             (None, _) => None,
         };
+        let mut guard_changed = false;
         if let Some(registry) = registry {
             let guarded = registry.acl_policy(MANAGEMENT).is_some();
-            is_news = self.guarded.swap(guarded, Ordering::AcqRel) != guarded;
+            guard_changed = self.guarded.swap(guarded, Ordering::AcqRel) != guarded;
             cluster.registry.store(Arc::new(registry));
             cluster.hub.abandon();
         } else if seen.digest != latest.seen.digest {
@@ -290,13 +333,15 @@ impl Feed {
             // rows.
             return Ok(());
         }
+
         if silence < SILENCE_MAX {
             cluster.forwarder.contact.record();
         }
         let voters: Vec<Peer> = voters.iter().map(Peer::from).collect();
-        if is_news || voters != latest.voters {
+        if guard_changed || voters != latest.voters {
             self.store(cluster, &voters);
         }
+
         let status = Status {
             role: Role::Learner,
             term: seen.term,
