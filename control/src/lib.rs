@@ -14,6 +14,16 @@
 //! | `callboard-release` | guarded releases of services | node |
 //! | `callboard-cluster` ([`cluster`]) | membership, RPC, access control, TLS, waiting for changes | registry, consensus |
 //! | `callboard-registry` ([`registry`]) | the deterministic state machine, snapshots, prepared queries | |
+//!
+//! # The life of a node
+//!
+//! `cli/agent.rs` loads the [`config::Config`], sets up the log and binds the sockets.
+//! [`server::Server::start`] then opens the registry, builds the parts, joins the cluster, and
+//! serves clients last. Every background task is named in `server/duties.rs`.
+//! [`server::Server::run`] waits for a signal or a failure, and stops the tasks before the log.
+//!
+//! Settings are validated as a whole before anything starts or is reloaded, so an invalid file
+//! changes nothing.
 
 #[doc = include_str!("../docs/command-line.md")]
 pub mod command_line {}

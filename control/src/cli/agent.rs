@@ -59,6 +59,7 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     let monitor = LogStream::default();
     let log_level = match log(&config, &monitor) {
         Ok(log_level) => log_level,
@@ -67,6 +68,7 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     if let Some(limit) = callboard::check::open_files::raise() {
         callboard_cluster::descriptors::set_limit(limit);
     }
@@ -85,6 +87,8 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    // Standard error gets the failure below; a log file or syslog would otherwise miss it.
+
     let logs_elsewhere = config.log.syslog.is_some() || config.log.file.is_some();
     match runtime.block_on(agent(config, process)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -150,6 +154,7 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
     let is_fixed = fixed.is_some();
     let filter = fixed.unwrap_or_else(|| log_filter::of_level(config.log.level));
     let (filter, handle) = tracing_subscriber::reload::Layer::new(filter);
+
     let writer = match &config.log.file {
         None => Writer::default(),
         Some(file) => Writer::also_to(file).map_err(|source| Error::LogFile {
@@ -166,6 +171,7 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
             })?)
         }
     };
+
     let colour = io::stderr().is_terminal()
         && config.log.syslog.is_none()
         && config.log.file.is_none()
@@ -182,6 +188,8 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
         .with(lines.with_filter(filter))
         .with(monitor.layer())
         .init();
+
+    // `CALLBOARD_LOG` wins over the setting, also after a reload.
     Ok(Arc::new(move |level: &str| {
         if is_fixed {
             return Ok(());
@@ -192,6 +200,7 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
     }))
 }
 
+/// Starts the node, tells the service manager and the user, and runs it until it stops.
 async fn agent(config: Config, process: Process) -> Result<(), Error> {
     for note in &config.notes {
         info!(setting = note, "setting has no effect; ignored");
@@ -199,31 +208,22 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     for warning in &config.warnings {
         warn!(setting = warning, "setting should be changed");
     }
+
     // A reader of a JSON log expects nothing else on standard error.
     let greets = config.dev && !config.log.json;
     let domain = config.domain.clone();
     let has_console = config.console;
     let pid_file = config.pid_file.clone();
     let on_sockets = config.net.http.first().map(ToString::to_string);
-    let on_terminate = match (
-        config.cluster.leave_on_terminate,
-        config.cluster.expects_restart,
-    ) {
-        (false, _) => Departure::Stay,
-        (true, true) => Departure::LeaveUnlessRestarted,
-        (true, false) => Departure::Leave,
-    };
-    let on_interrupt = if config.cluster.skip_leave_on_interrupt {
-        Departure::Stay
-    } else {
-        Departure::Leave
-    };
+    let departures = [on_terminate(&config), on_interrupt(&config)];
+
     let stop = CancellationToken::new();
     let listeners = Listeners::bind(&config).await?;
     let server = Box::pin(Server::start(config, listeners, process, stop.clone())).await?;
     if let Some(path) = &pid_file {
         write_pid(path)?;
     }
+
     // The service manager may send signals once it is notified, so the handlers are installed
     // first.
     let hangup = signal(SignalKind::hangup());
@@ -238,28 +238,18 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     );
     server.tasks().job(
         "stop at a signal",
-        stop_on_signal(
-            stops,
-            [on_terminate, on_interrupt].map(|how| (how, server.stopper(how))),
-        ),
+        stop_on_signal(stops, departures.map(|how| (how, server.stopper(how)))),
     );
+    // Scripts take the line with the addresses as the sign that the node can be used, so it waits
+    // a little for a leader.
+
     if server.expects_leader() && server.registered(LEADER_WAIT).await.is_err() {
         tracing::warn!(
             within = ?LEADER_WAIT,
             "no leader yet; requests that need one fail until it is elected"
         );
     }
-    let dns = server.dns.map(|address| reachable(address).to_string());
-    let http = server
-        .http
-        .map(|address| reachable(address).to_string())
-        .or(on_sockets);
-    let https = server.https.map(|address| reachable(address).to_string());
-    let mut addresses_line = serde_json::json!({"http": http, "dns": dns});
-    if let Some(https) = https {
-        addresses_line["https"] = https.into();
-    }
-    print_line(&addresses_line.to_string());
+    print_line(&addresses_line(&server, on_sockets));
     if let Some(http) = server.http.filter(|_| greets) {
         print_note(welcome(
             reachable(http),
@@ -268,6 +258,7 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
             has_console,
         ));
     }
+
     let result = server.run().await;
     if let Some(path) = &pid_file
         && let Err(error) = std::fs::remove_file(path)
@@ -278,6 +269,39 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
         );
     }
     result
+}
+
+/// What SIGTERM does to the membership of the node.
+fn on_terminate(config: &Config) -> Departure {
+    match (
+        config.cluster.leave_on_terminate,
+        config.cluster.expects_restart,
+    ) {
+        (false, _) => Departure::Stay,
+        (true, true) => Departure::LeaveUnlessRestarted,
+        (true, false) => Departure::Leave,
+    }
+}
+
+/// What SIGINT does to the membership of the node.
+fn on_interrupt(config: &Config) -> Departure {
+    if config.cluster.skip_leave_on_interrupt {
+        Departure::Stay
+    } else {
+        Departure::Leave
+    }
+}
+
+/// The bound addresses as JSON. `on_sockets` is shown for HTTP if that has no TCP address.
+fn addresses_line(server: &Server, on_sockets: Option<String>) -> String {
+    let shown = |address: Option<SocketAddr>| address.map(|address| reachable(address).to_string());
+    let http = shown(server.http).or(on_sockets);
+
+    let mut line = serde_json::json!({"http": http, "dns": shown(server.dns)});
+    if let Some(https) = shown(server.https) {
+        line["https"] = https.into();
+    }
+    line.to_string()
 }
 
 fn write_pid(path: &std::path::Path) -> Result<(), Error> {

@@ -36,6 +36,7 @@ pub(super) fn run(validate: Validate) -> CommandResult {
     let config = config.map_err(|error| {
         Failure::caused_by(Kind::Failed, "the configuration is not valid", &error)
     })?;
+
     let Certificates {
         errors,
         mut warnings,
@@ -56,6 +57,7 @@ pub(super) fn run(validate: Validate) -> CommandResult {
         ));
     }
     warnings.dedup();
+
     if !validate.quiet.unwrap_or(false) {
         for warning in config.warnings.iter().chain(&warnings) {
             print_line(format!("warning: {warning}"))?;

@@ -33,6 +33,7 @@ pub struct AclConfig {
 
 impl AclKeys {
     pub(super) fn resolve(self) -> Result<AclConfig, ConfigError> {
+        // The key has no effect, but a wrong value is refused.
         if let Some(policy) = &self.down_policy
             && !matches!(
                 policy.as_str(),
@@ -43,6 +44,7 @@ impl AclKeys {
                 format!("{policy:?} is invalid; accepted: allow, deny, extend-cache, async-cache");
             return Err(invalid("acl.down_policy", reason));
         }
+
         let texts = &self.tokens;
         let files = self.token_files;
         let given = [
@@ -68,6 +70,8 @@ impl AclKeys {
             ),
             (TokenUse::Dns, texts.dns.as_ref(), files.dns),
         ];
+
+        // The token in a file wins over the one in the settings.
         let mut tokens = AgentTokens::default();
         let mut token_files = Vec::new();
         for (token_use, text, path) in given {
@@ -85,6 +89,8 @@ impl AclKeys {
             );
             token_files.extend(path.map(|path| (token_use, path)));
         }
+
+        // `master` is the former name of the key.
         let initial = self
             .tokens
             .initial_management

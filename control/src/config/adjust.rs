@@ -51,6 +51,8 @@ pub(super) fn is_unsupported(key: &str) -> bool {
 pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<String>) {
     drop_empty(file);
     clamp(file, warnings);
+
+    // A template may stand for several addresses, or for none on this host.
     let lists = [
         ("start_join", &mut file.start_join),
         ("retry_join", &mut file.retry_join),
@@ -71,6 +73,7 @@ pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<Stri
             }
         }
     }
+
     if file.server == Some(false)
         && file
             .connect
@@ -129,6 +132,7 @@ fn drop_empty(file: &mut FileConfig) {
     for text in texts {
         text.take_if(|text| text.trim().is_empty());
     }
+
     let http = &mut file.http_config;
     for list in [
         &mut http.block_endpoints,
@@ -140,6 +144,7 @@ fn drop_empty(file: &mut FileConfig) {
     }
     file.tagged_addresses
         .retain(|_, address| !address.is_empty());
+
     let rates = &mut file.limits.request_limits;
     if matches!(rates.mode.as_deref(), None | Some("" | "disabled")) {
         rates.read_rate = None;
@@ -147,6 +152,7 @@ fn drop_empty(file: &mut FileConfig) {
     }
 }
 
+/// Replaces values beyond a limit of this implementation by that limit.
 fn clamp(file: &mut FileConfig, warnings: &mut Vec<String>) {
     let sizes = [
         (
@@ -178,6 +184,7 @@ fn clamp(file: &mut FileConfig, warnings: &mut Vec<String>) {
             *size = max;
         }
     }
+
     if file
         .reconnect_timeout
         .and_then(GoDuration::positive)
@@ -186,6 +193,7 @@ fn clamp(file: &mut FileConfig, warnings: &mut Vec<String>) {
         file.reconnect_timeout = Some(RECONNECT_TIMEOUT_MIN.into());
         warnings.push("reconnect_timeout: the minimum of 8h applies".to_owned());
     }
+
     let tls = &mut file.tls;
     let versions = [
         &mut tls.defaults,

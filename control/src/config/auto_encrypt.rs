@@ -20,6 +20,23 @@ pub struct AutoEncryptSettings {
     pub addresses: Vec<IpAddr>,
 }
 
+/// Whether a key is set and none of its obstacles holds. The first one that does is a warning.
+fn takes_effect(
+    key: &str,
+    given: Option<bool>,
+    obstacles: [(bool, &str); 3],
+    warnings: &mut Vec<String>,
+) -> bool {
+    if given != Some(true) {
+        return false;
+    }
+    let Some((_, reason)) = obstacles.into_iter().find(|(holds, _)| *holds) else {
+        return true;
+    };
+    warnings.push(format!("auto_encrypt.{key} has no effect: {reason}"));
+    false
+}
+
 impl AutoEncryptSettings {
     /// A key that cannot take effect is a warning, because released versions start with it.
     pub(super) fn resolve(
@@ -35,16 +52,8 @@ impl AutoEncryptSettings {
             .or(file.non_voting_server)
             .unwrap_or(false);
         let is_client = !file.server.unwrap_or(dev) && !is_replica;
-        let mut applies = |key: &str, given: Option<bool>, obstacles: [(bool, &str); 3]| {
-            let obstacle = obstacles
-                .into_iter()
-                .find(|(holds, _)| *holds && given == Some(true));
-            warnings.extend(
-                obstacle.map(|(_, reason)| format!("auto_encrypt.{key} has no effect: {reason}")),
-            );
-            given == Some(true) && obstacle.is_none()
-        };
-        let issues = applies(
+
+        let issues = takes_effect(
             "allow_tls",
             keys.allow_tls,
             [
@@ -58,8 +67,9 @@ impl AutoEncryptSettings {
                     "connect.enabled is false",
                 ),
             ],
+            warnings,
         );
-        let requests = applies(
+        let requests = takes_effect(
             "tls",
             keys.tls,
             [
@@ -70,7 +80,10 @@ impl AutoEncryptSettings {
                     "it needs ca_file or ca_path to verify the servers",
                 ),
             ],
+            warnings,
         );
+
+        // An agent proves itself by the gossip key or by a token; without either, any host can.
         let needs_token =
             file.acl.enabled == Some(true) && file.acl.default_policy.as_deref() == Some("deny");
         if issues && !needs_token && file.encrypt.as_deref().is_none_or(str::is_empty) {
@@ -80,6 +93,7 @@ impl AutoEncryptSettings {
                 "auto_encrypt.allow_tls: {risk}; set encrypt, or deny access by default"
             ));
         }
+
         let address = |text: &String| {
             let warn = |_: &_| {
                 warnings.push(format!(

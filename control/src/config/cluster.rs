@@ -73,28 +73,8 @@ impl ClusterSettings {
         let bootstrap = file.bootstrap.unwrap_or(false);
         let bootstrap_expect = file.bootstrap_expect.filter(|count| *count > 0);
         let server = file.server.unwrap_or(dev);
-        match bootstrap_expect {
-            Some(_) if bootstrap => {
-                return Err(invalid(
-                    "bootstrap_expect",
-                    "cannot be given together with bootstrap",
-                ));
-            }
-            Some(_) if dev => {
-                return Err(invalid(
-                    "bootstrap_expect",
-                    "cannot be given together with -dev",
-                ));
-            }
-            Some(_) if !server => return Err(invalid("bootstrap_expect", "needs server = true")),
-            Some(count) if count > 64 => {
-                return Err(invalid("bootstrap_expect", "must be at most 64"));
-            }
-            _ => {}
-        }
-        if bootstrap && !server {
-            return Err(invalid("bootstrap", "needs server = true"));
-        }
+        check_bootstrap(bootstrap, bootstrap_expect, server, dev)?;
+
         let performance = &file.performance;
         let raft_multiplier = performance.raft_multiplier.unwrap_or(1);
         if !(1..=10).contains(&raft_multiplier) {
@@ -105,6 +85,7 @@ impl ClusterSettings {
             file.reconnect_timeout,
             RECONNECT_TIMEOUT,
         )?;
+
         Ok(ClusterSettings {
             server,
             bootstrap,
@@ -116,6 +97,7 @@ impl ClusterSettings {
             wan: WanSettings::resolve(file)?,
             coordinates: !file.disable_coordinates.unwrap_or(false),
             reconnect_timeout,
+            // As in Consul, a server stays a member when it is stopped, and an agent leaves.
             leave_on_terminate: file.leave_on_terminate.unwrap_or(!server),
             expects_restart: file.leave_on_terminate.is_none(),
             skip_leave_on_interrupt: file.skip_leave_on_interrupt.unwrap_or(server),
@@ -134,6 +116,27 @@ impl ClusterSettings {
                 .map_or(Duration::from_secs(7), GoDuration::to_std),
         })
     }
+}
+
+/// Refuses ways to start a cluster that contradict each other, or the role of the node.
+fn check_bootstrap(
+    bootstrap: bool,
+    expect: Option<u64>,
+    server: bool,
+    dev: bool,
+) -> Result<(), ConfigError> {
+    let (key, reason) = match expect {
+        Some(_) if bootstrap => (
+            "bootstrap_expect",
+            "cannot be given together with bootstrap",
+        ),
+        Some(_) if dev => ("bootstrap_expect", "cannot be given together with -dev"),
+        Some(_) if !server => ("bootstrap_expect", "needs server = true"),
+        Some(count) if count > 64 => ("bootstrap_expect", "must be at most 64"),
+        _ if bootstrap && !server => ("bootstrap", "needs server = true"),
+        _ => return Ok(()),
+    };
+    Err(invalid(key, reason))
 }
 
 fn encrypt(text: &str) -> Result<Option<Secret>, ConfigError> {

@@ -41,6 +41,7 @@ impl ConnectSettings {
                 return Err(invalid("connect.ca_provider", reason));
             }
         }
+
         let mut ca_config = match &keys.ca_config {
             None => Map::new(),
             Some(Value::Object(map)) => map.clone(),
@@ -56,6 +57,7 @@ impl ConnectSettings {
         {
             ca_config.insert(TRUST_DOMAIN.to_owned(), id.to_string().into());
         }
+
         Ok(ConnectSettings {
             enabled: keys.enabled.unwrap_or(true),
             ca_config: CaConfig(ca_config),

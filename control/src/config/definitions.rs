@@ -39,6 +39,8 @@ impl Definitions {
                 "services: {count} definitions; at most {DEFINITIONS_MAX} are accepted"
             ));
         }
+
+        // The node's name may come from a later file, and does not matter for validation.
         let node = NodeName::parse("node").unwrap_or_default();
         for key in ["service", "services"] {
             for (place, value) in remove(tree, key)
@@ -59,6 +61,7 @@ impl Definitions {
                 self.services.push((request, token));
             }
         }
+
         for key in ["check", "checks"] {
             for (place, value) in remove(tree, key)
                 .into_iter()

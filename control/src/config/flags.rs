@@ -373,6 +373,7 @@ impl AgentFlags {
             })?;
             meta.insert(key.to_owned(), json!(value));
         }
+
         // Flags that were not given are null, which sets nothing.
         let mut tree = json!({
             "server": self.server,
@@ -415,6 +416,7 @@ impl AgentFlags {
             "disable_keyring_file": self.disable_keyring_file,
             "read_replica": self.read_replica,
         });
+
         merge(&mut tree, self.tree_of_the_agent());
         merge(&mut tree, self.unneeded.tree());
         Ok(tree)

@@ -35,6 +35,7 @@ impl Host {
                 .map(|address| IpAddr::V6(address.ip()));
             interfaces.extend(v4.or(v6).map(|ip| (found.interface_name, ip)));
         }
+
         let read = nix::sys::utsname::uname()?
             .nodename()
             .to_str()
@@ -42,11 +43,13 @@ impl Host {
         let name = read
             .or_else(|| std::env::var("HOSTNAME").ok())
             .filter(|name| !name.is_empty());
+
         // Without the file there are no other names.
         let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
         let aliases = aliases(&hosts, |ip| {
             ip.is_loopback() || interfaces.iter().any(|(_, own)| own == ip)
         });
+
         Ok(Host {
             name,
             aliases,

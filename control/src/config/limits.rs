@@ -103,20 +103,7 @@ pub struct QuerySettings {
 impl LimitSettings {
     pub(super) fn resolve(file: &FileConfig) -> Result<LimitSettings, ConfigError> {
         let keys = &file.limits;
-        let size = |key: &str, given: Option<u64>, max: u64, default: usize| match given {
-            None | Some(0) => Ok(default),
-            Some(size) if size <= max => Ok(usize::try_from(size).unwrap_or(default)),
-            Some(size) => Err(invalid(
-                key,
-                format!("{size} is too large; at most {max} is accepted"),
-            )),
-        };
-        // As with Consul, 0 means unlimited.
-        let connections = |given: Option<u64>, default: usize| match given {
-            None => default,
-            Some(0) => usize::MAX,
-            Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
-        };
+
         Ok(LimitSettings {
             connections_per_client: connections(
                 keys.http_max_conns_per_client,
@@ -156,6 +143,27 @@ impl LimitSettings {
     }
 }
 
+/// A limit in bytes. As with Consul, 0 stands for the default.
+fn size(key: &str, given: Option<u64>, max: u64, default: usize) -> Result<usize, ConfigError> {
+    match given {
+        None | Some(0) => Ok(default),
+        Some(size) if size <= max => Ok(usize::try_from(size).unwrap_or(default)),
+        Some(size) => Err(invalid(
+            key,
+            format!("{size} is too large; at most {max} is accepted"),
+        )),
+    }
+}
+
+/// A limit of connections. As with Consul, 0 means unlimited.
+fn connections(given: Option<u64>, default: usize) -> usize {
+    match given {
+        None => default,
+        Some(0) => usize::MAX,
+        Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
+    }
+}
+
 fn rates(keys: &RequestKeys) -> Result<RequestRates, ConfigError> {
     let rate = |key: &str, given: Option<f64>| match given {
         None => Ok(None),
@@ -180,32 +188,36 @@ fn rates(keys: &RequestKeys) -> Result<RequestRates, ConfigError> {
     })
 }
 
+fn response_header(
+    (name, value): (&String, &String),
+) -> Result<(HeaderName, HeaderValue), ConfigError> {
+    let key = format!("http_config.response_headers.{name}");
+    let field = HeaderName::try_from(name.as_str())
+        .map_err(|_invalid_name| invalid(&key, "is not a valid header name"))?;
+    let value = HeaderValue::try_from(value.as_str())
+        .map_err(|_invalid_value| invalid(&key, "a header value must be printable"))?;
+    Ok((field, value))
+}
+
+/// An entry of `allow_write_http_from`. A single address counts as a network.
+fn writing_network(text: &str) -> Result<IpNet, ConfigError> {
+    let network = text.trim();
+    network
+        .parse::<IpNet>()
+        .or_else(|_| network.parse::<std::net::IpAddr>().map(IpNet::from))
+        .map_err(|_not_an_address| {
+            let reason =
+                format!("{network:?} is not a network; expected for example \"10.0.0.0/8\"");
+            invalid("http_config.allow_write_http_from", reason)
+        })
+}
+
 impl HttpSettings {
     pub(super) fn resolve(
         file: &FileConfig,
         own_names: &[String],
     ) -> Result<HttpSettings, ConfigError> {
         let keys = &file.http_config;
-        let headers = keys.response_headers.iter().map(|(name, value)| {
-            let key = format!("http_config.response_headers.{name}");
-            let field = HeaderName::try_from(name.as_str())
-                .map_err(|_invalid_name| invalid(&key, "is not a valid header name"))?;
-            let value = HeaderValue::try_from(value.as_str())
-                .map_err(|_invalid_value| invalid(&key, "a header value must be printable"))?;
-            Ok((field, value))
-        });
-        let networks = keys.allow_write_http_from.iter().map(|text| {
-            let network = text.trim();
-            network
-                .parse::<IpNet>()
-                .or_else(|_| network.parse::<std::net::IpAddr>().map(IpNet::from))
-                .map_err(|_not_an_address| {
-                    let reason = format!(
-                        "{network:?} is not a network; expected for example \"10.0.0.0/8\""
-                    );
-                    invalid("http_config.allow_write_http_from", reason)
-                })
-        });
         if let Some(path) = keys
             .block_endpoints
             .iter()
@@ -214,6 +226,7 @@ impl HttpSettings {
             let reason = format!("{path:?} must begin with a slash, for example \"/v1/kv\"");
             return Err(invalid("http_config.block_endpoints", reason));
         }
+
         let is_name = |name: &str| {
             !name.is_empty()
                 && !name.contains(|letter: char| letter.is_whitespace() || ":/".contains(letter))
@@ -225,6 +238,12 @@ impl HttpSettings {
             );
             return Err(invalid("http_config.allowed_hosts", reason));
         }
+
+        let headers = keys.response_headers.iter().map(response_header);
+        let networks = keys
+            .allow_write_http_from
+            .iter()
+            .map(|text| writing_network(text));
         Ok(HttpSettings {
             host_names: own_names
                 .iter()

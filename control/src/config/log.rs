@@ -52,36 +52,8 @@ impl LogSettings {
     ) -> Result<LogSettings, ConfigError> {
         let default = if dev { "debug" } else { "info" };
         let level = file.log_level.as_deref().unwrap_or(default);
-        let log_file = match &file.log_file {
-            Some(path) if !path.as_os_str().is_empty() => {
-                // As with Consul, a directory stands for a file in it with the binary's name.
-                let folder = path.is_dir() || path.as_os_str().to_string_lossy().ends_with('/');
-                let name = if as_consul {
-                    "consul.log"
-                } else {
-                    "callboard.log"
-                };
-                Some(LogFile {
-                    path: if folder {
-                        path.join(name)
-                    } else {
-                        path.clone()
-                    },
-                    bytes_max: file.log_rotate_bytes.filter(|bytes| *bytes > 0),
-                    age_max: crate::config::parse::positive(
-                        "log_rotate_duration",
-                        file.log_rotate_duration,
-                        Duration::from_secs(24 * 3600),
-                    )?,
-                    kept: match file.log_rotate_max_files.unwrap_or(0) {
-                        0 => None,
-                        // As with Consul, -1 keeps none.
-                        count => Some(usize::try_from(count).unwrap_or(0)),
-                    },
-                })
-            }
-            _ => None,
-        };
+        let log_file = log_file(file, as_consul)?;
+
         Ok(LogSettings {
             level: parse_level(level).ok_or_else(|| {
                 invalid(
@@ -104,6 +76,45 @@ impl LogSettings {
             }),
         })
     }
+}
+
+/// The log file with its rotation; `None` if the settings name none.
+fn log_file(file: &FileConfig, as_consul: bool) -> Result<Option<LogFile>, ConfigError> {
+    let Some(path) = file
+        .log_file
+        .as_ref()
+        .filter(|path| !path.as_os_str().is_empty())
+    else {
+        return Ok(None);
+    };
+
+    // As with Consul, a directory stands for a file in it with the binary's name.
+    let is_directory = path.is_dir() || path.as_os_str().to_string_lossy().ends_with('/');
+    let name = if as_consul {
+        "consul.log"
+    } else {
+        "callboard.log"
+    };
+    let path = if is_directory {
+        path.join(name)
+    } else {
+        path.clone()
+    };
+
+    Ok(Some(LogFile {
+        path,
+        bytes_max: file.log_rotate_bytes.filter(|bytes| *bytes > 0),
+        age_max: crate::config::parse::positive(
+            "log_rotate_duration",
+            file.log_rotate_duration,
+            Duration::from_secs(24 * 3600),
+        )?,
+        kept: match file.log_rotate_max_files.unwrap_or(0) {
+            0 => None,
+            // As with Consul, -1 keeps none.
+            count => Some(usize::try_from(count).unwrap_or(0)),
+        },
+    }))
 }
 
 fn facility(name: &str, warnings: &mut Vec<String>) -> u8 {

@@ -130,6 +130,56 @@ fn advertised_address(file: &FileConfig, bind: IpAddr, host: &Host) -> Result<Ip
     Ok(advertise)
 }
 
+/// Where one kind of client is served: at its own addresses of `addresses.NAME`, or else at those
+/// for all clients. Nowhere if its port is off.
+fn listen_addresses(
+    name: &str,
+    own: Option<&str>,
+    port: Option<u16>,
+    client: &[IpAddr],
+    host: &Host,
+) -> Result<Vec<Address>, ConfigError> {
+    let Some(port) = port else {
+        return Ok(Vec::new());
+    };
+    match own {
+        Some(text) => addresses(&format!("addresses.{name}"), text, port, host),
+        None => Ok(client
+            .iter()
+            .map(|ip| Address::Ip(SocketAddr::new(*ip, port)))
+            .collect()),
+    }
+}
+
+/// Refuses Unix sockets among the addresses of DNS or gRPC.
+fn only_ips(name: &str, addresses: Vec<Address>) -> Result<Vec<SocketAddr>, ConfigError> {
+    let mut ips = Vec::new();
+    for address in addresses {
+        let Address::Ip(address) = address else {
+            let what = if name == "dns" { "DNS" } else { "gRPC" };
+            let reason = format!("{what} cannot use a Unix socket; set an IP address");
+            return Err(invalid(&format!("addresses.{name}"), reason));
+        };
+        ips.push(address);
+    }
+    Ok(ips)
+}
+
+fn gossip_network(text: &str) -> Result<IpNet, ConfigError> {
+    text.trim().parse().map_err(|_not_a_network| {
+        invalid(
+            "serf_lan_allowed_cidrs",
+            format!("{text:?} is not a network such as 10.0.0.0/8"),
+        )
+    })
+}
+
+/// Whether a socket that is bound to `one` also takes the address `other`.
+fn covers(one: &SocketAddr, other: &SocketAddr) -> bool {
+    let is_wildcard_for_other = one.ip().is_unspecified() && one.is_ipv4() == other.is_ipv4();
+    one == other || (one.port() == other.port() && is_wildcard_for_other)
+}
+
 impl NetSettings {
     pub(super) fn resolve(
         file: &FileConfig,
@@ -144,37 +194,15 @@ impl NetSettings {
             file.client_addr.as_deref().unwrap_or("127.0.0.1"),
             host,
         )?;
-        let serve = |name: &str, own: &Option<String>, port: Option<u16>| match (own, port) {
-            (_, None) => Ok(Vec::new()),
-            (None, Some(port)) => Ok(client
-                .iter()
-                .map(|ip| Address::Ip(SocketAddr::new(*ip, port)))
-                .collect()),
-            (Some(text), Some(port)) => addresses(&format!("addresses.{name}"), text, port, host),
+
+        let serve = |name: &str, own: &Option<String>, port| {
+            listen_addresses(name, own.as_deref(), port, &client, host)
         };
-        let serve_ips = |name: &str, own: &Option<String>, port: Option<u16>| {
-            let only_ips = |address| match address {
-                Address::Ip(address) => Ok(address),
-                Address::Unix(_) => {
-                    let what = if name == "dns" { "DNS" } else { "gRPC" };
-                    let reason = format!("{what} cannot use a Unix socket; set an IP address");
-                    Err(invalid(&format!("addresses.{name}"), reason))
-                }
-            };
-            serve(name, own, port)?
-                .into_iter()
-                .map(only_ips)
-                .collect::<Result<Vec<SocketAddr>, ConfigError>>()
-        };
+        let serve_ips =
+            |name: &str, own: &Option<String>, port| only_ips(name, serve(name, own, port)?);
+        // Only a development node serves gRPC without being asked to.
         let grpc = port("ports.grpc", ports.grpc, dev.then_some(8502))?;
-        let network = |text: &String| {
-            text.trim().parse().map_err(|_not_a_network| {
-                invalid(
-                    "serf_lan_allowed_cidrs",
-                    format!("{text:?} is not a network such as 10.0.0.0/8"),
-                )
-            })
-        };
+
         let net = NetSettings {
             bind,
             bind_gossip: one("serf_lan", file.serf_lan.as_deref(), bind, host)?,
@@ -223,9 +251,10 @@ impl NetSettings {
             gossip_from: file
                 .serf_lan_allowed_cidrs
                 .iter()
-                .map(network)
+                .map(|text| gossip_network(text))
                 .collect::<Result<_, _>>()?,
         };
+
         net.check_sockets()?;
         Ok(net)
     }
@@ -240,6 +269,7 @@ impl NetSettings {
             ),
         ];
         tcp.extend(self.dns.iter().map(|address| ("dns", *address)));
+
         for (name, address) in self
             .http
             .iter()
@@ -260,13 +290,9 @@ impl NetSettings {
                 }
             }
         }
+
+        // With port 0 the system picks a free port, so it collides with nothing.
         tcp.retain(|(_, address)| address.port() != 0);
-        let covers = |one: &SocketAddr, other: &SocketAddr| {
-            one == other
-                || (one.port() == other.port()
-                    && one.ip().is_unspecified()
-                    && one.is_ipv4() == other.is_ipv4())
-        };
         for (place, (name, address)) in tcp.iter().enumerate() {
             if let Some((first, at)) = tcp[..place]
                 .iter()
@@ -282,6 +308,7 @@ impl NetSettings {
     }
 }
 
+/// The tagged addresses of the settings, and those of the keys `advertise_addr_…` for one family.
 fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut tagged = BTreeMap::new();
     // As with Consul, the advertised addresses decide these two.
@@ -295,12 +322,14 @@ fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, Co
             template::expand(text, host).map_err(|reason| invalid("tagged_addresses", reason))?,
         );
     }
+
     for (tag, text) in [
         ("lan_ipv4", &file.advertise_addr_ipv4),
         ("lan_ipv6", &file.advertise_addr_ipv6),
         ("wan_ipv4", &file.advertise_addr_wan_ipv4),
         ("wan_ipv6", &file.advertise_addr_wan_ipv6),
     ] {
+        // The keys for the LAN do not have `lan` in their names.
         let (key, Some(text)) = (
             format!("advertise_addr_{}", tag.trim_start_matches("lan_")),
             text,
@@ -402,6 +431,7 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
             found.push(address);
         }
     }
+
     match found.len() {
         0 => Err(invalid(key, format!("{text:?} contains no address"))),
         count if count > ADDRESSES_MAX => Err(invalid(
@@ -412,19 +442,25 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
     }
 }
 
-fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
-    let number = |key: &str, given: &Option<String>, find: fn(&str) -> nix::Result<Option<u32>>| {
-        let Some(text) = given.as_deref().filter(|text| !text.is_empty()) else {
-            return Ok(None);
-        };
-        match text.parse().map(Some).or_else(|_| find(text)) {
-            Ok(None) => Err(invalid(
-                key,
-                format!("{text:?} is neither a name on this host nor a numeric id"),
-            )),
-            found => found.map_err(|error| invalid(key, format!("looking up {text:?}: {error}"))),
-        }
+/// The id of a user or a group, given as a number or as a name that `find` looks up.
+fn owner_id(
+    key: &str,
+    given: Option<&str>,
+    find: fn(&str) -> nix::Result<Option<u32>>,
+) -> Result<Option<u32>, ConfigError> {
+    let Some(text) = given.filter(|text| !text.is_empty()) else {
+        return Ok(None);
     };
+    match text.parse().map(Some).or_else(|_| find(text)) {
+        Ok(None) => Err(invalid(
+            key,
+            format!("{text:?} is neither a name on this host nor a numeric id"),
+        )),
+        found => found.map_err(|error| invalid(key, format!("looking up {text:?}: {error}"))),
+    }
+}
+
+fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
     let mode = match keys.mode.as_deref() {
         None | Some("") => None,
         Some(text) => match u32::from_str_radix(text, 8) {
@@ -437,11 +473,12 @@ fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
             }
         },
     };
+
     Ok(SocketRights {
-        user: number("unix_sockets.user", &keys.user, |name| {
+        user: owner_id("unix_sockets.user", keys.user.as_deref(), |name| {
             Ok(User::from_name(name)?.map(|user| user.uid.as_raw()))
         })?,
-        group: number("unix_sockets.group", &keys.group, |name| {
+        group: owner_id("unix_sockets.group", keys.group.as_deref(), |name| {
             Ok(Group::from_name(name)?.map(|group| group.gid.as_raw()))
         })?,
         mode,

@@ -36,6 +36,7 @@ pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
     let Some(keys) = tree.as_object_mut() else {
         return (present, warnings);
     };
+
     // The table of keys cannot have a name with a dot.
     let telemetry = keys.get_mut("telemetry").and_then(Value::as_object_mut);
     if telemetry
@@ -44,6 +45,7 @@ pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
     {
         warnings.push("telemetry.disable_compat_1.9 is a retired key; remove it".to_owned());
     }
+
     for (old, path) in MOVED {
         let Some(spelt) = keys
             .keys()
@@ -55,12 +57,14 @@ pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
         let Some(value) = keys.remove(&spelt) else {
             continue;
         };
+
         let mut warning = format!("{old} is an old key; use {path}");
         if old == "acl_datacenter" {
             // In those versions of Consul, this key also enabled access control.
             merge(&mut present, json!({"acl": {"enabled": true}}));
             warning.push_str(" and acl.enabled = true");
         }
+        // The path `a.b` becomes `{"a": {"b": value}}`, built from the inside.
         merge(
             &mut present,
             path.rsplit('.')

@@ -36,6 +36,7 @@ pub(super) fn gather(
         .as_deref()
         .map(Format::parse)
         .transpose()?;
+
     let mut sources = Sources::default();
     if let Some(folder) = &environment.config_dir {
         sources.paths(std::slice::from_ref(folder), format)?;
@@ -48,8 +49,10 @@ pub(super) fn gather(
     for text in &flags.hcl {
         sources.text(Origin::Given("-hcl"), text, Format::Hcl)?;
     }
+
     sources.tree(Origin::Given("the environment"), environment.tree())?;
     sources.tree(Origin::Given("the command line"), flags.tree()?)?;
+
     if environment.privileged_ports {
         let reason = "the operating system grants the right to use low ports";
         sources
@@ -72,11 +75,15 @@ pub(super) fn resolve(
         mut definitions,
         mut warnings,
     } = sources.finish()?;
+
+    // Values that Consul accepts and this node cannot use are replaced first, with a warning, so
+    // that the validation below does not refuse them.
     let watches = super::watches::resolve(&file.watches, &mut warnings);
     check_join_commands(&file)?;
     warnings.extend(without_cloud_join(&mut file)?);
     warnings.extend(definitions.drop_replaced());
     adjust::adjust(&mut file, host, &mut warnings);
+
     let mut tls = TlsSettings::resolve(&file)?;
     let auto_encrypt = AutoEncryptSettings::resolve(&file, &tls, dev, &mut warnings);
     if auto_encrypt.requests {
@@ -85,35 +92,29 @@ pub(super) fn resolve(
     } else {
         warnings.extend(TlsSettings::without_certificate(&mut file));
     }
+
     let connect = ConnectSettings::resolve(&file)?;
     warnings.extend(connect.warning());
     let data_dir = unless_empty(file.data_dir.clone());
     if data_dir.is_none() && !dev {
         return Err(ConfigError::NoDataDir);
     }
+
     let node_name = file.node_name.clone().or_else(|| host.name.clone());
     let node_name =
         node_name.ok_or_else(|| invalid("node_name", "the host has no name; set -node"))?;
     let datacenter = datacenter(&file)?;
+
     let scripts = file.enable_script_checks.unwrap_or(false);
     let scripts_local = scripts || file.enable_local_script_checks.unwrap_or(false);
     if let Some(reason) = definitions.contradiction(scripts_local) {
         return Err(invalid("services", reason));
     }
+
     let domain = file.domain.clone().unwrap_or_else(|| "consul".to_owned());
     let own_names = own_names(host, &node_name, &domain, file.alt_domain.as_deref());
-    let (unsupported, unneeded): (Vec<_>, Vec<_>) = unneeded
-        .iter()
-        .partition(|(key, _)| adjust::is_unsupported(key));
-    warnings.extend(
-        unsupported
-            .iter()
-            .map(|(key, reason)| format!("{key} is not supported and has no effect: {reason}")),
-    );
-    let notes = unneeded
-        .iter()
-        .map(|(key, reason)| format!("{key}: {reason}"))
-        .collect();
+    let notes = sort_ignored_keys(&unneeded, &mut warnings);
+
     Ok(Config {
         dev,
         node_name: NodeName::parse(&node_name)
@@ -163,6 +164,22 @@ pub(super) fn resolve(
         notes,
         warnings,
     })
+}
+
+/// Adds a warning for each ignored key on which an installation may depend, and returns a note
+/// for each other one.
+fn sort_ignored_keys(ignored: &super::schema::Unneeded, warnings: &mut Vec<String>) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (key, reason) in ignored {
+        if adjust::is_unsupported(key) {
+            warnings.push(format!(
+                "{key} is not supported and has no effect: {reason}"
+            ));
+        } else {
+            notes.push(format!("{key}: {reason}"));
+        }
+    }
+    notes
 }
 
 /// Returns the name of this datacenter in lower case, and validates that of the primary too.
@@ -291,6 +308,8 @@ fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError>
             provider.is_none()
         });
     }
+    // Without any address left, a node that does not start a cluster would wait for ever.
+
     let is_first = file.bootstrap == Some(true) || file.bootstrap_expect == Some(1);
     match warnings.first() {
         Some(warning) if file.start_join.is_empty() && file.retry_join.is_empty() && !is_first => {

@@ -6,6 +6,7 @@ impl Config {
     /// The keys that differ in `later` and need a restart.
     #[must_use]
     pub fn needs_restart(&self, later: &Config) -> Vec<&'static str> {
+        // Each row has the keys as the log names them, and whether one of them has changed.
         let differs = [
             ("node_name", self.node_name != later.node_name),
             ("node_id", self.node_id != later.node_id),
@@ -79,6 +80,7 @@ impl Config {
             ("ui_config", self.console != later.console),
             ("auto_reload_config", self.auto_reload != later.auto_reload),
         ];
+
         differs
             .into_iter()
             .filter(|(_, differs)| *differs)

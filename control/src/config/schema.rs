@@ -173,23 +173,8 @@ impl Walk<'_> {
             self.unneeded.insert(path.to_owned(), reason);
             return Ok(None);
         }
-        let converted = match shape {
-            // A limit of -1 means what 0 means: no limit, or the default.
-            Shape::Count => loose::number(&value).map(|number| {
-                if number == -1 && is_limit(path) {
-                    0.into()
-                } else {
-                    number
-                }
-            }),
-            Shape::Whole | Shape::Small | Shape::Decimal => loose::number(&value),
-            Shape::Flag => loose::flag(&value),
-            Shape::Duration if value == 0 => Some("0s".into()),
-            // A number does not show whether it was written in octal.
-            Shape::Text if path != "unix_sockets.mode" => loose::text(&value),
-            _ => None,
-        };
-        let fits = match (shape, converted.unwrap_or(value)) {
+
+        let fits = match (shape, coerced(&value, shape, path).unwrap_or(value)) {
             (Shape::Any, value) => value,
             (Shape::Text, value @ Value::String(_)) | (Shape::Flag, value @ Value::Bool(_)) => {
                 value
@@ -207,6 +192,7 @@ impl Walk<'_> {
             (Shape::Duration, Value::String(text)) if GoDuration::parse(&text).is_ok() => {
                 Value::String(text)
             }
+
             (Shape::List(each), Value::Array(items)) => {
                 Value::Array(self.items(items, each, path)?)
             }
@@ -214,6 +200,7 @@ impl Walk<'_> {
             (Shape::List(each), item @ (Value::Object(_) | Value::String(_))) => {
                 Value::Array(self.items(vec![item], each, path)?)
             }
+
             (Shape::Map(_) | Shape::Table(_), Value::Array(blocks))
                 if blocks.iter().all(Value::is_object) =>
             {
@@ -236,6 +223,7 @@ impl Walk<'_> {
                 Value::Object(read)
             }
             (Shape::Table(keys), Value::Object(map)) => self.table(map, keys, path)?,
+
             (shape, value) => {
                 return Err(KeyError::Kind {
                     path: if path.is_empty() {
@@ -319,6 +307,27 @@ fn describe(value: &Value) -> String {
         Value::String(_) => "a string".to_owned(),
         Value::Array(_) => "a list".to_owned(),
         Value::Object(_) => "an object".to_owned(),
+    }
+}
+
+/// Converts a single value that is written as another type, such as `"8500"` for a number, as
+/// Consul does. `None` leaves it as it is.
+fn coerced(value: &Value, shape: &Shape, path: &str) -> Option<Value> {
+    match shape {
+        // A limit of -1 means what 0 means: no limit, or the default.
+        Shape::Count => loose::number(value).map(|number| {
+            if number == -1 && is_limit(path) {
+                0.into()
+            } else {
+                number
+            }
+        }),
+        Shape::Whole | Shape::Small | Shape::Decimal => loose::number(value),
+        Shape::Flag => loose::flag(value),
+        Shape::Duration if *value == 0 => Some("0s".into()),
+        // A number does not show whether it was written in octal.
+        Shape::Text if path != "unix_sockets.mode" => loose::text(value),
+        _ => None,
     }
 }
 

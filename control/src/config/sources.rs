@@ -206,6 +206,7 @@ impl Sources {
 
     /// Merges a tree.
     pub(super) fn tree(&mut self, origin: Origin, mut tree: Value) -> Result<(), ConfigError> {
+        // Old keys are merged first, so that a present key in the same source wins.
         let (present, warnings) = old_keys::take(&mut tree);
         if !warnings.is_empty() {
             self.warnings.extend(
@@ -215,6 +216,7 @@ impl Sources {
             );
             self.tree(origin.clone(), present)?;
         }
+
         let checked = schema::check::<FileConfig>(tree, &mut self.unneeded);
         let mut tree = match checked {
             Ok(tree) => tree,
@@ -225,12 +227,14 @@ impl Sources {
                 });
             }
         };
+
         for warning in loose::mistaken_durations(&tree) {
             self.warnings.push(format!("{origin}: {warning}"));
         }
         if let Err(reason) = self.definitions.take(&mut tree) {
             return Err(ConfigError::Parse { origin, reason });
         }
+
         // Deserialize it alone first, so that an error names this source.
         if let Err(error) = serde_json::from_value::<FileConfig>(tree.clone()) {
             return Err(ConfigError::Parse {
@@ -238,6 +242,7 @@ impl Sources {
                 reason: error.to_string(),
             });
         }
+
         if self.tree.is_null() {
             self.tree = tree;
         } else {

@@ -60,6 +60,7 @@ fn no_address(template: &str) -> String {
     format!("no address of this host matches the template {template:?}")
 }
 
+/// Runs the steps of one template, from its source to the step that makes a text.
 fn evaluate(template: &str, host: &Host) -> Result<String, String> {
     let words = words(template)?;
     let mut steps = words.split(|word| *word == Word::Pipe);
@@ -72,8 +73,10 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
         }
         Source::Rows(rows) => rows,
     };
+
     while let Some(step) = steps.next() {
         let (name, arguments) = call(step)?;
+        // A step that selects or orders rows continues; one that gives a text must be the last.
         let last = match (name, &arguments[..]) {
             ("include", [field, value]) => {
                 let wanted = selector(field, value)?;
@@ -98,20 +101,7 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
                 continue;
             }
             ("unique", [field]) => {
-                let mut seen = Vec::new();
-                let keys = rows
-                    .iter()
-                    .map(|row| attribute(row, field))
-                    .collect::<Result<Vec<_>, _>>()?;
-                let mut keys = keys.into_iter();
-                rows.retain(|_| {
-                    keys.next().is_some_and(|key| {
-                        !seen.contains(&key) && {
-                            seen.push(key);
-                            true
-                        }
-                    })
-                });
+                rows = unique(rows, field)?;
                 continue;
             }
             ("attr", [field]) => rows
@@ -131,6 +121,7 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
                 ));
             }
         };
+
         return match steps.next() {
             None => Ok(last),
             Some(_) => Err(format!("{name:?} must be the last step")),
@@ -139,6 +130,19 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
     Err("the last step must be attr or join, for example attr \"address\"".to_owned())
 }
 
+/// Keeps the first row for each value of a field.
+fn unique(rows: Vec<Row>, field: &str) -> Result<Vec<Row>, String> {
+    let mut seen = std::collections::BTreeSet::new();
+    let mut kept = Vec::new();
+    for row in rows {
+        if seen.insert(attribute(&row, field)?) {
+            kept.push(row);
+        }
+    }
+    Ok(kept)
+}
+
+/// What the first function of a template gives: a finished text, or rows for further steps.
 enum Source {
     Text(String),
     Rows(Vec<Row>),
@@ -155,6 +159,7 @@ fn source(words: &[Word], host: &Host) -> Result<Source, String> {
                 .collect(),
         )
     };
+
     let (found, several) = match (name, &arguments[..]) {
         ("GetPrivateIP", []) => (host.private(), false),
         ("GetPrivateIPs", []) => (host.private(), true),
@@ -181,6 +186,7 @@ fn source(words: &[Word], host: &Host) -> Result<Source, String> {
         }
         _ => return Err(format!("unknown template {name:?}; accepted: {SOURCES}")),
     };
+
     let kept = if several {
         &found[..]
     } else {
@@ -216,6 +222,7 @@ fn attribute((name, ip): &Row, field: &str) -> Result<String, String> {
 
 /// Whether a row has a value in a field. Several values are separated by `|`.
 fn selector(field: &str, value: &str) -> Test<Row> {
+    // Parses each of the values, and accepts a row whose address passes any of their tests.
     let each = |parse: &dyn Fn(&str) -> Test<IpAddr>| {
         let all = value
             .split('|')
@@ -227,6 +234,7 @@ fn selector(field: &str, value: &str) -> Test<Row> {
                 as Box<dyn Fn(&Row) -> bool>,
         )
     };
+
     match field {
         "address" => each(&|text| {
             let wanted: IpAddr = text

@@ -81,6 +81,7 @@ impl TlsSettings {
                 .or_else(|| file.server_name.clone()),
             use_auto_cert: given.use_auto_cert,
         };
+
         Ok(TlsSettings {
             for_checks: file
                 .enable_agent_tls_for_checks
@@ -124,6 +125,8 @@ impl TlsSettings {
     }
 }
 
+/// The settings of one interface: its own keys, then the defaults. `verify_incoming` is the older
+/// top-level key for this interface, which ranks between them.
 fn interface(
     name: &str,
     own: &InterfaceKeys,
@@ -139,6 +142,7 @@ fn interface(
     let ca_path = path(&own.ca_path, &defaults.ca_path);
     let cert_file = path(&own.cert_file, &defaults.cert_file);
     let has_authorities = ca_file.is_some() || ca_path.is_some();
+
     let incoming = own
         .verify_incoming
         .or(verify_incoming)
@@ -151,7 +155,9 @@ fn interface(
         .tls_min_version
         .as_deref()
         .or(defaults.tls_min_version.as_deref());
+
     let interface = TlsInterface {
+        // Every node presents its certificate, so between nodes verification is on by default.
         verify_incoming: incoming
             .unwrap_or(name == "internal_rpc" && has_authorities && cert_file.is_some()),
         // As with Consul, verifying the name of a server includes verifying its certificate.
@@ -178,6 +184,7 @@ fn interface(
             .clone()
             .or_else(|| defaults.server_name.clone()),
     };
+
     if interface.cert_file.is_some() != interface.key_file.is_some() {
         let reason = "cert_file and key_file must be given together";
         return Err(invalid(&format!("tls.{name}"), reason));

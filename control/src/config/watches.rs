@@ -66,6 +66,8 @@ fn definition(entry: Value) -> Result<WatchDefinition, String> {
     let Value::Object(mut entry) = entry else {
         return Err("expected an object".to_owned());
     };
+
+    // `type` is a Rust keyword and cannot be a field of the keys, so it is taken out first.
     let spelling = entry
         .keys()
         .find(|name| name.eq_ignore_ascii_case("type"))
@@ -79,6 +81,7 @@ fn definition(entry: Value) -> Result<WatchDefinition, String> {
         .map_err(|error| error.to_string())?;
     let keys: WatchKeys = serde_json::from_value(tree).map_err(|error| error.to_string())?;
     let handler = handler(&keys)?;
+
     let WatchKeys {
         key,
         prefix,
@@ -103,6 +106,7 @@ fn definition(entry: Value) -> Result<WatchDefinition, String> {
     if let Some(parameter) = query.unused() {
         return Err(format!("this watch type has no parameter {parameter}"));
     }
+
     let target = query.target().map_err(|error| error.to_string())?;
     let target = target
         .maybe("dc", keys.datacenter.as_deref())
@@ -165,6 +169,7 @@ fn http_handler(keys: &HttpHandlerKeys) -> Result<Handler, String> {
     {
         return Err("path: expected a URL that begins with http:// or https://".to_owned());
     }
+
     let method = keys
         .method
         .as_deref()
@@ -174,6 +179,7 @@ fn http_handler(keys: &HttpHandlerKeys) -> Result<Handler, String> {
     method
         .parse::<Method>()
         .map_err(|error| format!("method: {error}"))?;
+
     let mut header = Vec::new();
     for (name, values) in &keys.header {
         for value in strings("header", values)? {
@@ -185,6 +191,7 @@ fn http_handler(keys: &HttpHandlerKeys) -> Result<Handler, String> {
             header.push((name.as_str().into(), value.into()));
         }
     }
+
     let request = HttpProbe {
         url: keys.path.as_str().into(),
         method: method.into(),

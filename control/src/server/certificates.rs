@@ -44,6 +44,7 @@ impl Certificates {
             .as_ref()
             .filter(|_| !config.dev)
             .map(|it| it.join("renewed-certificate.pem"));
+
         if !config.net.https.is_empty() {
             match loaded.interface(Purpose::Https, &tls.https, auto.requests) {
                 Ok(https) => loaded.https = Some(https),
@@ -53,6 +54,8 @@ impl Certificates {
         if let Err(error) = loaded.between_nodes(config) {
             loaded.errors.push(error);
         }
+
+        // Earlier releases ignored these two settings, so a mistake in them must not stop a start.
         if !config.net.grpc_tls.is_empty() {
             let load = |own| {
                 loaded
@@ -66,6 +69,7 @@ impl Certificates {
                 )),
             }
         }
+
         if tls.for_checks {
             match loaded.interface(Purpose::InternalRpc, &tls.internal_rpc, true) {
                 Ok(checks) => loaded.checks = Some(checks),

@@ -66,6 +66,7 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
         let cluster = cluster.clone();
         Box::pin(async move {
             identity.settings.store(Arc::new(settings::shown(&config)));
+
             let row = node_row(
                 &identity.node_name,
                 &identity.node_id,
@@ -77,6 +78,7 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
                 return Ok(());
             }
             identity.row.store(Arc::new(row));
+
             let registration = Registration {
                 node: identity.node(),
                 node_update: NodeUpdate::Put,

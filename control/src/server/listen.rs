@@ -45,49 +45,30 @@ impl Listeners {
     /// If an address is in use or not available. Nothing stays bound.
     pub async fn bind(config: &Config) -> Result<Listeners, Error> {
         let net = &config.net;
+
+        // A development node falls back to free ports between nodes, so that several can run.
         let address = SocketAddr::new(net.bind, net.server_port);
         let rpc = listen(address).or_else(|source| match or_any(config, address, &source) {
             Some(any) => listen(any),
             None => Err(source),
         });
-        let what = "the server port";
         let rpc = rpc.map_err(|source| Error::Bind {
-            what,
+            what: "the server port",
             address: Address::Ip(address),
             source,
         })?;
-        let address = SocketAddr::new(net.bind_gossip, net.serf_port);
-        let gossip = match bind_both("gossip", address).await {
-            Err(Error::Bind {
-                what,
-                address: Address::Ip(address),
-                source,
-            }) => match or_any(config, address, &source) {
-                Some(any) => bind_both(what, any).await?,
-                None => {
-                    return Err(Error::Bind {
-                        what,
-                        address: Address::Ip(address),
-                        source,
-                    });
-                }
-            },
-            bound => bound?,
-        };
-        let grpc = listen_if_free(&config.net.grpc);
-        let grpc_tls = listen_if_free(&config.net.grpc_tls);
-        let http = Vec::new();
-        let https = Vec::new();
-        let dns = Vec::new();
+        let gossip = bind_gossip(config).await?;
+
         let mut listeners = Listeners {
-            http,
-            https,
-            grpc,
-            grpc_tls,
-            dns,
+            http: Vec::new(),
+            https: Vec::new(),
+            grpc: listen_if_free(&net.grpc),
+            grpc_tls: listen_if_free(&net.grpc_tls),
+            dns: Vec::new(),
             rpc,
             gossip,
         };
+
         for address in &config.net.http {
             let failed = |source| Error::Bind {
                 what: "HTTP",
@@ -101,6 +82,7 @@ impl Listeners {
                 }
             });
         }
+
         for address in &config.net.https {
             let failed = |source| Error::Bind {
                 what: "HTTPS",
@@ -115,6 +97,7 @@ impl Listeners {
                 }
             });
         }
+
         for address in &config.net.dns {
             listeners.dns.push(bind_both("DNS", *address).await?);
         }
@@ -161,6 +144,17 @@ impl Listeners {
             .map(|(_, tcp)| tcp.local_addr())
             .transpose()
     }
+}
+
+async fn bind_gossip(config: &Config) -> Result<(UdpSocket, TcpListener), Error> {
+    let address = SocketAddr::new(config.net.bind_gossip, config.net.serf_port);
+    let bound = bind_both("gossip", address).await;
+    if let Err(Error::Bind { source, .. }) = &bound
+        && let Some(any) = or_any(config, address, source)
+    {
+        return bind_both("gossip", any).await;
+    }
+    bound
 }
 
 /// Listens for gRPC on the addresses that are free. The node starts without the others, because

@@ -153,6 +153,7 @@ impl Node {
             stop,
             leave: CancellationToken::new(),
         });
+
         Ok(Node {
             xds: xds(&api, &config),
             config,

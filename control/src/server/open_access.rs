@@ -21,6 +21,7 @@ fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
         |address: &Address| matches!(address, Address::Ip(address) if !address.ip().is_loopback());
     let node_port = !net.bind.is_loopback();
     let gossip = !net.bind_gossip.is_loopback();
+
     let found = [
         (
             node_port && rpc.cert_file.is_none() && !rpc.verify_outgoing,
@@ -44,6 +45,7 @@ fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
             "acl.enabled and acl.default_policy",
         ),
     ];
+
     found
         .into_iter()
         .filter(|(open, ..)| *open)
@@ -72,10 +74,12 @@ pub(super) async fn warn_of_anonymous_writes(
             () = stop.cancelled() => return,
         }
     }
+
     // An unknown default token allows nothing.
     let Ok(access) = acl.access(&cluster.registry(), None) else {
         return;
     };
+
     let writable = [Resource::Key, Resource::Node, Resource::Service]
         .into_iter()
         .filter(|resource| access.may_all_under(*resource, "", Level::Write))

@@ -23,6 +23,7 @@ use crate::error::Error;
 use crate::server::consensus_runtime::{ConsensusRuntime, NodeSockets};
 use crate::server::settings;
 
+/// How the API shows this node. The ports are the bound ones; -1 stands for a port that is off.
 pub(super) fn identity(
     config: &Config,
     cluster: &Cluster,
@@ -39,6 +40,7 @@ pub(super) fn identity(
         net.advertise,
         net.advertise_wan,
     );
+
     Identity {
         node_name: config.node_name.clone(),
         node_id: Text::from(local.node_id.as_str()),
@@ -105,6 +107,7 @@ pub(super) fn cluster_options(
         what: "server or gossip",
         source,
     })?;
+
     let cluster = &config.cluster;
     let data_dir = config.data_dir.clone().filter(|_| !config.dev);
     let keyring = Keyring::open(KeyringOptions {
@@ -113,6 +116,7 @@ pub(super) fn cluster_options(
         accept_plain: !cluster.encrypt_verify_incoming,
         send_plain: !cluster.encrypt_verify_outgoing,
     })?;
+
     let mut gossip = GossipSockets::new(gossip.0, gossip.1);
     let allowed = config.net.gossip_from.clone();
     if !allowed.is_empty() {
@@ -120,6 +124,7 @@ pub(super) fn cluster_options(
             allowed.iter().any(|network| network.contains(&ip))
         });
     }
+
     let network = Network {
         rpc: Box::new(rpc),
         tls,
@@ -131,6 +136,8 @@ pub(super) fn cluster_options(
         node_id: config.node_id.clone().or(adopted_id),
         datacenter: config.datacenter.clone(),
         wan_port: config.net.serf_wan_port,
+        // A read replica receives the log like a server but never votes; any other node that is
+        // not a server is a client agent without a copy of the registry.
         server: cluster.server && !cluster.read_replica,
         observer: !cluster.server && !cluster.read_replica,
         gossip_options: GossipOptions {
@@ -138,19 +145,16 @@ pub(super) fn cluster_options(
             coordinates: cluster.coordinates,
         },
     };
-    let raft_multiplier = u32::try_from(cluster.raft_multiplier).unwrap_or(1);
-    let leader_wait = cluster.leader_wait;
-    let autopilot = cluster.autopilot.clone();
-    let consensus = callboard_consensus::Options::default();
+
     Ok(ClusterOptions {
         data_dir,
-        consensus,
+        consensus: callboard_consensus::Options::default(),
         consensus_runtime: runtime.handle().clone(),
         bootstrap: bootstrap_mode(config),
         network,
-        leader_wait,
-        raft_multiplier,
-        autopilot,
+        leader_wait: cluster.leader_wait,
+        raft_multiplier: u32::try_from(cluster.raft_multiplier).unwrap_or(1),
+        autopilot: cluster.autopilot.clone(),
         tokens,
     })
 }
@@ -226,6 +230,7 @@ pub(super) fn authority_options(config: &Config, identity: &Identity) -> Authori
     }
 }
 
+/// The defaults of the DNS server, with each key of `dns_config` that is set in their place.
 pub(super) fn dns_options(config: &Config) -> DnsOptions {
     let dns = &config.dns;
     let seconds =
@@ -238,6 +243,7 @@ pub(super) fn dns_options(config: &Config) -> DnsOptions {
     let mut options = DnsOptions::new(zone);
     options.translates_addresses = config.http.translate_addresses;
     options.node = Some(config.node_name.clone());
+
     let settings = &mut options.settings;
     settings.node_ttl = dns.node_ttl.map_or(settings.node_ttl, seconds);
     settings.service_ttl = dns
@@ -251,10 +257,12 @@ pub(super) fn dns_options(config: &Config) -> DnsOptions {
     settings.node_meta_txt = dns
         .enable_additional_node_meta_txt
         .unwrap_or(settings.node_meta_txt);
+
     settings.soa.refresh = dns.soa.refresh.unwrap_or(settings.soa.refresh);
     settings.soa.retry = dns.soa.retry.unwrap_or(settings.soa.retry);
     settings.soa.expire = dns.soa.expire.unwrap_or(settings.soa.expire);
     settings.soa.min_ttl = dns.soa.min_ttl.unwrap_or(settings.soa.min_ttl);
+
     options.only_passing = dns.only_passing.unwrap_or(options.only_passing);
     options.compress = !dns.disable_compression.unwrap_or(!options.compress);
     options.recursors = config.recursors.clone();

@@ -32,6 +32,7 @@ pub(super) fn is_local_experiment(config: &Config) -> bool {
     config.dev && is_local && !config.acl.enabled
 }
 
+/// Logs for each open port which credentials a caller needs.
 fn log_needs(
     config: &Config,
     http: Option<SocketAddr>,
@@ -59,6 +60,7 @@ fn log_needs(
         }
         (None, _) => "nothing",
     };
+
     let lines = [
         (
             "between nodes",
@@ -79,6 +81,7 @@ fn log_needs(
             "nothing; responses have what the DNS token may read".to_owned(),
         ),
     ];
+
     for (port, _, needs) in lines.into_iter().filter(|(_, is_open, _)| *is_open) {
         info!(port, needs, "what callers need on a port");
     }

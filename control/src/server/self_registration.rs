@@ -39,9 +39,11 @@ pub(super) async fn keep_registered(
     let mut subscription = cluster
         .hub()
         .subscribe(&[Topic::Nodes, Topic::Acl(AclTopic::Tokens)]);
+    // Whether this node has done the first writes of its present leadership.
     let mut led = false;
+
     loop {
-        let (leads, known, stopped) = {
+        let (leads, knows_leader, stopped) = {
             let status = status.borrow_and_update();
             (
                 status.ready,
@@ -53,6 +55,7 @@ pub(super) async fn keep_registered(
             return;
         }
         initial.observe(&cluster.registry());
+
         // A secondary gets its tokens and config entries from the primary.
         let is_primary = !replication.is_secondary();
         // A restored snapshot lacks the built-in rows if it is from the first moment of its cluster,
@@ -64,15 +67,9 @@ pub(super) async fn keep_registered(
             let management = is_primary
                 .then(|| initial.due(&cluster.registry()))
                 .flatten();
-            let seed = acl::seed::command(management, acl::now());
-            let seed = acl.settings().with_secret(&cluster, seed, management).await;
-            if let Err(error) = cluster.propose(Command::Acl(seed)).await {
-                error!(
-                    error = &error as &dyn std::error::Error,
-                    "could not write the built-in policies and tokens; retrying"
-                );
-            }
+            write_built_in_acl(&cluster, &acl, management).await;
         }
+
         if leads && !led {
             write_config_entries(&cluster, if is_primary { &first } else { &[] }).await;
             if let Err(error) = cluster.deregister_former_names().await {
@@ -82,21 +79,15 @@ pub(super) async fn keep_registered(
                 );
             }
         }
+
         let registration = if leads && !led && identity.server {
             Some(identity.registration())
-        } else if known && !written(&cluster, &identity) {
-            let node = identity.node();
-            let node_update = NodeUpdate::Put;
-            Some(Registration {
-                node,
-                node_update,
-                instance: None,
-                checks: Vec::new(),
-                checks_replace: false,
-            })
+        } else if knows_leader && !written(&cluster, &identity) {
+            Some(node_registration(&identity))
         } else {
             None
         };
+
         led = leads;
         if let Some(registration) = registration
             && let Err(error) = cluster
@@ -109,6 +100,7 @@ pub(super) async fn keep_registered(
             );
             led = false;
         }
+
         let mut changes = status.clone();
         let leader = status.borrow().leader.clone();
         tokio::select! {
@@ -121,6 +113,30 @@ pub(super) async fn keep_registered(
             }
             () = tokio::time::sleep(if leads && !led { RETRY } else { REFRESH_INTERVAL }) => {}
         }
+    }
+}
+
+/// Creates the built-in policies and tokens that are missing, and the management token if a secret
+/// is given.
+async fn write_built_in_acl(cluster: &Cluster, acl: &Acl, management: Option<&acl::Secret>) {
+    let seed = acl::seed::command(management, acl::now());
+    let seed = acl.settings().with_secret(cluster, seed, management).await;
+    if let Err(error) = cluster.propose(Command::Acl(seed)).await {
+        error!(
+            error = &error as &dyn std::error::Error,
+            "could not write the built-in policies and tokens; retrying"
+        );
+    }
+}
+
+/// The registration of this node's row alone.
+fn node_registration(identity: &Identity) -> Registration {
+    Registration {
+        node: identity.node(),
+        node_update: NodeUpdate::Put,
+        instance: None,
+        checks: Vec::new(),
+        checks_replace: false,
     }
 }
 
@@ -156,6 +172,8 @@ async fn write_config_entries(cluster: &Cluster, first: &[ConfigEntry]) {
                 continue;
             }
         };
+
+        // An index of zero lets the write succeed only if the entry does not exist.
         if let Err(error) = cluster
             .propose(Command::ConfigSet {
                 body,

@@ -20,6 +20,7 @@ pub(crate) fn http_limits(config: &Config) -> HttpLimits {
         let name = HeaderName::from_static("x-consul-translate-addresses");
         response_headers.push((name, HeaderValue::from_static("true")));
     }
+
     let limited = limits.requests.mode != RateMode::Disabled;
     let rate = |rate: Option<f64>| rate.filter(|_| limited).map(Rate::new);
     HttpLimits {
@@ -94,6 +95,7 @@ pub(crate) fn shown(config: &Config) -> Value {
             "VerifyServerHostname": own.verify_server_hostname,
         })
     };
+
     let mut shown = json!({
         "ServerMode": cluster.server,
         "DevMode": config.dev,
@@ -121,6 +123,7 @@ pub(crate) fn shown(config: &Config) -> Value {
         "EncryptVerifyOutgoing": cluster.encrypt_verify_outgoing,
         "UIConfig": {"Enabled": config.console},
     });
+
     let more = json!({
         "Logging": {
             "LogLevel": config.log.level.to_uppercase(),
@@ -147,6 +150,7 @@ pub(crate) fn shown(config: &Config) -> Value {
     if let (Value::Object(shown), Value::Object(more)) = (&mut shown, more) {
         shown.extend(more);
     }
+
     mask_json(&mut shown);
     shown
 }

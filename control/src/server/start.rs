@@ -184,6 +184,7 @@ impl Server {
             }
         };
 
+        // The tasks end before the log is closed, because they may still write to it.
         self.local.stopped();
         self.stop.cancel();
         self.tasks.ended().await;

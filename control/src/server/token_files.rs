@@ -27,6 +27,7 @@ pub(super) async fn follow(
             );
         }
     };
+
     let mut used = None;
     loop {
         if let Some(token) = file.token().filter(|token| used.as_ref() != Some(token))
@@ -37,6 +38,7 @@ pub(super) async fn follow(
                 "could not store the token of a file; using it all the same"
             );
         }
+
         if stop
             .run_until_cancelled(tokio::time::sleep(INTERVAL))
             .await

@@ -37,6 +37,7 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
     // Every release has this file in the data directory of a server.
     let has_run = data_dir(config).is_some_and(|folder| folder.join("log.redb").exists());
     let address = SocketAddr::new(config.net.bind_wan, config.net.serf_wan_port);
+
     let opened = match config.cluster.wan.wanted {
         _ if !config.cluster.server || config.cluster.read_replica => {
             return Err("Must be a server to join WAN cluster".to_owned());
@@ -56,6 +57,7 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
         _ => listen(address)
             .map_err(|error| format!("the port for links, {address}, cannot be opened: {error}")),
     };
+
     match &opened {
         Ok(_) if super::port_report::is_local_experiment(config) => {}
         Ok(_) => {

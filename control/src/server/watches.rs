@@ -72,8 +72,11 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
     let context = Context::new();
     let mut next = Instant::now();
     let mut last_failure = None;
+
     loop {
         let round = async {
+            // A pause between two rounds keeps a result that changes all the time from running the
+            // handler without a break.
             sleep_until(next).await;
             next = Instant::now() + ROUND_MIN;
             poll(&api, &definition, progress.index()).await
@@ -84,6 +87,7 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
             () = stop.cancelled() => return,
             result = round => result,
         };
+
         let found = match result {
             Ok(found) => found,
             Err(error) => {
@@ -99,11 +103,13 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
         if last_failure.take().is_some() {
             info!(watch, "the query of a watch succeeds again");
         }
+
         let Some(change) = progress.advance(found) else {
             continue;
         };
         match definition.handler.run(&change, &context, &stop).await {
             Ok(Some(output)) => debug!(watch, output, "ran the handler of a watch"),
+            // The node is stopping.
             Ok(None) => return,
             Err(error) => warn!(
                 watch,
