@@ -1,4 +1,4 @@
-//! The load: a reader and a writer at every server, and the holder of a session, who uses any
+//! The load: a reader and a writer at every server, and the holder of a session, which uses any
 //! server.
 
 use std::sync::Arc;
@@ -70,9 +70,12 @@ impl Clients {
         true
     }
 
-    /// Returns whether there was a response.
+    /// Writes a value that no other write has, half of the time by check-and-set, and records that
+    /// in the history. Returns whether there was a response.
     pub(crate) async fn write(&self, at: &Process, key: &'static str) -> bool {
+        // The tick is both the time of the request and the value, which the key's flags carry.
         let new = self.history.lock().tick();
+
         // An index from before a recovery may belong to another value in the history that is kept.
         let recovered = self.history.lock().recovered;
         let old = at
@@ -84,6 +87,7 @@ impl Clients {
         let condition = old
             .as_ref()
             .map_or(KvCondition::Always, |old| KvCondition::Cas(old.modified));
+
         let value = vec![b'v'; fastrand::usize(..100)].into();
         let command = Command::KvSet {
             key: key.into(),
@@ -92,6 +96,8 @@ impl Clients {
             condition,
         };
         let outcome = at.answer(PATIENCE, at.cluster.propose(command)).await;
+
+        // Without a response the write may still take effect, so it is recorded in any case.
         let done = outcome.map(|outcome| outcome != Outcome::ConditionMet(false));
         let operation = old.map_or(Operation::Write(new), |old| Operation::Swap {
             old: old.flags,
@@ -154,6 +160,7 @@ async fn create_session(at: &Process, id: Text) -> Option<Text> {
             .propose(Command::Register(Box::new(registration))),
     )
     .await?;
+
     let session = SessionRow {
         id: id.clone(),
         name: Text::default(),

@@ -28,25 +28,13 @@ const EVENTS: usize = 16;
 /// The entry that is written and deleted in turn. All others are written once.
 const CHANGING: &str = "changing";
 
+/// The servers of the two datacenters.
+type Sides = [Vec<Arc<Node>>; 2];
+
 /// Returns the number of entries that both datacenters have had.
-#[expect(
-    clippy::too_many_lines,
-    reason = "one scenario, whose steps build on each other"
-)]
 pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>) -> usize {
     let network = Arc::<Network>::default();
-    let sides = [1, 2].map(|number| {
-        let size = if fastrand::bool() { 1 } else { 3 };
-        let setup = Arc::new(Setup {
-            network: network.clone(),
-            size,
-            consensus: consensus.clone(),
-            datacenter: Some(number),
-        });
-        (1..=size)
-            .map(|number| Node::start(number, &setup))
-            .collect::<Vec<_>>()
-    });
+    let sides = [1, 2].map(|number| start_datacenter(number, &network, consensus));
     let all = sides.concat();
     invariants.lock().observe(&sides[1]);
     until_all(&all, "does not begin to replicate", async |at| {
@@ -63,68 +51,119 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
         all.iter()
             .map(|node| keep_revoking(node.clone(), revoked.clone())),
     );
-    let mut saved: [Vec<Arc<Registry>>; 2] = Default::default();
+
     let restores = fastrand::bool();
     let mut promotions = JoinSet::new();
-    let mut shared = BTreeSet::new();
-    for _ in 0..EVENTS {
-        let side = fastrand::usize(..2);
-        saved[side].extend(sides[side][0].process().map(|at| at.cluster.registry()));
-        match fastrand::u8(..12) {
-            4 | 5 if restores => promotions.extend(
-                fastrand::choice(&saved[side])
-                    .map(|state| restore(sides[side][0].clone(), state.clone())),
-            ),
-            // This is expected to fail under faults.
-            6 => _ = set_expelled(&sides[side][0], fastrand::bool()).await,
-            0 => faults[0].separate(&sides[0], &sides[1]),
-            1 => faults.iter().for_each(Faults::heal),
-            2 | 3 => drop(promotions.spawn(promote(all[fastrand::usize(..all.len())].clone()))),
-            _ => faults[fastrand::usize(..2)].cause().await,
-        }
-        sleep(millis(if fastrand::u8(..3) == 0 {
-            0..20
-        } else {
-            100..3000
-        }))
-        .await;
-        let [one, two] = sides.each_ref().map(|nodes| entries(nodes));
-        shared.extend(
-            one.intersection(&two)
-                .filter(|key| **key != entry(CHANGING) && !matches!(key, GlobalKey::Token(_)))
-                .cloned(),
-        );
-    }
+    let shared = cause_events(&sides, &faults, restores, &mut promotions).await;
+
     info!("the faults end");
     faults.iter().for_each(Faults::heal);
     writers.shutdown().await;
     promotions.join_all().await;
+    until_converged(&all, restores).await;
 
+    // A revocation must outlast even a restore; other entries may be lost by one.
+    let last = entries(&all);
+    for accessor in revoked.lock().iter() {
+        assert!(
+            !last.contains(&GlobalKey::Token(accessor.clone())),
+            "the revoked token {accessor} is valid again"
+        );
+    }
+    let lost: Vec<GlobalKey> = shared.difference(&last).cloned().collect();
+    assert!(
+        restores || lost.is_empty(),
+        "entries are lost that both datacenters had: {lost:?}"
+    );
+    shared.len()
+}
+
+/// Starts a datacenter of one server or of three.
+fn start_datacenter(number: u8, network: &Arc<Network>, consensus: &Options) -> Vec<Arc<Node>> {
+    let size = if fastrand::bool() { 1 } else { 3 };
+    let setup = Arc::new(Setup {
+        network: network.clone(),
+        size,
+        consensus: consensus.clone(),
+        datacenter: Some(number),
+    });
+    (1..=size)
+        .map(|number| Node::start(number, &setup))
+        .collect()
+}
+
+/// Causes faults, promotions, expulsions and, if `restores` is set, restores of earlier states.
+/// Returns the entries that both datacenters have had at the same time, and that no write deletes.
+async fn cause_events(
+    sides: &Sides,
+    faults: &[Faults; 2],
+    restores: bool,
+    promotions: &mut JoinSet<()>,
+) -> BTreeSet<GlobalKey> {
+    let all = sides.concat();
+    let mut saved: [Vec<Arc<Registry>>; 2] = Default::default();
+    let mut shared = BTreeSet::new();
+
+    for _ in 0..EVENTS {
+        let side = fastrand::usize(..2);
+        let first_server = &sides[side][0];
+        saved[side].extend(first_server.process().map(|at| at.cluster.registry()));
+
+        // The number of cases of an event is its weight.
+        match fastrand::u8(..12) {
+            0 => faults[0].separate(&sides[0], &sides[1]),
+            1 => faults.iter().for_each(Faults::heal),
+            2 | 3 => drop(promotions.spawn(promote(all[fastrand::usize(..all.len())].clone()))),
+            4 | 5 if restores => promotions.extend(
+                fastrand::choice(&saved[side])
+                    .map(|state| restore(first_server.clone(), state.clone())),
+            ),
+            // This is expected to fail under faults.
+            6 => _ = set_expelled(first_server, fastrand::bool()).await,
+            _ => faults[fastrand::usize(..2)].cause().await,
+        }
+        let pause_ms = if fastrand::u8(..3) == 0 {
+            0..20
+        } else {
+            100..3000
+        };
+        sleep(millis(pause_ms)).await;
+
+        let [one, two] = sides.each_ref().map(|nodes| entries(nodes));
+        let is_permanent =
+            |key: &&GlobalKey| **key != entry(CHANGING) && !matches!(key, GlobalKey::Token(_));
+        shared.extend(one.intersection(&two).filter(is_permanent).cloned());
+    }
+    shared
+}
+
+/// Waits until a new write reaches every server, and all have the same primary and entries. An
+/// operator does the repairs of the manual meanwhile.
+async fn until_converged(all: &[Arc<Node>], restores: bool) {
+    // Which datacenter is the primary is not known here, so every server tries the write.
     let has_last = async |at: &Process| {
-        for node in &all {
+        for node in all {
             repair(node, restores).await;
-            let Some(writer) = node.process() else {
-                continue;
-            };
-            write(&writer, set("last")).await;
+            if let Some(writer) = node.process() {
+                write(&writer, set("last")).await;
+            }
         }
         at.cluster
             .registry()
             .global_rows()
             .contains_key(&entry("last"))
     };
-    until_all(&all, "gets no further entries", has_last).await;
+    until_all(all, "gets no further entries", has_last).await;
+
     let state = |at: &Process| {
         let registry = at.cluster.registry();
-        (
-            registry
-                .primary()
-                .map(|row| (row.datacenter.clone(), row.epoch)),
-            registry.global_rows(),
-        )
+        let primary = registry
+            .primary()
+            .map(|row| (row.datacenter.clone(), row.epoch));
+        (primary, registry.global_rows())
     };
     let agrees = async |at: &Process| {
-        for node in &all {
+        for node in all {
             repair(node, restores).await;
         }
         all.iter().all(|node| {
@@ -133,24 +172,11 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
         })
     };
     until_all(
-        &all,
+        all,
         "differs from another server in its primary or its entries",
         agrees,
     )
     .await;
-    let lost: Vec<GlobalKey> = shared.difference(&entries(&all)).cloned().collect();
-    let last = entries(&all);
-    for accessor in revoked.lock().iter() {
-        assert!(
-            !last.contains(&GlobalKey::Token(accessor.clone())),
-            "the revoked token {accessor} is valid again"
-        );
-    }
-    assert!(
-        restores || lost.is_empty(),
-        "entries are lost that both datacenters had: {lost:?}"
-    );
-    shared.len()
 }
 
 fn entry(name: &str) -> GlobalKey {
@@ -208,12 +234,14 @@ async fn keep_revoking(node: Arc<Node>, revoked: Arc<Mutex<Vec<Text>>>) {
             )
             .await;
         }
+
         sleep(millis(500..6000)).await;
         let Some(at) = node.process() else { continue };
         let before = at.cluster.registry();
         let deletion = Command::Acl(AclCommand::TokensDelete {
             accessors: vec![accessor.clone()],
         });
+
         // If a restore or a new primary removes the token first, the write deletes nothing.
         let term = |state: &Registry| (state.restore_generation(), state.primary().cloned());
         if before.acl_token(&accessor).is_some()

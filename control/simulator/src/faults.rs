@@ -39,6 +39,7 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
+    /// Chooses the kinds of faults for a run. A kind that is listed twice is more likely.
     pub(crate) fn new(nodes: Vec<Arc<Node>>, network: Arc<Network>) -> Faults {
         use Fault::*;
         let mut kinds = vec![
@@ -69,6 +70,7 @@ impl Faults {
                 special,
             ]);
         }
+
         fastrand::shuffle(&mut kinds);
         kinds.truncate(fastrand::usize(2..8));
         kinds.push(Heal);
@@ -91,12 +93,14 @@ impl Faults {
         let mut nodes = self.nodes.clone();
         fastrand::shuffle(&mut nodes);
         if fastrand::bool() {
+            // The sort is stable, so a leader comes first and the others stay shuffled.
             nodes.sort_by_key(|node| {
                 !node
                     .process()
                     .is_some_and(|process| process.cluster.is_leader())
             });
         }
+
         let fault = self.kinds[fastrand::usize(..self.kinds.len())];
         let node = &nodes[0];
         info!(?fault, nodes = ?nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>());
@@ -105,6 +109,8 @@ impl Faults {
         } else {
             Effect::PowerLoss
         };
+
+        // The first node is the target; network faults divide the list.
         match fault {
             Fault::Heal => self.heal(),
             Fault::Isolate => self.separate(&nodes[..1], &nodes[1..]),
@@ -130,14 +136,12 @@ impl Faults {
             Fault::SlowDisk => node.disk.lock().slowness = [30, 300, 3000][fastrand::usize(..3)],
             Fault::FullDisk => {
                 let mut disk = node.disk.lock();
-                disk.capacity = Some(
-                    disk.used()
-                        + if fastrand::bool() {
-                            0
-                        } else {
-                            fastrand::usize(..4000)
-                        },
-                );
+                let room = if fastrand::bool() {
+                    0
+                } else {
+                    fastrand::usize(..4000)
+                };
+                disk.capacity = Some(disk.used() + room);
             }
             Fault::StepClock => system::step_wall_clock(),
             Fault::Pause => {
@@ -149,22 +153,22 @@ impl Faults {
                 let Some(at) = node.process() else { return };
                 tokio::spawn(async move { at.cluster.transfer_leader(None).await });
             }
-            Fault::RemoveServers => {
-                let Some(at) = node.process() else { return };
-                if fastrand::bool() {
-                    self.separate(&nodes[..1], &nodes[1..]);
-                }
-                for removed in nodes[fastrand::usize(..2)..]
-                    .iter()
-                    .take(2)
-                    .filter_map(|node| node.process())
-                {
-                    let cluster = at.cluster.clone();
-                    tokio::spawn(
-                        async move { cluster.remove_server(removed.cluster.node_id()).await },
-                    );
-                }
-            }
+            Fault::RemoveServers => self.remove_servers(&nodes),
+        }
+    }
+
+    /// Asks the first node to remove two servers at once, half of the time while it is cut off.
+    fn remove_servers(&self, nodes: &[Arc<Node>]) {
+        let Some(at) = nodes[0].process() else { return };
+        if fastrand::bool() {
+            self.separate(&nodes[..1], &nodes[1..]);
+        }
+
+        // The two may include the first node itself.
+        let chosen = nodes[fastrand::usize(..2)..].iter().take(2);
+        for removed in chosen.filter_map(|node| node.process()) {
+            let cluster = at.cluster.clone();
+            tokio::spawn(async move { cluster.remove_server(removed.cluster.node_id()).await });
         }
     }
 

@@ -50,6 +50,7 @@ impl Invariants {
         };
     }
 
+    /// Checks every running server, and panics at the first broken invariant.
     pub(crate) fn check(&mut self) {
         self.steps += 1;
         for Observed { node, last, led } in &mut self.nodes {
@@ -58,6 +59,8 @@ impl Invariants {
             };
             let name = &node.name;
             let registry = process.cluster.registry();
+
+            // A leader has stored its vote, so no restart may take it back to an earlier term.
             let term = process.cluster.leadership().borrow().term;
             assert!(
                 term >= *led,
@@ -66,6 +69,7 @@ impl Invariants {
             if process.cluster.is_leader() {
                 *led = term;
             }
+
             // The history of a server counts from its first entry after a recovery.
             if process.cluster.is_recovering() {
                 *last = None;
@@ -78,6 +82,9 @@ impl Invariants {
                 );
                 continue;
             }
+
+            // Within one process the index only rises. The checks below are needed only when it has
+            // moved, or the process is new.
             let index = registry.index();
             let before = last
                 .replace((process.clone(), index))
@@ -90,10 +97,12 @@ impl Invariants {
                 ),
                 None => {}
             }
+
             assert!(
                 *process.watched.lock() == value(&registry, KEYS[0]),
                 "a blocked reader of {name} was not woken"
             );
+
             // The pieces of a restore arrive without a new index.
             if registry.restore_progress().is_none() {
                 let content = checkpoint(&registry);
@@ -106,6 +115,7 @@ impl Invariants {
                     "two registries differ at index {index}\n{name} has {registry:?}"
                 );
             }
+
             for (id, (created, until)) in &self.leases {
                 let has_ended = index >= *created && registry.session(id).is_none();
                 assert!(

@@ -3,6 +3,9 @@
 //! The nodes are the real ones from `Cluster` down, on a simulated `network`, `disk` and `system`.
 //! A `scenario` runs `clients` and `faults` against them; `invariants` are checked after every step
 //! and the `history` at the end.
+//!
+//! A seed determines the whole run. Everything runs on one thread, and the order of all draws of
+//! random numbers is part of the run: a change that reorders them makes each seed another run.
 
 #[path = "../../../tests/cluster/linear/checker.rs"]
 mod checker;

@@ -118,6 +118,7 @@ impl Dialer for Interface {
     fn connect(&self, to: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
         let Interface { network, ip, dead } = self.clone();
         Box::pin(async move {
+            // The handshake takes one round trip.
             let out = (ip, to.ip());
             let back = (to.ip(), ip);
             network.deliver(out).await?;
@@ -126,11 +127,15 @@ impl Dialer for Interface {
             let listener = listener
                 .filter(|(_, other_dead)| !other_dead.is_cancelled() && !dead.is_cancelled());
             let (accept, other_dead) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+
+            // Each end has a pipe of its own, and a task carries the bytes between the two, until
+            // either process dies.
             let (client, near) = duplex(WINDOW);
             let (server, far) = duplex(WINDOW);
             accept
                 .send((Box::new(server), (ip, 0).into()))
                 .map_err(|_closed| io::ErrorKind::ConnectionRefused)?;
+
             tokio::spawn(async move {
                 let near = split(near);
                 let far = split(far);

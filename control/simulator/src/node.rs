@@ -117,6 +117,7 @@ impl Node {
             .filter(|process| !process.dead.is_cancelled())
     }
 
+    /// Starts the server again and again, as a service manager does.
     async fn supervise(self: Arc<Self>, setup: Arc<Setup>) {
         loop {
             let dead = CancellationToken::new();
@@ -124,10 +125,14 @@ impl Node {
                 Ok((cluster, rpc)) => self.serve(cluster, rpc, &setup, &dead).await,
                 Err(error) => format!("{:#}", anyhow::Error::from(error)),
             };
+
+            // A server may stop only because it was killed or its disk is full; all else is a
+            // finding.
             let is_expected = dead.is_cancelled()
                 || reason.contains(&std::io::ErrorKind::StorageFull.to_string());
             assert!(is_expected, "{} stopped: {reason}", self.name);
             dead.cancel();
+
             let outage = std::mem::take(&mut *self.outage.lock());
             info!(node = %self.name, ?outage, reason, "down");
             match outage.effect {
@@ -135,6 +140,7 @@ impl Node {
                 Effect::PowerLoss => self.disk.lock().lose_power(),
                 Effect::Damage => self.disk.lock().damage(),
             }
+
             sleep(outage.length).await;
             if self.disk.lock().capacity.is_some() {
                 sleep(RESTART_DELAY).await;
@@ -168,6 +174,7 @@ impl Node {
             ..RpcHandlers::default()
         });
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
+
         let others = (1..=setup.size)
             .map(|number| setup.ip(number))
             .filter(|ip| *ip != self.ip)
@@ -183,6 +190,7 @@ impl Node {
         let replication = setup
             .datacenter
             .map(|own| self.link(&cluster, setup, 3 - own, dead));
+
         let process = Arc::new(Process {
             cluster: cluster.clone(),
             sessions,
@@ -191,6 +199,8 @@ impl Node {
             watched: 0.into(),
         });
         *self.process.lock() = Some(process.clone());
+
+        // This loop is the blocked reader whose wake-up `invariants` checks.
         let mut status = cluster.subscribe();
         let mut key = cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]);
         loop {
@@ -201,6 +211,7 @@ impl Node {
                 () = key.changed() => {}
             }
         }
+
         let reason = cluster
             .stop_reason()
             .or(cluster.status().fatal)
@@ -236,6 +247,7 @@ impl Node {
             retry_interval: Duration::from_secs(1),
         };
         let links = Links::new(cluster.clone(), options);
+
         let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
         let datacenter = links.own().into();
         let primary = "dc1".into();
@@ -253,6 +265,7 @@ impl Node {
             acl,
             Authority::new(cluster.clone(), mesh),
         );
+
         tokio::spawn(
             links
                 .clone()
@@ -291,6 +304,7 @@ impl Node {
                 coordinates: false,
             },
         };
+
         let mount = Mount {
             disk: self.disk.clone(),
             dead: dead.clone(),

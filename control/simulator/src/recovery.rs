@@ -28,6 +28,7 @@ pub(crate) async fn lose_cluster(nodes: &[Arc<Node>], faults: &Faults) -> Vec<Ar
         faults.separate(few, many);
         sleep(millis(300..1800)).await;
     }
+
     for node in &nodes {
         node.switched_off.send_replace(true);
     }
@@ -44,6 +45,7 @@ pub(crate) async fn lose_cluster(nodes: &[Arc<Node>], faults: &Faults) -> Vec<Ar
             .for_each(|process| process.dead.cancel());
         sleep(Duration::from_secs(1)).await;
     }
+
     faults.heal();
     nodes.retain(|node| {
         views

@@ -28,6 +28,7 @@ const RUN_MAX: Duration = Duration::from_secs(120);
 
 /// Runs a seed and ends the process. `log` is a filter for the log.
 pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
+    // Any panic is a finding, also one that a task of the node would catch.
     std::panic::set_hook(Box::new(|panic| {
         let place = panic
             .location()
@@ -40,6 +41,7 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
         );
         std::process::exit(1);
     }));
+
     // Set up outside the simulated thread, because its hash maps would use up random numbers of the
     // run.
     let filter = log
@@ -56,6 +58,9 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
                     .with_timer(uptime())
                     .init();
             }
+
+            // The paused runtime parks when all tasks wait. That is a step: the invariants are
+            // checked, and the simulated clocks then follow the runtime's.
             let invariants = Arc::new(Mutex::new(Invariants::default()));
             let start = Instant::now();
             let checked = invariants.clone();
@@ -64,6 +69,7 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
             runtime.on_thread_park(move || checked.lock().check());
             runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
             let runtime = runtime.build().expect("it needs nothing of the system");
+
             let answers = runtime.block_on(scenario(seed, &invariants));
             println!(
                 "no finding in {} steps, {answers} responses and {:?}",
@@ -72,6 +78,8 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
             );
             std::process::exit(0);
         })?;
+
+    // The simulated thread ends the process, so this returns only if it hangs.
     std::thread::sleep(RUN_MAX);
     anyhow::bail!("the run does not end")
 }
@@ -89,6 +97,7 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
     if seed.is_multiple_of(8) {
         return datacenters::scenario(&consensus, invariants).await;
     }
+
     let size = [1, 3, 3, 3, 3, 3, 3, 5][fastrand::usize(..8)];
     let setup = Arc::new(Setup {
         network: Arc::default(),
@@ -112,6 +121,7 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
         return answers;
     }
 
+    // Some runs go on: the cluster loses its majority, and an operator recovers it.
     let clients = Clients {
         history: clients.history,
         ..Clients::default()
@@ -121,6 +131,8 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
     clients.stop.cancel();
     load.join_all().await;
     let answers = clients.history.lock().check();
+
+    // A recovery may lose writes, so the history of the survivors is checked by itself.
     let history = Arc::new(Mutex::new(clients.history.lock().after_recovery()));
     let survivors = recovery::recover(&members);
     let clients = Clients {
@@ -193,6 +205,7 @@ async fn endure(
         clients.write(at, KEYS[0]).await
     })
     .await;
+
     let is_whole = async |at: &Process| {
         let status = at.cluster.status();
         status.settled && status.voters.len() == nodes.len() && !at.cluster.is_repairing()
@@ -204,6 +217,7 @@ async fn endure(
     )
     .await;
     operator.abort();
+
     let state = |at: &Process| checkpoint(&at.cluster.registry());
     let is_equal = async |at: &Process| {
         nodes[0]

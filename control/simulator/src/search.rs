@@ -70,6 +70,7 @@ pub(crate) fn expect_findings(
 fn search(seeds: &Range<u64>, arguments: &[&str], enough: usize) -> Result<Vec<(u64, String)>> {
     let seeds = Mutex::new(seeds.clone());
     let findings = Mutex::new(Vec::new());
+
     let next = || {
         seeds
             .lock()
@@ -85,6 +86,7 @@ fn search(seeds: &Range<u64>, arguments: &[&str], enough: usize) -> Result<Vec<(
         }
         anyhow::Ok(())
     };
+
     thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
@@ -92,6 +94,7 @@ fn search(seeds: &Range<u64>, arguments: &[&str], enough: usize) -> Result<Vec<(
             .into_iter()
             .try_for_each(|worker| worker.join().expect("a worker does not panic"))
     })?;
+
     let mut findings = findings.into_inner();
     findings.sort();
     Ok(findings)
