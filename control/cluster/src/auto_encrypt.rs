@@ -156,6 +156,7 @@ impl AutoEncrypt {
             return Ok(None);
         };
 
+        // The certificate is used first, so that a full disk does not keep the agent from working.
         let issued = Issued {
             certificate: certificate.chain.clone(),
             key: key.serialize_pem(),

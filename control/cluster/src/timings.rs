@@ -112,13 +112,13 @@ impl Spread {
 
 /// A sample of the values, whose step doubles so that memory is bounded.
 #[derive(Debug, Default)]
-struct Chosen {
+struct Subsample {
     kept: Vec<f32>,
     seen: u64,
     doublings: u32,
 }
 
-impl Chosen {
+impl Subsample {
     const MAX: usize = 32;
 
     fn add(&mut self, value: f64) {
@@ -217,8 +217,8 @@ pub(crate) struct Window {
     total: Sample,
     current_spread: Spread,
     last_spread: Spread,
-    current_values: Chosen,
-    last_values: Chosen,
+    current_values: Subsample,
+    last_values: Subsample,
 }
 
 impl Window {

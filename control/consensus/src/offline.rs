@@ -7,7 +7,7 @@ use crate::checkpoint::CheckpointStore;
 use crate::data_dir::DataDir;
 use crate::error::Error;
 use crate::log::format1::{self, Occupant};
-use crate::log::{Inspected, Loss};
+use crate::log::{Loss, ScannedLog};
 use crate::machine::Nothing;
 use crate::options::Options;
 use crate::types::Meta;
@@ -43,7 +43,7 @@ pub fn truncate(path: &Path) -> Result<bool, Error> {
 }
 
 /// Locks a directory and reads its log; `None` if it has none in the current format.
-fn inspect(path: &Path) -> Result<Option<(DataDir, Inspected, Meta)>, Error> {
+fn inspect(path: &Path) -> Result<Option<(DataDir, ScannedLog, Meta)>, Error> {
     let unreadable = |source: io::Error| Error::ReadLog {
         path: path.to_owned(),
         source,
@@ -53,8 +53,8 @@ fn inspect(path: &Path) -> Result<Option<(DataDir, Inspected, Meta)>, Error> {
     if format1::occupant(&*folder).map_err(unreadable)? != Occupant::Note {
         return Ok(None);
     }
-    let log =
-        Inspected::read(folder.clone(), 0, Options::default().segment_bytes).map_err(unreadable)?;
+    let log = ScannedLog::read(folder.clone(), 0, Options::default().segment_bytes)
+        .map_err(unreadable)?;
     let (_, checkpoint) = CheckpointStore::open(folder, log.purged().as_ref(), &mut Nothing)?;
     Ok(Some((dir, log, checkpoint)))
 }

@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::machine::Machine;
 use crate::options::Options;
 use crate::raft::{Raft, nodes};
-use crate::start::{Opened, catch_up, open, replay_to};
+use crate::start::{Storage, catch_up, open, replay_to};
 use crate::status::Peer;
 use crate::types::{Membership, Vote};
 
@@ -50,11 +50,11 @@ impl Raft {
 
 /// Applies the whole log, and replaces it with a checkpoint that has the chosen voters.
 async fn rewrite(
-    opened: Opened,
+    opened: Storage,
     options: &Options,
     choose: impl FnOnce(u64, &[Peer]) -> Result<Vec<Peer>, String> + Send,
 ) -> Result<Vec<Peer>, Error> {
-    let Opened {
+    let Storage {
         dir,
         node_id,
         mut log,

@@ -26,7 +26,7 @@ use crate::error::Error;
 use crate::folder::{Folder, SystemFolder, unblock};
 use crate::fork::ForkCheck;
 use crate::log::cache::Limit;
-use crate::log::{Inspected, LogStore, Loss};
+use crate::log::{LogStore, Loss, ScannedLog};
 use crate::machine::Machine;
 use crate::maintenance::{Checkpointer, Maintenance};
 use crate::network::Network;
@@ -45,7 +45,7 @@ const REPLAY_MAX: u64 = 1024;
 const LEAD_MAX: Duration = Duration::from_secs(10);
 
 /// The content of the data directory.
-pub(crate) struct Opened {
+pub(crate) struct Storage {
     pub(crate) dir: Option<DataDir>,
     pub(crate) node_id: u64,
     pub(crate) log: LogStore,
@@ -95,14 +95,14 @@ pub(crate) enum Part {
 /// Starts the engine and the background task after the directory has been read. The future is
 /// boxed, so that the engine is compiled here and not in each crate that starts a node.
 pub(crate) fn run(
-    opened: Opened,
+    opened: Storage,
     options: Arc<Options>,
     config: Arc<Config>,
     transport: Option<Arc<dyn Transport>>,
     part: Part,
 ) -> BoxFuture<'static, Result<Raft, Error>> {
     Box::pin(async move {
-        let Opened {
+        let Storage {
             dir,
             node_id,
             log,
@@ -119,6 +119,8 @@ pub(crate) fn run(
         let abstention = Arc::new(initial_abstention(&log, node_id, &options));
         let quiet = QuietUntil::new(abstention.lease_end());
 
+        // The state is caught up first, so that compaction runs before the engine writes to the
+        // log.
         let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
             Ok(()) => start_engine(node_id, &config, &network, state).await,
             Err(error) => Err(error),
@@ -366,10 +368,10 @@ pub(crate) async fn replay_to(
     Ok(())
 }
 
-pub(crate) fn open_memory(options: &Options, machine: Box<dyn Machine>) -> Opened {
+pub(crate) fn open_memory(options: &Options, machine: Box<dyn Machine>) -> Storage {
     let checkpoints = Arc::new(CheckpointStore::in_memory());
     let applied = Arc::new(Applied::default());
-    Opened {
+    Storage {
         dir: None,
         node_id: options.node_id.unwrap_or_else(fresh_id),
         log: LogStore::in_memory(),
@@ -388,7 +390,7 @@ pub(crate) fn open_memory(options: &Options, machine: Box<dyn Machine>) -> Opene
 pub(crate) async fn open(
     options: Arc<Options>,
     machine: Box<dyn Machine>,
-) -> Result<Opened, Error> {
+) -> Result<Storage, Error> {
     let folder: Arc<dyn Folder> = match (&options.folder, &options.data_dir) {
         (Some(folder), _) => Arc::clone(folder),
         (None, Some(path)) => Arc::new(SystemFolder(path.clone())),
@@ -408,7 +410,7 @@ fn open_folder(
     folder: Arc<dyn Folder>,
     options: &Options,
     mut machine: Box<dyn Machine>,
-) -> Result<Opened, Error> {
+) -> Result<Storage, Error> {
     let dir = options.data_dir.as_deref().map(DataDir::open).transpose()?;
     let path = folder.path().to_owned();
     let unreadable = |source| Error::ReadLog {
@@ -417,7 +419,7 @@ fn open_folder(
     };
 
     let fresh_id = options.node_id.unwrap_or_else(fresh_id);
-    let log = Inspected::read(Arc::clone(&folder), fresh_id, options.segment_bytes)
+    let log = ScannedLog::read(Arc::clone(&folder), fresh_id, options.segment_bytes)
         .map_err(unreadable)?;
     let node_id = log.node_id();
     if let Some(wanted) = options.node_id.filter(|wanted| *wanted != node_id) {
@@ -439,7 +441,7 @@ fn open_folder(
 
     let checkpoints = Arc::new(checkpoints);
     let applied = Arc::new(Applied::default());
-    Ok(Opened {
+    Ok(Storage {
         dir,
         node_id,
         log,

@@ -82,6 +82,7 @@ impl Registry {
             }
         };
 
+        // The index rises once, and last: all that follows from the command has the same index.
         if change.changed {
             if let Some(before) = steered {
                 self.keep_steering(&before, &mut change);

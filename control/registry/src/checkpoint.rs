@@ -255,6 +255,8 @@ impl CheckpointV1 {
                 .collect(),
             tombstones_floor: registry.tombstones.floor,
             sessions: registry.sessions.values().cloned().collect(),
+            // Config entries and queries are stored as the JSON that was accepted, and parsed again
+            // when they are read.
             config: registry
                 .config
                 .rows
@@ -300,6 +302,7 @@ impl CheckpointV1 {
         };
         registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
 
+        // The locks of sessions and the total size follow from the keys.
         let locked = self.kv.values().filter(|entry| !entry.session.is_empty());
         registry.locks = locked
             .map(|entry| (entry.session.clone(), entry.key.clone()))
@@ -344,6 +347,8 @@ impl CheckpointV1 {
         }
         registry.queries.changed = self.queries_changed;
 
+        // The members of the mesh follow from the instances; only the numbers of addresses are
+        // stored.
         registry.mesh = MeshTable::from_rows(self.mesh, registry.instances.iter())?;
         Ok(registry)
     }

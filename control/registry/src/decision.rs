@@ -328,6 +328,7 @@ impl Registry {
     /// marked as gone.
     pub(crate) fn verify_decisions(&self) -> Result<(), String> {
         for (place, row) in &self.decisions {
+            // An instance of another service with the same id does not count as registered.
             let shown = self
                 .instances
                 .get(place)
@@ -345,6 +346,7 @@ impl Registry {
                 is_maintenance_of(check, place) && (is_shown || !is_registered)
             });
 
+            // The row keeps the registered instance exactly while the catalog shows other weights.
             let is_weighed = match (&row.registered, shown.filter(|_| row.passing.is_some())) {
                 (Some(own), Some(shown)) => shown.same_as(&Instance {
                     weights: row.weights(own.weights),

@@ -149,6 +149,7 @@ impl Registry {
             ..changes.frame.into()
         };
 
+        // Removals are not listed; the server names the rows that remain.
         if let Some(kept) = changes.kept {
             let is_gone = |hash| kept.binary_search(&hash).is_err();
             for (place, _) in self
@@ -167,6 +168,7 @@ impl Registry {
             }
         }
 
+        // Readers wait on the index of a service, so it rises for each one that the changes affect.
         let mut touched: Vec<_> = changes
             .instances
             .iter()
@@ -203,6 +205,7 @@ impl Registry {
             }
         }
 
+        // Only the checksum shows that the changes referred to the rows that this agent had.
         let hashes = next.instances.values().map(|row| instance_hash(row));
         let checksum = hashes
             .chain(next.checks.values().map(|row| check_hash(row)))

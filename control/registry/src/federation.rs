@@ -70,6 +70,8 @@ impl Registry {
     /// The revocations that a command may make or take back, each with whether it is in effect
     /// before. [`Self::record_facts`] compares them with the state afterwards.
     pub(crate) fn facts_at_stake(&self, command: &Command) -> Vec<(FactKey, bool)> {
+        // A datacenter that was never linked records no facts, which earlier releases could not
+        // read.
         if !self.federation.is_on() {
             return Vec::new();
         }
@@ -252,6 +254,7 @@ impl Registry {
         id: Text,
         revives: bool,
     ) -> Result<(), String> {
+        // Of a saved fact and a present one, the newer applies.
         if self.stays_federated_over(present) {
             self.primary = present.primary.clone().or(self.primary.take());
             let saved = std::mem::replace(&mut self.federation, present.federation.clone());
@@ -262,6 +265,8 @@ impl Registry {
             return Ok(());
         }
         self.federation.restored = id;
+
+        // Facts that the restored rows contradict are taken back, so that none is enforced below.
         if revives {
             self.federation.state(
                 self.contradicted(&self.federation)

@@ -183,6 +183,7 @@ impl Registry {
         }: Replicate,
         change: &mut Change<'_>,
     ) -> Result<(), String> {
+        // The id of a restore is meaningful only under one primary.
         if self
             .primary
             .as_ref()
@@ -200,6 +201,7 @@ impl Registry {
             self.put_global(row, change)?;
         }
 
+        // Only the tables that have changed need to be checked.
         if change
             .touched
             .iter()
@@ -270,6 +272,7 @@ impl Registry {
                 );
             }
             GlobalRow::Token(token, secret) => self.put_global_token(*token, secret, change),
+            // A row that replaces another keeps the index of its creation here.
             GlobalRow::Config(body) => {
                 let row = ConfigRow::read(body, modified, modified)?;
                 let place = (row.entry.kind(), folded(row.entry.name()));

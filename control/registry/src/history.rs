@@ -23,7 +23,7 @@ use crate::topic::{ChangedTopics, Topic};
 const SHORT_LIVED_KEPT: Duration = Duration::from_secs(3600);
 
 /// The present row of a subject.
-pub(crate) struct Live {
+pub(crate) struct LiveRow {
     content: Content,
     modified: Index,
     /// Whether a session holds the key, or its flags mark it as a lock.
@@ -32,7 +32,7 @@ pub(crate) struct Live {
 }
 
 /// The subjects that a command may change, as they were before it.
-pub(crate) type Before = Vec<(Subject, Option<Live>)>;
+pub(crate) type RowsBefore = Vec<(Subject, Option<LiveRow>)>;
 
 impl Registry {
     /// The versions of a subject, oldest first. The last one is its present state.
@@ -103,7 +103,7 @@ impl Registry {
     }
 
     /// The keys and config entries that a command may change, with their present content.
-    pub(crate) fn before_write(&self, command: &Command) -> Before {
+    pub(crate) fn before_write(&self, command: &Command) -> RowsBefore {
         let tree = |prefix: &Text| {
             self.kv_under(prefix)
                 .map(|entry| Subject::Key(entry.key.clone()))
@@ -122,6 +122,7 @@ impl Registry {
                 vec![with_row(Subject::config(*kind, name))]
             }
             Command::ConfigSet { body, .. } => subject_of(body).into_iter().map(with_row).collect(),
+            // A secondary keeps the history of the config entries that it replicates.
             Command::Replicate(write) => {
                 let removed = write.removed.iter().filter_map(|key| {
                     if let GlobalKey::Config(kind, name) = key {
@@ -140,6 +141,8 @@ impl Registry {
                 removed.chain(changed).map(with_row).collect()
             }
             Command::Txn(ops) | Command::KeepAddresses(MeshWrite::Txn(ops)) => {
+                // A set, because a transaction may name a key several times, and makes one version
+                // of it.
                 let mut subjects = BTreeSet::new();
                 for op in ops {
                     match op {
@@ -150,6 +153,8 @@ impl Registry {
                 }
                 subjects.into_iter().map(with_row).collect()
             }
+
+            // These write no key or config entry that has a history.
             Command::Register(..)
             | Command::DeregisterNode { .. }
             | Command::DeregisterInstance { .. }
@@ -173,7 +178,12 @@ impl Registry {
     }
 
     /// Applies a note, after its command.
-    pub(crate) fn apply_note(&mut self, note: Note, before: Before, touched: &mut ChangedTopics) {
+    pub(crate) fn apply_note(
+        &mut self,
+        note: Note,
+        before: RowsBefore,
+        touched: &mut ChangedTopics,
+    ) {
         match note {
             Note::Record(author) => return self.record(before, &author),
             Note::Trim { now, limits } => self.trim(now, limits),
@@ -237,7 +247,7 @@ impl Registry {
     }
 
     /// Adds a version for each subject that a command has changed.
-    fn record(&mut self, before: Before, author: &Arc<Author>) {
+    fn record(&mut self, before: RowsBefore, author: &Arc<Author>) {
         let changes = before.into_iter().filter_map(|(subject, before)| {
             let after = self.live(&subject);
             self.is_new_version(&subject, before.as_ref(), after.as_ref())
@@ -273,8 +283,8 @@ impl Registry {
     fn is_new_version(
         &self,
         subject: &Subject,
-        before: Option<&Live>,
-        after: Option<&Live>,
+        before: Option<&LiveRow>,
+        after: Option<&LiveRow>,
     ) -> bool {
         let is_only_lock = match (before, after) {
             (None, None) => return false,
@@ -342,7 +352,7 @@ impl Registry {
     }
 
     /// The recorded versions, followed by a state if an unrecorded write has led to it.
-    fn history_up_to(&self, subject: &Subject, live: Option<&Live>) -> HistoryRow {
+    fn history_up_to(&self, subject: &Subject, live: Option<&LiveRow>) -> HistoryRow {
         let mut row = self.history.row(subject);
         let last = row.versions.last();
         let content = live.map(|live| &live.content);
@@ -363,10 +373,10 @@ impl Registry {
         row
     }
 
-    fn live(&self, subject: &Subject) -> Option<Live> {
+    fn live(&self, subject: &Subject) -> Option<LiveRow> {
         if let Subject::Key(key) = subject {
             let entry = self.kv_get(key)?;
-            return Some(Live {
+            return Some(LiveRow {
                 content: Content {
                     value: entry.value.clone(),
                     flags: entry.flags,
@@ -383,7 +393,7 @@ impl Registry {
             value: row.body.clone().into(),
             flags: 0,
         };
-        Some(Live {
+        Some(LiveRow {
             content,
             modified: row.modified,
             is_lock: false,

@@ -123,6 +123,7 @@ impl Registry {
             );
         }
 
+        // Every instance is a member of its service, so equal counts rule out any further member.
         let members: usize = self.services.values().map(|row| row.members.len()).sum();
         ensure!(
             members == self.instances.len(),
@@ -146,6 +147,8 @@ impl Registry {
 
     fn verify_checks(&self) -> Result<(), String> {
         let tables = self.table_indexes;
+
+        // Every check has an owner, as tested below, so equal counts rule out any further owner.
         ensure!(
             self.checks.len() == self.check_owners.len(),
             "a check without its owner"
@@ -240,6 +243,7 @@ impl Registry {
     /// Every lock belongs to an existing session, and every session depends on existing checks that
     /// are not critical.
     fn verify_sessions(&self) -> Result<(), String> {
+        // The table of locks must list exactly the locked keys.
         let mut locked = 0;
         for entry in self.kv.values().filter(|entry| !entry.session.is_empty()) {
             let key = &entry.key;

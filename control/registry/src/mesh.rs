@@ -76,6 +76,7 @@ impl Registry {
             }
         }
 
+        // Every mesh instance is listed, so equal counts rule out any further member.
         let members = |row: &MeshMembers| row.members.len();
         if self.mesh.services.values().map(members).sum::<usize>() != mesh_instances {
             return Err("the mesh has members that are not mesh instances".to_owned());
@@ -89,6 +90,7 @@ impl Registry {
             return Err("a service without mesh instances has a virtual address".to_owned());
         }
 
+        // The allocator refuses a number that is used twice.
         let used = self.mesh.services.values().map(|row| row.number).collect();
         IdAllocator::with_used(used)
             .map(drop)

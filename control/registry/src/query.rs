@@ -124,6 +124,7 @@ impl Registry {
     /// # Errors
     /// When a template is requested by its id, or cannot be rendered for this name.
     pub fn resolve_query(&self, id_or_name: &str) -> Result<Option<Resolved<'_>>, InvalidQuery> {
+        // A template is rendered from the name that was asked for, which an id does not give.
         if let Some(row) = uuid_form(id_or_name).and_then(|id| self.queries.rows.get(&*id)) {
             if row.definition.is_template() {
                 let text = "prepared query templates can only be resolved up by name, not by ID";
@@ -184,6 +185,9 @@ impl Registry {
             } else {
                 &table.names
             };
+
+            // A template may have the empty name, which is a prefix of every other; a query without
+            // a name is found by its id only.
             if definition.is_template() || !definition.name.is_empty() {
                 named += 1;
                 let found = names.get(&folded(&definition.name));

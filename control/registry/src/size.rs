@@ -138,6 +138,8 @@ impl Registry {
                         .is_none_or(|known| body.len() > known.body.len())
                 })
             }
+
+            // These always add a row.
             Command::SessionCreate(_)
             | Command::Query(QueryCommand::Create(_))
             | Command::Acl(
@@ -166,6 +168,7 @@ impl Registry {
                     ..
                 },
             ) => true,
+            // No wildcard: a new command must be judged here.
             Command::DeregisterNode { .. }
             | Command::DeregisterInstance { .. }
             | Command::DeregisterCheck { .. }

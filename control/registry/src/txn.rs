@@ -134,6 +134,7 @@ impl Registry {
                 rows.extend(self.kv_under(key).map(|entry| TxnRow::Kv(entry.clone())));
                 None
             }
+
             KvVerb::Set {
                 value,
                 flags,
@@ -151,6 +152,8 @@ impl Registry {
                 }
                 self.kv_get(key).map(|entry| entry.without_value())
             }
+
+            // The checks change nothing; one that fails makes the whole transaction fail.
             KvVerb::CheckIndex(index) => {
                 let known = known.ok_or_else(|| format!("key {key:?} doesn't exist"))?;
                 if known.modified != *index {
@@ -176,6 +179,7 @@ impl Registry {
             }
             KvVerb::CheckNotExists if known.is_some() => return Err(format!("key {key:?} exists")),
             KvVerb::CheckNotExists => None,
+
             KvVerb::Delete(cas) => {
                 if condition_met(self.kv_delete(key, *cas, change))? {
                     None

@@ -187,6 +187,8 @@ impl Node {
             None,
             dead.clone(),
         ));
+
+        // The datacenters have the numbers 1 and 2.
         let replication = setup
             .datacenter
             .map(|own| self.link(&cluster, setup, 3 - own, dead));
@@ -328,6 +330,7 @@ impl Node {
             raft_multiplier: 1,
             tokens: SharedTokens::default(),
             autopilot: AutopilotSettings {
+                // A server that a fault keeps down must not lose its vote for that.
                 cleanup: false,
                 stabilization,
                 ..AutopilotSettings::default()

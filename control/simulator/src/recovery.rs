@@ -29,6 +29,7 @@ pub(crate) async fn lose_cluster(nodes: &[Arc<Node>], faults: &Faults) -> Vec<Ar
         sleep(millis(300..1800)).await;
     }
 
+    // Servers are switched off before they are killed, so that none starts again.
     for node in &nodes {
         node.switched_off.send_replace(true);
     }

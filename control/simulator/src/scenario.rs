@@ -195,6 +195,8 @@ async fn endure(
     clients.stop.cancel();
     load.join_all().await;
 
+    // Without faults, the cluster must serve again, get all its voters back, and agree on one
+    // registry.
     for key in KEYS {
         until_all(nodes, "does not serve reads again", async |at| {
             clients.read(at, key).await

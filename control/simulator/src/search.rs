@@ -71,6 +71,7 @@ fn search(seeds: &Range<u64>, arguments: &[&str], enough: usize) -> Result<Vec<(
     let seeds = Mutex::new(seeds.clone());
     let findings = Mutex::new(Vec::new());
 
+    // Each worker takes the next seed, until the seeds run out or there are enough findings.
     let next = || {
         seeds
             .lock()

@@ -52,6 +52,7 @@ pub(super) fn print_error(error: &dyn std::error::Error) {
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) fn run(flags: &AgentFlags) -> ExitCode {
+    // The log depends on the settings, so errors up to its setup go to standard error only.
     let config = match Config::load(flags) {
         Ok(config) => config,
         Err(error) => {
@@ -172,6 +173,7 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
         }
     };
 
+    // All destinations get the same line, and only a terminal can show colours.
     let colour = io::stderr().is_terminal()
         && config.log.syslog.is_none()
         && config.log.file.is_none()
@@ -184,6 +186,8 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
     } else {
         lines.boxed()
     };
+
+    // The filter applies to the lines only, not to the stream of `/v1/agent/monitor`.
     tracing_subscriber::registry()
         .with(lines.with_filter(filter))
         .with(monitor.layer())

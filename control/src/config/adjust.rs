@@ -63,6 +63,7 @@ pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<Stri
     ];
     for (key, addresses) in lists {
         for text in std::mem::take(addresses) {
+            // The words of a command are no addresses, and must not be split.
             if key.contains("join") && command_line(&text).is_some() {
                 addresses.push(text);
                 continue;
@@ -145,6 +146,7 @@ fn drop_empty(file: &mut FileConfig) {
     file.tagged_addresses
         .retain(|_, address| !address.is_empty());
 
+    // Rates without effect are not validated either.
     let rates = &mut file.limits.request_limits;
     if matches!(rates.mode.as_deref(), None | Some("" | "disabled")) {
         rates.read_rate = None;
@@ -194,6 +196,7 @@ fn clamp(file: &mut FileConfig, warnings: &mut Vec<String>) {
         warnings.push("reconnect_timeout: the minimum of 8h applies".to_owned());
     }
 
+    // Consul accepts TLS 1.0 and 1.1, which this node does not implement.
     let tls = &mut file.tls;
     let versions = [
         &mut tls.defaults,

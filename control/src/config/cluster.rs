@@ -99,6 +99,7 @@ impl ClusterSettings {
             reconnect_timeout,
             // As in Consul, a server stays a member when it is stopped, and an agent leaves.
             leave_on_terminate: file.leave_on_terminate.unwrap_or(!server),
+            // Only an agent that leaves by default is given the chance to return with its services.
             expects_restart: file.leave_on_terminate.is_none(),
             skip_leave_on_interrupt: file.skip_leave_on_interrupt.unwrap_or(server),
             read_replica: file

@@ -27,6 +27,7 @@ pub struct Definitions {
 impl Definitions {
     /// Removes the definitions from the tree of one file and validates them.
     pub(super) fn take(&mut self, tree: &mut Value) -> Result<(), String> {
+        // The limit is checked first, because validating very many definitions takes long.
         let given = ["service", "services", "check", "checks"]
             .into_iter()
             .filter_map(|key| tree.get(key));

@@ -261,6 +261,7 @@ impl NetSettings {
 
     /// Refuses sockets that no host can bind.
     fn check_sockets(&self) -> Result<(), ConfigError> {
+        // gRPC is left out: a port of it that cannot be opened does not stop the start.
         let mut tcp = vec![
             ("server", SocketAddr::new(self.bind, self.server_port)),
             (

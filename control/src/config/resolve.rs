@@ -20,7 +20,7 @@ use super::error::{ConfigError, Origin, invalid};
 use super::file::FileConfig;
 use super::host::Host;
 use super::settings::Config;
-use super::sources::{Format, Settled, Sources};
+use super::sources::{Format, MergedSources, Sources};
 use super::{
     AgentFlags, ClusterSettings, ConnectSettings, HttpSettings, LimitSettings, LogSettings,
     NetSettings, QuerySettings, TelemetrySettings, TlsSettings,
@@ -69,7 +69,7 @@ pub(super) fn resolve(
     host: &Host,
 ) -> Result<Config, ConfigError> {
     let dev = flags.is_dev();
-    let Settled {
+    let MergedSources {
         mut file,
         unneeded,
         mut definitions,

@@ -166,6 +166,7 @@ impl Walk<'_> {
         shape: &'static Shape,
         path: &str,
     ) -> Result<Option<Value>, KeyError> {
+        // A flag that was not given is null, and an empty text is no number, duration or list.
         if value.is_null() || (value == "" && !matches!(shape, Shape::Text)) {
             return Ok(None);
         }

@@ -115,7 +115,7 @@ pub(super) struct Sources {
 }
 
 /// The merged result of all sources.
-pub(super) struct Settled {
+pub(super) struct MergedSources {
     pub(super) file: FileConfig,
     pub(super) unneeded: Unneeded,
     pub(super) definitions: Definitions,
@@ -257,7 +257,7 @@ impl Sources {
     }
 
     /// The merged result.
-    pub(super) fn finish(self) -> Result<Settled, ConfigError> {
+    pub(super) fn finish(self) -> Result<MergedSources, ConfigError> {
         let tree = if self.tree.is_null() {
             Value::Object(serde_json::Map::new())
         } else {
@@ -267,7 +267,7 @@ impl Sources {
             origin: Origin::Given("the settings"),
             reason: error.to_string(),
         })?;
-        Ok(Settled {
+        Ok(MergedSources {
             file,
             unneeded: self.unneeded,
             definitions: self.definitions,

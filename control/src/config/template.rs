@@ -160,6 +160,8 @@ fn source(words: &[Word], host: &Host) -> Result<Source, String> {
         )
     };
 
+    // The functions that end with `Interfaces` return rows at once; the others give one address or
+    // all as a text.
     let (found, several) = match (name, &arguments[..]) {
         ("GetPrivateIP", []) => (host.private(), false),
         ("GetPrivateIPs", []) => (host.private(), true),
@@ -256,6 +258,7 @@ fn selector(field: &str, value: &str) -> Test<Row> {
         }),
         "flag" | "flags" => each(&flag),
         "rfc" => each(&rfc),
+        // In a regular expression, `|` needs no special handling.
         "name" => {
             let pattern = Regex::new(value)
                 .map_err(|_invalid_pattern| format!("{value:?} is not a regular expression"))?;

@@ -103,6 +103,8 @@ fn definition(entry: Value) -> Result<WatchDefinition, String> {
         name,
         filter,
     };
+
+    // A parameter of another type would be ignored, and the watch would see more than intended.
     if let Some(parameter) = query.unused() {
         return Err(format!("this watch type has no parameter {parameter}"));
     }
@@ -170,6 +172,8 @@ fn http_handler(keys: &HttpHandlerKeys) -> Result<Handler, String> {
         return Err("path: expected a URL that begins with http:// or https://".to_owned());
     }
 
+    // Method and headers are validated here, so that a mistake shows at the start and not at the
+    // first change.
     let method = keys
         .method
         .as_deref()

@@ -126,6 +126,7 @@ impl Node {
             ),
         }
 
+        // A Consul agent that ran on this data directory has left its services in files.
         if let Some(consul) = consul {
             let own_node = api.identity.node();
             let adopted = consul.adopt(&api.local, &api.checks, &own_node).await;
@@ -181,6 +182,7 @@ impl Node {
             self.stop(),
         );
         tasks.duty("presences", presences);
+
         let last_heartbeat = data_folder(config)
             .filter(|_| api.cluster.is_server())
             .map(|folder| folder.join("local-state/last-heartbeat"));

@@ -77,6 +77,9 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
             if row == identity.node() {
                 return Ok(());
             }
+
+            // The row in memory changes first, so that `keep_registered` writes it if the write
+            // below fails.
             identity.row.store(Arc::new(row));
 
             let registration = Registration {

@@ -97,6 +97,7 @@ impl Node {
         let limits = Arc::new(ArcSwap::from_pointee(settings::http_limits(&config)));
         let watches = Arc::new(Watches::new(tasks.clone(), stop.clone()));
 
+        // A reload runs the hooks in this order.
         let mut reloader = Reloader::new(process.flags, config.clone());
         reload_log_level(&mut reloader, process.log_level);
         reload_http_limits(&mut reloader, limits.clone(), cluster.clone());

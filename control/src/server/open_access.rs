@@ -22,6 +22,7 @@ fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let node_port = !net.bind.is_loopback();
     let gossip = !net.bind_gossip.is_loopback();
 
+    // Each row: whether it applies, the warning, and the setting that closes the access.
     let found = [
         (
             node_port && rpc.cert_file.is_none() && !rpc.verify_outgoing,

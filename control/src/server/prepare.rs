@@ -38,6 +38,7 @@ pub(super) struct Addresses {
 }
 
 pub(super) fn prepare(config: &Config, listeners: &Listeners) -> Result<Prepared, Error> {
+    // The directory of a Consul server is refused before anything in it is changed.
     let consul = consul_data(config)?;
     warn_of_open_access(config);
     secure_data_folder(config);
@@ -50,6 +51,7 @@ pub(super) fn prepare(config: &Config, listeners: &Listeners) -> Result<Prepared
         grpc: listeners.grpc_addresses().map_err(unusable("gRPC"))?,
     };
 
+    // `validate` reports every error of the certificates; a start needs only one.
     let mut certificates = Certificates::load(config);
     if let Some(error) = certificates.errors.pop() {
         return Err(error);

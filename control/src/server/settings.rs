@@ -151,6 +151,7 @@ pub(crate) fn shown(config: &Config) -> Value {
         shown.extend(more);
     }
 
+    // A value such as an entry of `retry_join` may contain a secret.
     mask_json(&mut shown);
     shown
 }

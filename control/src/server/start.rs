@@ -86,6 +86,8 @@ impl Server {
         let opened = open_cluster(&config, &prepared, &runtime, for_nodes, &stop).await?;
         let cluster = opened.foundation.cluster.clone();
 
+        // Raft and gossip run from here on, so a failure must stop them, which also unlocks the
+        // data directory.
         let mut node = match take_part(opened, &mut prepared, process).await {
             Ok(node) => node,
             Err(error) => {
@@ -94,6 +96,8 @@ impl Server {
                 return Err(error);
             }
         };
+
+        // Clients come last, when every task that their requests need is running.
         node.keep_registry(&prepared.certificates);
         node.follow_changes();
         node.serve(for_clients, &prepared.certificates);
@@ -223,7 +227,7 @@ impl Server {
 }
 
 /// A node whose registry is open, and which does not respond to other nodes yet.
-struct Opened {
+struct OpenNode {
     foundation: Foundation,
     rpc: RpcServer,
     /// The port for links to other datacenters, if this node has any.
@@ -252,7 +256,7 @@ async fn open_cluster(
     runtime: &ConsensusRuntime,
     sockets: NodeSockets,
     stop: &CancellationToken,
-) -> Result<Opened, Error> {
+) -> Result<OpenNode, Error> {
     let acl = Acl::new(acl_settings(config))?;
     let wan_port = wan::open(config);
     let node_id = prepared.consul.as_ref().and_then(ConsulData::node_id);
@@ -275,7 +279,7 @@ async fn open_cluster(
         tasks: Tasks::default(),
         stop: stop.clone(),
     };
-    Ok(Opened {
+    Ok(OpenNode {
         foundation,
         rpc,
         wan_port: wan_port.ok(),
@@ -284,7 +288,7 @@ async fn open_cluster(
 
 /// Builds the parts of the node, and makes it a member with its services.
 async fn take_part(
-    opened: Opened,
+    opened: OpenNode,
     prepared: &mut Prepared,
     process: Process,
 ) -> Result<Node, Error> {

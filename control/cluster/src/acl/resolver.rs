@@ -499,6 +499,7 @@ impl Acl {
             }
         };
 
+        // Expiry changes no row until the leader deletes the token, so it is checked at every call.
         if rights.is_expired(now) {
             return Err(UnknownToken);
         }

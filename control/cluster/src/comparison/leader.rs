@@ -1,5 +1,5 @@
-//! The leader's part in the comparison: when to compare, with whom, and sending its copy to those
-//! that differ.
+//! The leader's part in the comparison: when to compare, with which members, and sending its copy
+//! to those that differ.
 
 use std::time::Duration;
 

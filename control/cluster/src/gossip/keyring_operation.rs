@@ -34,6 +34,7 @@ impl Gossip {
             return report;
         }
 
+        // Servers count twice: in the report, and in the one for the servers alone.
         let members = self.members();
         let mut servers = KeyReport::default();
         let is_own = |member: &&Member| member.info.name.eq_ignore_ascii_case(&self.name);

@@ -88,6 +88,8 @@ impl Obstacle {
         if servers.is_empty() {
             return None;
         }
+
+        // A cause is named only if it holds for all servers, because any one of them would do.
         let uses_tls = own.rpc_tls?;
         if servers.iter().all(|it| it.rpc_tls == Some(!uses_tls)) {
             let cause = if uses_tls {

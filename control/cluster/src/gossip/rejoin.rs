@@ -34,6 +34,9 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
                     return;
                 }
                 let now = members.borrow_and_update().clone();
+
+                // A member that was listed as failed and is up again marks the end of a partition.
+                // One exchange is enough to catch up.
                 let returned = now
                     .iter()
                     .filter(|member| member.is_up() && failed.contains(member.name.as_str()));

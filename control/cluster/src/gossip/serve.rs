@@ -38,6 +38,7 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
 
         match accepted {
             Ok((stream, from)) => {
+                // Without a descriptor the connection is dropped; `Descriptor::take` logs that.
                 let Ok(descriptor) = Descriptor::take(Purpose::FromNode) else {
                     continue;
                 };

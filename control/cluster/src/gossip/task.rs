@@ -109,6 +109,8 @@ impl GossipTask {
         options: GossipOptions,
     ) -> GossipTask {
         let broadcasts = BroadcastReceiver::default();
+
+        // foca reports only other members, so this node adds itself.
         let mut members = MemberList::default();
         members.member_up(&local, StdInstant::now());
 
@@ -240,6 +242,8 @@ impl GossipTask {
                 }
                 return;
             }
+
+            // A kind of a later release.
             _ => return,
         };
 
@@ -438,6 +442,7 @@ impl GossipTask {
     fn surpass_earlier_process(&mut self, members: &[FocaMember<MemberInfo>], rows: &[MemberRow]) {
         let local = self.foca.identity();
 
+        // Entries with this node's name that are not its present identity come from earlier starts.
         let known = members
             .iter()
             .map(FocaMember::id)

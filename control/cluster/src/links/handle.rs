@@ -159,6 +159,8 @@ impl Links {
             .file
             .as_ref()
             .filter(|file| options.disabled.is_none() && file.exists());
+
+        // An unreadable file does not stop the start: greetings bring the datacenters back.
         let directory = file.and_then(|file| {
             let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
             read.inspect_err(|error| {

@@ -353,6 +353,8 @@ impl Links {
     async fn greet_regularly(&self, datacenter: &str, connection: &Connection) -> String {
         loop {
             let begun = Instant::now();
+
+            // The limit is on silence, not on the greeting, which may wait behind a large body.
             let greeted = tokio::select! {
                 biased;
                 greeted = self.exchange(connection) => greeted,
@@ -378,6 +380,7 @@ impl Links {
                     .filter(|_| !theirs.has_leader);
             });
 
+            // The pause until the next greeting ends early if the connection closes.
             if tokio::time::timeout_at(begun + INTERVAL, connection.sender.closed.cancelled())
                 .await
                 .is_ok()

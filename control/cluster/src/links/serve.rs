@@ -100,6 +100,7 @@ impl Links {
 
                 let port = port.clone();
                 tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+                    // The connection counts against both limits until it ends.
                     let _held = (place, descriptor);
                     if let Err(error) = port.connection(stream, from.ip()).await {
                         debug!(%error, %from, "a connection from another datacenter failed");

@@ -49,6 +49,8 @@ impl Cluster {
             .filter(|member| member.status == MemberStatus::Alive && member.info.is_server())
             .map(|member| &member.info)
             .collect();
+
+        // Servers that expect different numbers could start two clusters.
         if let Some(other) = servers.iter().find(|server| server.role != own_role) {
             warn!(
                 server = other.name,

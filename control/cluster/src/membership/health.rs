@@ -44,6 +44,8 @@ fn assess(
             follower.map_or(0, |follower| follower.matched_term)
         };
 
+        // A healthy server is alive for gossip, responds to Raft in time, and is near the end of
+        // the leader's log.
         let responds = member == Some(MemberStatus::Alive)
             && last_contact.is_some_and(|time| time <= settings.contact_max);
         let caught_up = last_term == status.term

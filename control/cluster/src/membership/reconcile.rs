@@ -71,6 +71,7 @@ pub(crate) async fn run(
     let mut memory = Memory::default();
 
     loop {
+        // Every node needs the addresses; only the leader changes anything.
         let members = member_list.borrow_and_update().clone();
         update_addresses(&cluster, &members);
         let leads = {

@@ -175,6 +175,7 @@ async fn answer(
         return Err(servers_only(path));
     }
 
+    // A checkpoint has any size, so it is streamed; all other bodies are read whole.
     if path == "/internal/checkpoint" {
         return receive_checkpoint(&cluster.forwarder.raft, body).await;
     }
@@ -220,6 +221,7 @@ async fn answer_by_path(
     body: Bytes,
 ) -> Answer {
     match path {
+        // Release 0.3.0 writes without naming a term.
         "/internal/propose" => write(cluster, handlers, agent, body, None).await,
         "/internal/barrier" => {
             let guarantee = decode::<ReadGuarantee>(&body).map_err(malformed)?;
@@ -232,15 +234,19 @@ async fn answer_by_path(
                     .map_err(|error| RequestError::from(&error)),
             ))
         }
+
+        // One handler has three paths; see `LeaderRequest::path`.
         "/internal/errand" | "/internal/presence" | "/internal/session-presence" => {
             answer_leader_request(cluster, handlers, caller, agent, &body).await
         }
         member::PATH => Ok(encode(
             &member::answer(cluster, decode(&body).map_err(malformed)?).await,
         )),
+        // Client agents must not get rows of a registry that is known to be wrong.
         "/internal/excerpt" | "/internal/lookup" if cluster.is_diverged() => {
             Err((StatusCode::SERVICE_UNAVAILABLE, Error::Diverged.to_string()))
         }
+
         "/internal/begin" => {
             let voters = decode(&body).map_err(malformed)?;
             Ok(encode(&cluster.promise_bootstrap(voters)))
@@ -312,6 +318,7 @@ async fn answer_excerpt(cluster: &Cluster, agent: Option<Agent>, body: &[u8]) ->
 /// data is outdated. The members in the log of this node belong to its cluster, whatever id they
 /// state.
 fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
+    // Release 0.3.0 does not send the header.
     let Some(parties) = headers.get(PARTIES).and_then(Parties::read) else {
         return Ok(());
     };
@@ -328,6 +335,7 @@ fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCo
         .check_data(&parties)
         .map_err(|reason| (StatusCode::CONFLICT, reason))?;
 
+    // An empty id is that of a node that does not know its cluster yet.
     let own = cluster.id();
     if own.is_empty() || parties.cluster.is_empty() || own == parties.cluster {
         return Ok(());

@@ -335,6 +335,7 @@ impl RpcClient {
         }
         self.name_agent(&mut request);
 
+        // The connection has no task of its own, so it is driven while the response is awaited.
         let PooledConnection { sender, socket } = &mut connection;
         let exchange = socket.during(async {
             let response = sender

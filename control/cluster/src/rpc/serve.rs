@@ -24,7 +24,7 @@ use super::applicant::Applicant;
 use super::caller::{Caller, Role};
 use super::handlers::RpcHandlers;
 use super::refusals::Refusals;
-use super::tls::{Admitted, RpcTls, accept};
+use super::tls::{Admission, RpcTls, accept};
 use super::wire::AGENT;
 use crate::client_connections::{ClientConnections, ConnectionPermit};
 use crate::descriptors::{Descriptor, Purpose};
@@ -107,6 +107,7 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
     });
 
     loop {
+        // The permit comes first, so that further callers wait in the kernel's backlog.
         let Ok(permit) = permits.clone().acquire_owned().await else {
             return;
         };
@@ -198,13 +199,13 @@ async fn open(service: Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr, 
 async fn connection(
     service: &Arc<Service>,
     stream: Box<dyn Stream>,
-    admitted: Admitted,
+    admitted: Admission,
     from: SocketAddr,
 ) {
     let (role, node) = match admitted {
-        Admitted::As(role) => (role, None),
-        Admitted::Agent(node) => (Role::Agent, Some(node)),
-        Admitted::Applicant => {
+        Admission::As(role) => (role, None),
+        Admission::Agent(node) => (Role::Agent, Some(node)),
+        Admission::Applicant => {
             let issuer = service.handlers.issuer.as_deref();
             let Some((tls, issuer)) = service.tls.as_ref().zip(issuer) else {
                 return;

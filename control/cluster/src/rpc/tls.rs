@@ -30,7 +30,7 @@ const APPLICANT: &[u8] = b"callboard-applicant";
 const ISSUED: &[u8] = b"callboard-agent";
 
 /// What the handshake shows about a caller.
-pub(super) enum Admitted {
+pub(super) enum Admission {
     /// It meets the settings of `tls.internal_rpc`.
     As(Role),
     /// It has the issued certificate of the client agent with this name.
@@ -86,9 +86,9 @@ pub(super) async fn accept(
     tls: Option<&RpcTls>,
     issuer: Option<&dyn CertificateIssuer>,
     stream: Box<dyn Stream>,
-) -> io::Result<(Box<dyn Stream>, Admitted)> {
+) -> io::Result<(Box<dyn Stream>, Admission)> {
     let Some(tls) = tls else {
-        return Ok((stream, Admitted::As(Role::Server)));
+        return Ok((stream, Admission::As(Role::Server)));
     };
     let accepted =
         tokio::time::timeout(HANDSHAKE_MAX, Box::pin(handshake(tls, issuer, stream))).await;
@@ -100,7 +100,7 @@ async fn handshake(
     RpcTls { tls, name, .. }: &RpcTls,
     issuer: Option<&dyn CertificateIssuer>,
     stream: Box<dyn Stream>,
-) -> io::Result<(Box<dyn Stream>, Admitted)> {
+) -> io::Result<(Box<dyn Stream>, Admission)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let protocol = start
         .client_hello()
@@ -112,12 +112,15 @@ async fn handshake(
         (Some(APPLICANT | ISSUED), None) => Err(io::Error::other(
             "the caller needs auto_encrypt.allow_tls on this server",
         )),
+        // A caller that asks for its first certificate has none to show.
         (Some(APPLICANT), Some(_)) => {
             let stream = start
                 .into_stream(tls.server_config_for(APPLICANT, None)?.into())
                 .await?;
-            Ok((Box::new(stream), Admitted::Applicant))
+            Ok((Box::new(stream), Admission::Applicant))
         }
+
+        // The roots of the mesh also sign certificates of services, so this one must name a node.
         (Some(ISSUED), Some(issuer)) => {
             let stream = start
                 .into_stream(tls.server_config_for(ISSUED, Some(issuer.roots()))?.into())
@@ -131,7 +134,7 @@ async fn handshake(
                 .ok_or_else(|| io::Error::other("the certificate is not that of a client agent"))?;
             Ok((
                 Box::new(stream),
-                Admitted::Agent(node.try_into().map_err(io::Error::other)?),
+                Admission::Agent(node.try_into().map_err(io::Error::other)?),
             ))
         }
         _ => {
@@ -143,7 +146,7 @@ async fn handshake(
             } else {
                 Role::Server
             };
-            Ok((Box::new(stream), Admitted::As(role)))
+            Ok((Box::new(stream), Admission::As(role)))
         }
     }
 }

@@ -48,6 +48,7 @@ pub(super) fn read(
         reason,
     };
 
+    // The hash covers every byte that is read, so that a reload notices any change.
     let mut hasher = XxHash3_64::default();
     let mut roots = Vec::new();
     let folder = settings

@@ -35,6 +35,7 @@ async fn follow(cluster: &Cluster) {
         };
         pause = INTERVAL;
 
+        // A harmless difference is stated as none, so that it causes no gossip.
         let ahead_s = if is_wrong(ahead_s) { ahead_s } else { 0 };
         if ahead_s.abs_diff(stated_s) <= NOISE_S {
             continue;

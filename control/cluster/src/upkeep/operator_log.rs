@@ -79,6 +79,7 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
         return;
     }
 
+    // A new term with the same leader is no news for an operator.
     let leader = |view: &Leadership| view.leader.as_ref().map(|leader| leader.id);
     if leader(now) == leader(before) {
         return;

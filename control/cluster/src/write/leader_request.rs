@@ -268,6 +268,7 @@ impl Cluster {
                 checks()?.checks_registered(&node, &ids);
                 LeaderResult::Done
             }
+
             LeaderRequest::Acquire {
                 key,
                 value,
@@ -286,6 +287,7 @@ impl Cluster {
                 log_index = self.log_index();
                 LeaderResult::Txn(outcome)
             }
+
             LeaderRequest::Health => LeaderResult::Health(self.local_health()?),
             LeaderRequest::TransferLeadership { to } => {
                 LeaderResult::Confirmed(self.transfer_leadership(to).await)

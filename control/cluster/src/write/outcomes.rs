@@ -40,7 +40,7 @@ pub(crate) enum Effect {
     Unknown,
 }
 
-struct Awaited {
+struct AwaitedWrite {
     applied: oneshot::Sender<AppliedWrite>,
     commands: Option<Vec<Command>>,
 }
@@ -48,7 +48,7 @@ struct Awaited {
 /// The marks whose outcomes are awaited; clones share them.
 #[derive(Clone)]
 pub(crate) struct WriteOutcomes {
-    awaited: Arc<Mutex<HashMap<Mark, Awaited>>>,
+    awaited: Arc<Mutex<HashMap<Mark, AwaitedWrite>>>,
     /// Marks count up from a random number, because a random one for each would take a system
     /// call.
     first: u128,
@@ -89,7 +89,7 @@ impl WriteOutcomes {
         let (applied, outcome) = oneshot::channel();
         self.awaited
             .lock()
-            .insert(mark, Awaited { applied, commands });
+            .insert(mark, AwaitedWrite { applied, commands });
         (
             [entry, &mark].concat(),
             PendingWrite {
@@ -131,7 +131,7 @@ impl WriteOutcomes {
             let Some(mark) = entry.data.last_chunk::<MARK_LEN>() else {
                 continue;
             };
-            if let Some(Awaited { applied, .. }) = awaited.remove(mark) {
+            if let Some(AwaitedWrite { applied, .. }) = awaited.remove(mark) {
                 // A dropped receiver means that the proposer no longer waits.
                 let _ = applied.send(AppliedWrite {
                     answer: answer.clone(),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use super::file::Checkpoint;
 use super::format;
 use super::incoming::{Unfinished, final_name};
-use super::store::{CheckpointStore, Kept};
+use super::store::{CheckpointStore, StoredCheckpoint};
 use crate::machine::CheckpointWriter;
 use crate::types::Meta;
 
@@ -72,7 +72,7 @@ impl CheckpointStore {
 
         // The caller deletes the log next, so the link must survive a power failure.
         folder.sync()?;
-        self.put(Kept {
+        self.put(StoredCheckpoint {
             meta,
             checkpoint: Checkpoint::open(&folder, &name)?,
         });
@@ -114,7 +114,7 @@ impl CheckpointStore {
         })?;
 
         // The spilled file is removed only after its copy in the data directory is durable.
-        self.put(Kept { meta, checkpoint });
+        self.put(StoredCheckpoint { meta, checkpoint });
         fs::remove_file(path)
     }
 }

@@ -29,7 +29,7 @@ const MEMORY_MAX: u64 = 4 << 30;
 
 /// One kept checkpoint.
 #[derive(Clone)]
-pub(super) struct Kept {
+pub(super) struct StoredCheckpoint {
     pub(super) meta: Meta,
     pub(super) checkpoint: Checkpoint,
 }
@@ -38,7 +38,7 @@ pub(super) struct Kept {
 pub(crate) struct CheckpointStore {
     folder: Option<Arc<dyn Folder>>,
     /// Newest first.
-    kept: Mutex<Vec<Kept>>,
+    kept: Mutex<Vec<StoredCheckpoint>>,
     /// Numbers the names of unfinished files.
     pub(super) serial: AtomicU64,
     /// Locked while a checkpoint is written. True once no further one may be written.
@@ -75,7 +75,7 @@ impl CheckpointStore {
 
         // The names come newest first. The first intact checkpoint restores the machine; older ones
         // are kept as its fallback.
-        let mut kept: Vec<Kept> = Vec::new();
+        let mut kept: Vec<StoredCheckpoint> = Vec::new();
         for name in list_and_clean(&*folder).map_err(unusable)? {
             let path = folder.path().join(&name);
             let readable = Checkpoint::open(&folder, &name)
@@ -113,7 +113,7 @@ impl CheckpointStore {
                     })?;
                 info!(path = %path.display(), "state restored from checkpoint");
             }
-            kept.push(Kept {
+            kept.push(StoredCheckpoint {
                 meta: layout.meta,
                 checkpoint,
             });
@@ -211,7 +211,7 @@ impl CheckpointStore {
             }
         };
 
-        self.put(Kept {
+        self.put(StoredCheckpoint {
             meta,
             checkpoint: checkpoint.clone(),
         });
@@ -219,8 +219,8 @@ impl CheckpointStore {
     }
 
     /// Restores the machine from a checkpoint of another node and keeps it as the only one, because
-    /// the log continues after it. Blocks. After an error the old state and checkpoints are
-    /// kept.
+    /// the log continues after it. Blocks. After an error the old checkpoints are kept, but the
+    /// machine may have the new state.
     pub(crate) fn install(&self, from: &Checkpoint, machine: &mut dyn Machine) -> io::Result<Meta> {
         let _writing = self.lock_for_writing()?;
         let meta = from.restore(machine)?;
@@ -244,7 +244,7 @@ impl CheckpointStore {
         // The old files are deleted only after the new one is durable. One with the same index had
         // the same name, and has just been replaced.
         let old = std::mem::take(&mut *self.kept.lock());
-        self.put(Kept {
+        self.put(StoredCheckpoint {
             meta: meta.clone(),
             checkpoint,
         });
@@ -283,7 +283,7 @@ impl CheckpointStore {
         Ok(Incoming { to, left: len, len })
     }
 
-    pub(super) fn put(&self, new: Kept) {
+    pub(super) fn put(&self, new: StoredCheckpoint) {
         let mut kept = self.kept.lock();
         // A checkpoint of the same entry has the same file name and has replaced the old file.
         kept.retain(|old| old.meta.last_log_id != new.meta.last_log_id);
@@ -312,7 +312,7 @@ fn list_and_clean(folder: &dyn Folder) -> io::Result<Vec<String>> {
     Ok(found)
 }
 
-fn remove(old: &Kept) {
+fn remove(old: &StoredCheckpoint) {
     let Source::File { folder, name, .. } = &old.checkpoint.source else {
         return;
     };

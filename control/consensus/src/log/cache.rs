@@ -44,7 +44,7 @@ pub(crate) struct LogCache {
 
 /// The result of a read: entries in memory, and the indexes before them that must be read from
 /// disk.
-pub(crate) struct Found {
+pub(crate) struct SplitRead {
     /// Indexes to read from disk; may be empty.
     pub(crate) on_disk: Range<u64>,
     /// The entries that follow them.
@@ -164,7 +164,7 @@ impl LogCache {
     }
 
     /// Splits a read into a part on disk and a part in memory. Indexes outside the log are ignored.
-    pub(crate) fn find(&self, range: Range<u64>) -> Found {
+    pub(crate) fn find(&self, range: Range<u64>) -> SplitRead {
         let start = range.start.max(self.purged.next_index()).max(self.origin);
         let end = range.end.min(self.last.next_index());
         let memory_start = self.memory_start();
@@ -177,7 +177,7 @@ impl LogCache {
         } else {
             Vec::new()
         };
-        Found {
+        SplitRead {
             on_disk: start.min(split)..split,
             in_memory,
         }

@@ -174,6 +174,7 @@ impl View {
             }
         }
 
+        // The engine takes the result for the whole range, so a gap must not pass.
         let indexes = found.iter().map(|entry| entry.log_id.index);
         if !indexes.eq(self.entries.clone()) {
             return Err(invalid(format!(

@@ -29,5 +29,5 @@ mod suite;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use open::{Inspected, Loss};
+pub(crate) use open::{Loss, ScannedLog};
 pub(crate) use store::LogStore;

@@ -30,14 +30,14 @@ pub(crate) enum Loss {
 }
 
 /// A log that has been read, but cannot be written yet.
-pub(crate) struct Inspected {
+pub(crate) struct ScannedLog {
     folder: Arc<dyn Folder>,
     manifest: Manifest,
     scan: Scan,
     segment_bytes: u64,
 }
 
-impl Inspected {
+impl ScannedLog {
     /// Reads the log. `fresh_id` becomes the node's identity when there is no log yet. Blocks.
     pub(crate) fn read(
         folder: Arc<dyn Folder>,
@@ -121,6 +121,8 @@ impl Inspected {
 
         match self.scan.rest {
             Rest::Nothing => {}
+
+            // It was never acknowledged, so nothing is lost.
             Rest::Interrupted => {
                 warn!(
                     path = %path.display(),
@@ -128,6 +130,9 @@ impl Inspected {
                     "the log ends with an interrupted write; discarding it"
                 );
             }
+
+            // The lost entries may have been acknowledged, so this node does not vote until a
+            // leader has sent them again.
             Rest::Damaged { .. } if self.has_peers(checkpoint) => {
                 error!(
                     path = %path.display(),
@@ -137,6 +142,8 @@ impl Inspected {
                 );
                 self.remove_damage(Repair::Truncating).map_err(unusable)?;
             }
+
+            // No other node has them, and an operator has chosen to give them up.
             Rest::Damaged { .. } if loss == Loss::Accepted => {
                 warn!(
                     path = %path.display(),

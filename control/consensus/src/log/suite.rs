@@ -7,7 +7,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::cache::Limit;
-use super::{Inspected, LogStore, Loss};
+use super::{LogStore, Loss, ScannedLog};
 use crate::checkpoint::CheckpointStore;
 use crate::folder::SystemFolder;
 use crate::machine::Nothing;
@@ -31,7 +31,7 @@ impl StoreBuilder<Types, LogStore, State, TempDir> for OnDisk {
         let folder = Arc::new(SystemFolder(dir.path().to_owned()));
         let (checkpoints, meta) =
             CheckpointStore::open(folder.clone(), None, &mut Nothing).unwrap();
-        let files = Inspected::read(folder, 1, 128)
+        let files = ScannedLog::read(folder, 1, 128)
             .unwrap()
             .open(&meta, Loss::Refused)
             .unwrap();

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::files::Files;
 use super::manifest::Repair;
-use super::{Inspected, Loss, format1};
+use super::{Loss, ScannedLog, format1};
 use crate::file_names::{MANIFESTS, segment_name, segment_number};
 use crate::folder::{File, Folder, SystemFolder};
 use crate::machine::Nothing;
@@ -92,7 +92,7 @@ fn failing(dir: &TempDir, steps: i64) -> Arc<Failing<SystemFolder>> {
 
 /// Opens a log with three short records per segment.
 fn open_with(folder: Arc<dyn Folder>, checkpoint: Option<u64>) -> Result<Files, Error> {
-    let log = Inspected::read(folder, 1, 64).map_err(|source| Error::ReadLog {
+    let log = ScannedLog::read(folder, 1, 64).map_err(|source| Error::ReadLog {
         path: "".into(),
         source,
     })?;

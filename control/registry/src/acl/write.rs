@@ -238,6 +238,7 @@ impl Registry {
                 });
             }
             (None, Write::Update) => return Err(AclRefusal::NoPolicy(policy.id)),
+            // A built-in policy keeps its name and its rules.
             (Some(known), _)
                 if is_builtin(&known.id)
                     && (known.rules != policy.rules || known.name != policy.name) =>
@@ -433,6 +434,7 @@ impl Registry {
         write: Write,
         change: &mut Change<'_>,
     ) -> Done {
+        // An auth method has no id; its name identifies it, in any case.
         let key = folded(&method.name);
         let known = self.acl.methods.get(&key).cloned();
         let method = match (&known, write) {
@@ -499,6 +501,7 @@ impl Registry {
         write: Write,
         change: &mut Change<'_>,
     ) -> Done {
+        // A rule never outlives its auth method, so it cannot precede it either.
         if self.acl_auth_method(&rule.auth_method).is_none() {
             return Err(AclRefusal::NoAuthMethod(rule.auth_method));
         }

@@ -75,6 +75,7 @@ fn number(command: &Command) -> Option<u32> {
         | Command::Restore(
             RestoreCommand::FinishAbove { .. } | RestoreCommand::FinishReviving { .. },
         ) => Some(RISING_INDEX_COMMANDS),
+        // Every release knows this command, but earlier ones refuse a large state.
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }

@@ -26,7 +26,7 @@ use crate::table::ConfigRow;
 type Place = (NodeName, InstanceId);
 
 /// The tables that the steering of releases depends on, as they were before a command.
-pub(crate) struct Steered {
+pub(crate) struct SteeringInputs {
     instances: OrdMap<Place, Arc<Instance>>,
     checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<Check>>,
     config: OrdMap<(EntryKind, Text), ConfigRow>,
@@ -34,8 +34,8 @@ pub(crate) struct Steered {
 
 impl Registry {
     /// Returns none while no release is in effect.
-    pub(crate) fn before_steering(&self) -> Option<Steered> {
-        (!self.releases.in_effect.is_empty()).then(|| Steered {
+    pub(crate) fn before_steering(&self) -> Option<SteeringInputs> {
+        (!self.releases.in_effect.is_empty()).then(|| SteeringInputs {
             instances: self.instances.clone(),
             checks: self.checks.clone(),
             config: self.config.rows.clone(),
@@ -43,7 +43,7 @@ impl Registry {
     }
 
     /// Keeps the releases in effect after a command that may have changed instances or entries.
-    pub(crate) fn keep_steering(&mut self, before: &Steered, change: &mut Change<'_>) {
+    pub(crate) fn keep_steering(&mut self, before: &SteeringInputs, change: &mut Change<'_>) {
         if !before.config.ptr_eq(&self.config.rows) {
             self.update_release_rules(change);
         }
@@ -79,7 +79,7 @@ impl Registry {
     }
 
     /// The instances of which a check, or one of their node, came, went or changed its status.
-    fn instances_with_other_health(&self, before: &Steered) -> Vec<Arc<Instance>> {
+    fn instances_with_other_health(&self, before: &SteeringInputs) -> Vec<Arc<Instance>> {
         let mut instances = Vec::new();
         for item in before.checks.diff(&self.checks) {
             let (node, instance, _) = match item {

@@ -123,6 +123,8 @@ fn entries(stored: &ConfigTable, release: &Release, percent: u8) -> Result<Rows,
         }
     }
 
+    // A split is needed only while both versions have a share, and it needs a protocol other than
+    // TCP.
     let mut entries = vec![ConfigEntry::Resolver(resolver.into())];
     if (1..100).contains(&percent) {
         entries.push(ConfigEntry::Splitter(splitter));

@@ -148,6 +148,7 @@ impl AclTables {
             .all(|accessor| self.tokens.contains_key(accessor));
         ensure!(owned, "a readable secret without its token");
 
+        // Links are ids, and a removed row must have been unlinked everywhere.
         let linked = |sources: &Sources| {
             sources
                 .policies
@@ -195,6 +196,7 @@ impl AclTables {
             ensure!(fits, "policy {id} is misplaced, or newer than its table");
         }
 
+        // Policies and roles are also looked up by name, in any case.
         let unique = are_unique(self.policies.values().map(|row| folded(&row.name)))
             && are_unique(self.roles.values().map(|row| folded(&row.name)));
         ensure!(unique, "two policies or two roles have one name");

@@ -122,6 +122,8 @@ impl JwtMethod {
                 return Err(format!("{name} is not a certificate in PEM"));
             }
         }
+
+        // Fails on an unknown name.
         self.algorithms().map(drop)
     }
 

@@ -29,6 +29,7 @@ pub fn token(
 ) -> Result<TokenRow, LoginError> {
     let (sources, roles) = bound(registry, settings, method, claims)?;
 
+    // As in Consul, the metadata of the login becomes part of the token's description.
     let meta = if request.meta.is_empty() {
         String::new()
     } else {

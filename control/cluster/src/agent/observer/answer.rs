@@ -8,7 +8,7 @@ use callboard_proto::NodeName;
 use callboard_registry::{AclTopic, Topic};
 use tokio::time::Instant;
 
-use super::message::{ExcerptRequest, ExcerptResponse, Seen};
+use super::message::{ExcerptRequest, ExcerptResponse, KnownState};
 use crate::handle::Cluster;
 use crate::rpc::{InitialVoter, RequestError};
 
@@ -64,7 +64,7 @@ pub(crate) async fn answer(
         // 0 stands for no excerpt. A new term may have another history, with other rows at the same
         // indexes.
         let digest = changes.digest().wrapping_add(status.term).max(1);
-        let now = Seen {
+        let now = KnownState {
             log_index: status.applied,
             digest,
             term: status.term,

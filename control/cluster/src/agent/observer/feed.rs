@@ -13,7 +13,7 @@ use callboard_registry::{Excerpt, Registry};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::message::{ExcerptRequest, ExcerptResponse, Seen};
+use super::message::{ExcerptRequest, ExcerptResponse, KnownState};
 use super::reach::Reach;
 use super::state::{Feed, Latest, TOKENS_MAX};
 use super::stored::Stored;
@@ -44,7 +44,7 @@ enum ServerContact {
 }
 
 /// What [`Feed::follow`] remembers from one request to the next.
-struct Following {
+struct FollowState {
     /// The requests that have failed in a row.
     failures: usize,
     /// The server whose use was last logged.
@@ -57,7 +57,7 @@ struct Following {
     cut_off: BTreeSet<SocketAddr>,
 }
 
-impl Following {
+impl FollowState {
     fn record_response(&mut self) {
         self.failures = 0;
         self.last_response = Instant::now();
@@ -96,7 +96,7 @@ pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationTok
 impl Feed {
     /// Waits for changes at a server, and moves to another server when it fails or is cut off.
     async fn follow(&self, cluster: &Cluster) {
-        let mut state = Following {
+        let mut state = FollowState {
             failures: 0,
             connected: None,
             last_response: Instant::now(),
@@ -112,6 +112,8 @@ impl Feed {
                 Some(server) => self.ask(cluster, server, WAIT, 0).await,
                 None => Err("no server is known".to_owned()),
             };
+
+            // A failure says something about this agent only if gossip finds a server up.
             let failure = asked.as_ref().err().filter(|_| !up.is_empty());
             reach.record(failure, cluster).await;
 
@@ -141,6 +143,8 @@ impl Feed {
                     }
 
                     state.failures += 1;
+
+                    // Until each server had its turn, the next one is asked at once.
                     if state.failures >= up.len() {
                         self.all_servers_failed(cluster, &mut state, &reason).await;
                     }
@@ -151,7 +155,7 @@ impl Feed {
 
     /// Reports that there is no leader. After a while, the agent also becomes free to follow another
     /// cluster.
-    async fn all_servers_failed(&self, cluster: &Cluster, state: &mut Following, reason: &str) {
+    async fn all_servers_failed(&self, cluster: &Cluster, state: &mut FollowState, reason: &str) {
         if state.connected.take().is_some() {
             warn!(reason, "no server responds; serving the last known state");
         }
@@ -244,7 +248,7 @@ impl Feed {
         tokens.extend(cluster.shared.tokens.hashes());
 
         let known = self.latest.lock().seen;
-        let seen = Seen {
+        let seen = KnownState {
             log_index: known.log_index.max(log_index),
             ..known
         };
@@ -403,7 +407,7 @@ impl Feed {
                 .log_index
                 .max(cluster.forwarder.shown.load(Ordering::Relaxed)),
         );
-        latest.seen = Seen::default();
+        latest.seen = KnownState::default();
         self.wanted.send_replace(0);
     }
 

@@ -17,7 +17,7 @@ use crate::rpc::InitialVoter;
 pub(crate) struct ExcerptRequest {
     /// The tokens that the agent and its clients use.
     pub(super) tokens: Vec<SecretHash>,
-    pub(super) seen: Seen,
+    pub(super) seen: KnownState,
     pub(super) wait: Duration,
     /// The rows that the response may leave out.
     pub(super) version: Option<ExcerptVersion>,
@@ -25,7 +25,7 @@ pub(crate) struct ExcerptRequest {
 
 /// The state that a client agent already has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Seen {
+pub(super) struct KnownState {
     /// The log index of its state. A server that is behind catches up before it responds.
     pub(super) log_index: u64,
     /// The digest of its excerpt; 0 if it has none.
@@ -38,7 +38,7 @@ pub(super) struct Seen {
 /// The response of a server.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ExcerptResponse {
-    pub(super) seen: Seen,
+    pub(super) seen: KnownState,
     pub(super) voters: Vec<InitialVoter>,
     /// The time since the server's last contact with the leader.
     pub(super) silence: Duration,

@@ -10,7 +10,7 @@ use callboard_proto::acl::rows::SecretHash;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::message::Seen;
+use super::message::KnownState;
 use super::servers::Servers;
 use super::stored::Stored;
 
@@ -42,7 +42,7 @@ pub(super) struct Tokens {
 
 #[derive(Default)]
 pub(super) struct Latest {
-    pub(super) seen: Seen,
+    pub(super) seen: KnownState,
     /// The version of the tokens that the excerpt includes.
     pub(super) tokens: u64,
     pub(super) voters: Vec<Peer>,
