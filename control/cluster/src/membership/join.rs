@@ -151,6 +151,7 @@ pub async fn retry_join(
     let begun = Instant::now();
     let mut attempts = 0;
     let mut counted = None::<Instant>;
+    let mut reported_no_leader = begun;
     let mut has_found_member = false;
     let knows_leader = || !cluster.leader_address().is_empty();
 
@@ -161,9 +162,11 @@ pub async fn retry_join(
         };
 
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
+        let has_reached_node = joined.is_ok() || has_found_member;
         match joined {
             Ok(()) if knows_leader() => return true,
             Ok(()) => {
+                // An address may be this node's own, which always responds.
                 has_found_member |= cluster.members().iter().count() > 1;
                 debug!(retry_in = ?pause, "joined, but no leader is known yet");
             }
@@ -190,6 +193,17 @@ pub async fn retry_join(
                     return false;
                 }
             }
+        }
+
+        // These attempts do not count as failures. A moment without a leader is usual at a start,
+        // but an operator must see a wait that lasts.
+        if has_reached_node && !knows_leader() && reported_no_leader.elapsed() >= interval {
+            reported_no_leader = Instant::now();
+            warn!(
+                members = cluster.members().len(),
+                retry_in = ?pause,
+                "no leader is known after joining; trying retry_join again"
+            );
         }
 
         tokio::select! {

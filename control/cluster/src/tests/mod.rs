@@ -3,4 +3,5 @@
 mod clock;
 mod log_entries;
 mod node_port;
+mod retry_join;
 mod virtual_addresses;
