@@ -112,6 +112,7 @@ impl Cluster {
             .map_err(|error| Error::Propose(Arc::new(error)))
     }
 
+    /// Queues a command for the log and waits for its outcome. A refusal becomes an error.
     async fn propose_with(
         &self,
         token: Option<Secret>,

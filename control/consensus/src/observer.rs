@@ -22,7 +22,7 @@ impl Raft {
     /// # Errors
     /// As [`Raft::start`].
     pub async fn observe(options: Options, machine: impl Machine) -> Result<Raft, Error> {
-        let mut known = Vec::new();
+        let mut known_members = Vec::new();
         let mut options = Options {
             bootstrap: Bootstrap::Wait,
             ..options
@@ -44,7 +44,7 @@ impl Raft {
 
                 // The old log names the members known so far, and the node keeps its identity.
                 let nodes = opened.state.membership().nodes();
-                known = nodes
+                known_members = nodes
                     .map(|(id, node)| Peer {
                         id: *id,
                         address: node.addr.clone(),
@@ -64,9 +64,9 @@ impl Raft {
         opened.dir = dir;
         let raft = run(opened, options, Arc::new(config), None, Part::Observer).await?;
 
-        if !known.is_empty() {
+        if !known_members.is_empty() {
             raft.observed(Status {
-                voters: known,
+                voters: known_members,
                 ..raft.status()
             });
         }

@@ -177,6 +177,8 @@ impl Registry {
         }
     }
 
+    /// Writes a check, unless it is unchanged or would undo an operator's maintenance. A critical
+    /// one ends the sessions that depend on it.
     pub(crate) fn write_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
         let NewCheck {
             mut check,

@@ -383,8 +383,8 @@ impl Registry {
         let format = self.oldest_sufficient_format();
         to.write_all(&[format])?;
         postcard::to_io(&CheckpointV1::of(self), &mut to)?;
-        // Each format appends one part to the format before it.
 
+        // Each format appends one part to the format before it.
         if format >= FORMAT_WITH_SECRETS {
             postcard::to_io(&secrets, &mut to)?;
         }

@@ -218,6 +218,7 @@ impl Registry {
             Some(_) | None => {}
         }
 
+        // The registered row serves as it is, unless the weights or the index of the change differ.
         if (weights, change.at) == (registered.weights, registered.modified) {
             return registered;
         }

@@ -77,6 +77,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Every instance has its node and its service, and no index lags behind it.
     fn verify_instances(&self) -> Result<(), String> {
         let tables = self.table_indexes;
         for ((node, id), instance) in &self.instances {
@@ -145,6 +146,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Every check is stored under its own key, and belongs to a node or instance that exists.
     fn verify_checks(&self) -> Result<(), String> {
         let tables = self.table_indexes;
 

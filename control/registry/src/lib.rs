@@ -16,8 +16,8 @@
 //!
 //! # The way of a command
 //!
-//! `command/` defines it. [`Registry::apply`] passes it to the file of its topic, such as `kv.rs` or
-//! `catalog.rs`, which changes the rows in `state.rs` and `table/`. Each change is reported to
+//! `command/` defines it. [`Registry::apply`] passes it to the file of its topic, such as `kv.rs`
+//! or `catalog.rs`, which changes the rows in `state.rs` and `table/`. Each change is reported to
 //! `Change::touch`, which collects the [`Topic`]s whose readers must wake.
 //!
 //! | Files | Responsible for |

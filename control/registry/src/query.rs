@@ -27,6 +27,7 @@ pub struct Resolved<'a> {
 }
 
 impl Registry {
+    /// Creates, updates or deletes a prepared query.
     pub(crate) fn apply_query(
         &mut self,
         command: QueryCommand,

@@ -51,6 +51,7 @@ pub(super) fn print_error(error: &dyn std::error::Error) {
 /// How long the start waits for a leader before it prints the addresses.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
+/// `agent`: loads the settings, sets up the log, and runs the node until it ends.
 pub(super) fn run(flags: &AgentFlags) -> ExitCode {
     // The log depends on the settings, so errors up to its setup go to standard error only.
     let config = match Config::load(flags) {
@@ -88,8 +89,8 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // Standard error gets the failure below; a log file or syslog would otherwise miss it.
 
+    // Standard error gets the failure below; a log file or syslog would otherwise miss it.
     let logs_elsewhere = config.log.syslog.is_some() || config.log.file.is_some();
     match runtime.block_on(agent(config, process)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -244,9 +245,9 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
         "stop at a signal",
         stop_on_signal(stops, departures.map(|how| (how, server.stopper(how)))),
     );
+
     // Scripts take the line with the addresses as the sign that the node can be used, so it waits
     // a little for a leader.
-
     if server.expects_leader() && server.registered(LEADER_WAIT).await.is_err() {
         tracing::warn!(
             within = ?LEADER_WAIT,

@@ -31,6 +31,7 @@ pub(super) struct Validate {
     paths: Vec<PathBuf>,
 }
 
+/// `validate`: checks the settings and the certificates that they name, without starting a node.
 pub(super) fn run(validate: Validate) -> CommandResult {
     let config = Config::check(validate.paths, validate.config_format);
     let config = config.map_err(|error| {

@@ -308,8 +308,8 @@ fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError>
             provider.is_none()
         });
     }
-    // Without any address left, a node that does not start a cluster would wait for ever.
 
+    // Without any address left, a node that does not start a cluster would wait for ever.
     let is_first = file.bootstrap == Some(true) || file.bootstrap_expect == Some(1);
     match warnings.first() {
         Some(warning) if file.start_join.is_empty() && file.retry_join.is_empty() && !is_first => {

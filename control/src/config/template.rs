@@ -148,6 +148,7 @@ enum Source {
     Rows(Vec<Row>),
 }
 
+/// Evaluates the first function of a template, which selects addresses of this host.
 fn source(words: &[Word], host: &Host) -> Result<Source, String> {
     let (name, arguments) = call(words)?;
     let rows = |wanted: &dyn Fn(&IpAddr) -> bool| {

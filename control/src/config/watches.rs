@@ -62,6 +62,7 @@ pub(super) fn resolve(entries: &[Value], warnings: &mut Vec<String>) -> Vec<Watc
     watches
 }
 
+/// Reads one entry of `watches`: the query that it follows, and the handler of its changes.
 fn definition(entry: Value) -> Result<WatchDefinition, String> {
     let Value::Object(mut entry) = entry else {
         return Err("expected an object".to_owned());
@@ -163,6 +164,7 @@ fn handler(keys: &WatchKeys) -> Result<Handler, String> {
     }
 }
 
+/// Reads the handler that sends each change to a URL.
 fn http_handler(keys: &HttpHandlerKeys) -> Result<Handler, String> {
     if !keys
         .path

@@ -200,6 +200,7 @@ impl Node {
 }
 
 impl Host {
+    /// Opens what this node keeps about its own services and checks in the data directory.
     async fn open(foundation: &Foundation, prepared: &Prepared) -> Result<Host, Error> {
         let Foundation {
             config,
@@ -225,8 +226,8 @@ impl Host {
         });
         let local = LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state).await;
         let local = local.map_err(Error::LocalState)?;
-        // The local state has adopted its rows from the old copy of the registry, which may be
-        // deleted.
+        // On a client agent this deletes a former copy of the registry, so it comes after the local
+        // state has taken its rows from there.
         cluster.follow_servers();
 
         let services = ConfigServices::open(

@@ -95,6 +95,7 @@ fn bootstrap_mode(config: &Config) -> BootstrapMode {
     }
 }
 
+/// Translates the settings into the options of the cluster, and opens the gossip keyring.
 pub(super) fn cluster_options(
     config: &Config,
     adopted_id: Option<String>,

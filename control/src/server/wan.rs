@@ -43,12 +43,13 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
             return Err("Must be a server to join WAN cluster".to_owned());
         }
         Some(false) => Err("ports.serf_wan is -1".to_owned()),
+        // A port that cannot tell who calls would be a way around tokens and certificates.
         _ if !is_verified && (config.acl.enabled || tls.has_certificate()) => Err(
             "with access control or TLS, links need ca_file, verify_outgoing and \
              verify_server_hostname in tls.internal_rpc"
                 .to_owned(),
         ),
-        // Its firewall may not cover the port.
+        // An upgrade must not open a port by itself, because the firewall may not cover it.
         None if has_run && !file(config).is_some_and(|file| file.exists()) => Err(
             "this server has run without links; set ports.serf_wan or retry_join_wan to open \
              their port"
@@ -58,6 +59,7 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
             .map_err(|error| format!("the port for links, {address}, cannot be opened: {error}")),
     };
 
+    // A closed port is a warning only if the settings need links.
     match &opened {
         Ok(_) if super::port_report::is_local_experiment(config) => {}
         Ok(_) => {

@@ -66,6 +66,7 @@ impl Watches {
     }
 }
 
+/// Repeats the blocking query of one watch and runs its handler at each change, until `stop`.
 async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationToken) {
     let watch = definition.target.as_str();
     let mut progress = Progress::new(definition.kind);

@@ -84,6 +84,8 @@ impl Obstacle {
         Some(Self::new(*cause, remedy))
     }
 
+    /// What keeps this node from connecting to any of `servers`, judged by what each node states
+    /// about its TLS in the gossip.
     fn between(own: &Statement, servers: &[Statement], now: i64) -> Option<Self> {
         if servers.is_empty() {
             return None;

@@ -62,6 +62,8 @@ impl Applicant<'_> {
         debug!(error, from = %self.address, "connection for a certificate ended");
     }
 
+    /// Answers the only request that a caller without a certificate may make: the one for a
+    /// certificate (`auto_encrypt`).
     async fn answer(&self, request: Request<Incoming>) -> Result<Vec<u8>, String> {
         if request.uri().path() != PATH {
             return Err("a caller without a certificate may only ask for one".to_owned());
@@ -95,7 +97,8 @@ impl Applicant<'_> {
             .issue(agent.unwrap_or_default(), request)
             .await?;
 
-        // The root of the mesh may also be in `ca_file`.
+        // The root of the mesh may also be in `ca_file`. A certificate with the servers' name would
+        // then let its owner send Raft messages.
         let leaf = issued
             .as_ref()
             .and_then(|issued| CertificateDer::from_pem_slice(issued.chain.as_bytes()).ok());

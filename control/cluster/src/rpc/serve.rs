@@ -86,6 +86,7 @@ impl Service {
 /// What a connection counts against, until it is dropped.
 type Limits = (ConnectionPermit, OwnedSemaphorePermit, Descriptor);
 
+/// Accepts connections from other nodes until this node stops, within the limits on their number.
 async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_runtime: Handle) {
     let RpcServer {
         cluster,

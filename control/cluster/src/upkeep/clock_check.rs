@@ -24,6 +24,7 @@ pub async fn check_clock(cluster: Cluster, stop: CancellationToken) {
     stop.run_until_cancelled(Box::pin(follow(&cluster))).await;
 }
 
+/// Measures by how many seconds this clock is ahead of the leader's, and reports each change.
 async fn follow(cluster: &Cluster) {
     let mut stated_s = 0;
     let mut pause = RETRY;

@@ -164,6 +164,7 @@ impl Registry {
             .insert(token.accessor.clone(), Arc::new(token));
     }
 
+    /// Creates a token, or updates the fields of one that may change.
     fn acl_put_token(&mut self, token: TokenRow, write: Write, change: &mut Change<'_>) -> Done {
         if write == Write::Create {
             self.acl_can_insert(&token)?;
@@ -218,6 +219,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Creates or updates a policy. Its name and its id must both be unique.
     fn acl_put_policy(&mut self, policy: PolicyRow, write: Write, change: &mut Change<'_>) -> Done {
         let name_is_taken = self
             .acl_policy_named(&policy.name)
@@ -310,6 +312,7 @@ impl Registry {
         }
     }
 
+    /// Deletes a policy with all links to it. An unknown id is not an error.
     pub(crate) fn acl_delete_policy(&mut self, id: &Text, change: &mut Change<'_>) -> Done {
         let Some(known) = self.acl.policies.get(id) else {
             return Ok(());
@@ -361,6 +364,7 @@ impl Registry {
         }
     }
 
+    /// Creates or updates a role. Its name must be unique, and its policies must exist.
     fn acl_put_role(&mut self, role: RoleRow, write: Write, change: &mut Change<'_>) -> Done {
         if self
             .acl_role_named(&role.name)
@@ -428,6 +432,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Creates or updates an auth method. An update cannot change its type.
     fn acl_put_method(
         &mut self,
         method: AuthMethodRow,
@@ -495,6 +500,7 @@ impl Registry {
         self.acl_delete_tokens(&tokens, change)
     }
 
+    /// Creates or updates a binding rule of an existing auth method.
     fn acl_put_rule(
         &mut self,
         rule: BindingRuleRow,

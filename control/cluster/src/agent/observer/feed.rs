@@ -153,8 +153,8 @@ impl Feed {
         }
     }
 
-    /// Reports that there is no leader. After a while, the agent also becomes free to follow another
-    /// cluster.
+    /// Reports that there is no leader. After a while, the agent also becomes free to follow
+    /// another cluster.
     async fn all_servers_failed(&self, cluster: &Cluster, state: &mut FollowState, reason: &str) {
         if state.connected.take().is_some() {
             warn!(reason, "no server responds; serving the last known state");
