@@ -22,7 +22,7 @@ impl Registry {
                 trust_domain,
                 root,
                 settings,
-            } => self.begin_connect(trust_domain, root, settings, change),
+            } => self.begin_connect(trust_domain, *root, settings, change),
             ConnectCommand::Configure {
                 settings,
                 root,
@@ -51,7 +51,7 @@ impl Registry {
     fn begin_connect(
         &mut self,
         trust_domain: Text,
-        root: Box<CaRoot>,
+        root: CaRoot,
         settings: CaSettings,
         change: &mut Change<'_>,
     ) -> Outcome {
@@ -66,7 +66,7 @@ impl Registry {
             modified: at,
             ..settings
         };
-        self.add_active_root(*root, at);
+        self.add_active_root(root, at);
         self.connect.changed = at;
         Outcome::ConditionMet(true)
     }
