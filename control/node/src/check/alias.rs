@@ -15,7 +15,8 @@ use callboard_proto::{Check, CheckStatus, InstanceId, NodeName};
 use callboard_registry::Registry;
 
 /// Stands for the name and the output of a check that the token may not read.
-const HIDDEN: (&str, &str) = ("(hidden)", "the token of this check may not read it");
+const HIDDEN_NAME: &str = "(hidden)";
+const HIDDEN_OUTPUT: &str = "the token of this check may not read it";
 
 /// The permissions of an alias check.
 #[derive(Debug)]
@@ -54,15 +55,18 @@ pub(super) fn alias_status(
     alias: &Check,
     reader: &Reader,
 ) -> Option<(CheckStatus, String)> {
-    let first = target(alias)?;
+    // A target that the token may not read looks like one that does not exist.
+    let first @ (node, instance) = target(alias)?;
     if !reader.finds(registry, first) {
-        return Some(if first.1.is_none() {
+        return Some(if instance.is_none() {
             alias::follow([])
         } else {
-            alias::missing(first.1.as_str(), first.0.as_str())
+            alias::missing(instance.as_str(), node.as_str())
         });
     }
-    // With each target, whether the check that leads to it is readable.
+
+    // Follows aliases to the checks that have a status of their own. A check is `shown` only if it
+    // and every alias on the way to it are readable.
     let mut targets = vec![(first, true)];
     let mut seen = HashSet::new();
     let mut found: Vec<(&Check, bool)> = Vec::new();
@@ -75,12 +79,13 @@ pub(super) fn alias_status(
                 alias::missing(instance.as_str(), node.as_str())
             } else {
                 alias::follow([Aliased {
-                    name: HIDDEN.0,
+                    name: HIDDEN_NAME,
                     status: CheckStatus::Critical,
-                    output: HIDDEN.1,
+                    output: HIDDEN_OUTPUT,
                 }])
             });
         }
+
         let of_node = registry.checks_of(node, &InstanceId::none());
         let of_instance = (!instance.is_none()).then(|| registry.checks_of(node, instance));
         let checks = of_instance.into_iter().flatten().chain(of_node);
@@ -93,11 +98,13 @@ pub(super) fn alias_status(
             }
         }
     }
+
+    // The status of an unreadable check counts, but its texts stay hidden.
     Some(alias::follow(found.into_iter().map(|(check, shown)| {
         let (name, output) = if shown {
             (&*check.name, &*check.output)
         } else {
-            HIDDEN
+            (HIDDEN_NAME, HIDDEN_OUTPUT)
         };
         Aliased {
             name,

@@ -94,7 +94,7 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     presences: Arc<Presences>,
     /// Wakes the watcher: the next timer may now be earlier.
-    pub(super) sooner: Notify,
+    pub(super) timer_moved: Notify,
     /// Notified whenever a TTL starts again.
     pub(super) renewed: Notify,
 }
@@ -107,7 +107,7 @@ pub(super) struct State {
     pub(super) outputs: DelayedOutputs,
     /// The checks with a heartbeat or registration since the start, until the watcher has first
     /// seen this node lead.
-    pub(super) heard_early: Option<HashSet<Key>>,
+    pub(super) renewed_early: Option<HashSet<Key>>,
     /// Recent measurements of TTL checks with limits.
     pub(super) qualities: HashMap<Key, Quality>,
 }
@@ -136,12 +136,12 @@ impl Checks {
     #[must_use]
     pub fn new(cluster: Cluster, settings: CheckSettings, acl: Arc<Acl>) -> Checks {
         let state = State {
-            heard_early: Some(HashSet::new()),
+            renewed_early: Some(HashSet::new()),
             ..State::default()
         };
         let scripts = Scripts::new(settings.scripts);
         let state = Mutex::new(state);
-        let sooner = Notify::new();
+        let timer_moved = Notify::new();
         Checks {
             shared: Arc::new(Shared {
                 cluster,
@@ -149,7 +149,7 @@ impl Checks {
                 acl,
                 scripts,
                 state,
-                sooner,
+                timer_moved,
                 renewed: Notify::new(),
                 presences: Arc::default(),
             }),
@@ -221,7 +221,7 @@ impl Checks {
                 // The registration may come from a new process, so the old presence no longer
                 // applies.
                 self.bind(&key_of(check), None);
-                self.shared.state.lock().note_heard(&key_of(check));
+                self.shared.state.lock().note_renewed(&key_of(check));
                 self.start_timer(check);
             }
         }
@@ -237,7 +237,7 @@ impl Checks {
                     .start(key_of(check), ttl, Instant::now());
             self.shared.renewed.notify_one();
             if is_sooner {
-                self.shared.sooner.notify_one();
+                self.shared.timer_moved.notify_one();
             }
         }
     }
@@ -270,21 +270,25 @@ impl Checks {
         if ttl_of(check).is_none() {
             return Err(HeartbeatError::NotTtl(beat.id));
         }
+
+        // The timer is renewed before the status is written, so that a slow write does not let the
+        // TTL expire.
         let key = key_of(check);
-        let beaten = if cluster.is_leader() {
+        let renewal = if cluster.is_leader() {
             self.renew_local(&key, beat.presence)
         } else {
             cluster
                 .heartbeat(self, key.0.clone(), key.1.clone(), beat.presence)
                 .await?
         };
+
         let (status, output) = self.judge(&registry, &beat)?;
-        let known = match beaten {
+        let known = match renewal {
             // The registry may be about to record the expiry, so its present status does not count.
             HeartbeatOutcome::Late => None,
             HeartbeatOutcome::InTime | HeartbeatOutcome::Unknown => Some(&**check),
         };
-        self.found(key, known, status, output).await?;
+        self.record_result(key, known, status, output).await?;
         Ok(())
     }
 
@@ -308,6 +312,7 @@ impl Checks {
         else {
             return Err(HeartbeatError::NotTtl(beat.id.clone()));
         };
+
         let output = truncate_output(beat.output.clone(), definition.output_max);
         let mut state = self.shared.state.lock();
         let (status, output) = state.assess(
@@ -323,7 +328,7 @@ impl Checks {
     /// Renews the TTL timer of a check, on the leader.
     pub fn renew_local(&self, key: &Key, presence: Option<PresenceId>) -> HeartbeatOutcome {
         let mut state = self.shared.state.lock();
-        state.note_heard(key);
+        state.note_renewed(key);
         let Some(renewal) = state.timers.renew(key, Instant::now()) else {
             return HeartbeatOutcome::Unknown;
         };
@@ -333,7 +338,7 @@ impl Checks {
             ttl_timers::Renewal::InTime => HeartbeatOutcome::InTime,
             ttl_timers::Renewal::Late => {
                 // The timer had left the queue, so the watcher does not wait for it.
-                self.shared.sooner.notify_one();
+                self.shared.timer_moved.notify_one();
                 HeartbeatOutcome::Late
             }
         }
@@ -359,12 +364,12 @@ impl Checks {
         let mut state = self.shared.state.lock();
         state.timers.expire(&key, Instant::now());
         state.ended.insert(key);
-        self.shared.sooner.notify_one();
+        self.shared.timer_moved.notify_one();
     }
 
-    /// Records a result. `known` is the check's present row in the registry, if it can be relied
-    /// on.
-    pub(super) async fn found(
+    /// Records a result: writes it at once, delays it, or drops it if nothing has changed. `known`
+    /// is the check's present row in the registry, if it can be relied on.
+    pub(super) async fn record_result(
         &self,
         key: Key,
         known: Option<&Check>,
@@ -376,6 +381,7 @@ impl Checks {
             max if output.len() > max => clip(output.to_string(), max).into(),
             _ => output,
         };
+
         match known {
             Some(known) if known.status == status && known.output == output => {
                 self.shared.state.lock().outputs.remove(&key);
@@ -384,27 +390,23 @@ impl Checks {
             // A check begins as critical, so its first failure changes no status; operators need
             // the reason at once.
             Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
-            // This failure follows that of an application that is still starting, and has another
-            // remedy.
+            // An application that listens on another address fails first as one that is still
+            // starting. The second output names another remedy, so it is written at once too.
             Some(known)
                 if output.contains(LISTENS_ELSEWHERE)
                     != known.output.contains(LISTENS_ELSEWHERE) => {}
+            // Only the output has changed. The random delay spreads the writes of many checks.
             Some(known) if known.status == status => {
-                let wait = self
-                    .shared
-                    .settings
-                    .update_interval
-                    .mul_f64(0.5 + fastrand::f64());
-                self.shared
-                    .state
-                    .lock()
-                    .outputs
-                    .put(key, output, Instant::now() + wait);
-                self.shared.sooner.notify_one();
+                let interval = self.shared.settings.update_interval;
+                let due = Instant::now() + interval.mul_f64(0.5 + fastrand::f64());
+                self.shared.state.lock().outputs.put(key, output, due);
+                self.shared.timer_moved.notify_one();
                 return Ok(());
             }
             _ => {}
         }
+
+        // A delayed output is older than this one, and must not overwrite it later.
         self.shared.state.lock().outputs.remove(&key);
         let (node, id) = key;
         self.shared
@@ -433,12 +435,13 @@ impl Checks {
 }
 
 impl State {
-    fn note_heard(&mut self, key: &Key) {
-        if let Some(heard) = &mut self.heard_early {
+    fn note_renewed(&mut self, key: &Key) {
+        if let Some(heard) = &mut self.renewed_early {
             heard.insert(key.clone());
         }
     }
 
+    /// Applies the limits of a check, if it has any, to the measurements of a heartbeat.
     fn assess(
         &mut self,
         key: &Key,
@@ -450,6 +453,7 @@ impl State {
         if definition.limits.is_empty() {
             return (status, output);
         }
+
         let figures = figures.unwrap_or_default();
         let quality = self
             .qualities
@@ -458,6 +462,7 @@ impl State {
         if *quality.limits() != definition.limits {
             *quality = Quality::new(definition.limits.clone());
         }
+
         if let Some(latency) = figures.latency {
             quality.observe(latency);
         }

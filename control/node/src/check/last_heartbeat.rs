@@ -12,7 +12,8 @@ use tracing::warn;
 
 /// The minimum time between two updates of the file.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The longest time that a process whose TTL ran out while the server was away has for a heartbeat.
+/// If a TTL ran out while the server was away, its process still gets at most this time for a
+/// heartbeat.
 const GRACE_MAX: Duration = Duration::from_secs(3);
 
 /// The time since the last heartbeat; zero if it is not known.
@@ -44,11 +45,14 @@ pub(super) async fn keep(file: PathBuf, cluster: &Cluster, heartbeat: &Notify) {
                 is_alone = !is_alone;
             }
         }
+
         let path = file.clone();
         let updated = tokio::task::spawn_blocking(move || update(&path, is_alone))
             .await
             .map_err(io::Error::other)
             .flatten();
+
+        // Only the first of a series of failures is logged.
         if let (Err(error), false) = (&updated, has_failed) {
             warn!(
                 error = error as &dyn std::error::Error,

@@ -15,7 +15,7 @@ pub(super) const VERDICTS_MAX: usize = 4096;
 
 /// All that the task starts from, also after a panic.
 #[derive(Clone)]
-pub(super) struct Probing {
+pub(super) struct ProbeTask {
     pub(super) key: Key,
     pub(super) definition: CheckDefinition,
     pub(super) context: Context,
@@ -23,11 +23,11 @@ pub(super) struct Probing {
     pub(super) output: Text,
     /// The port of the check's instance.
     pub(super) port: Option<u16>,
-    pub(super) verdicts: mpsc::Sender<(Key, CheckResult)>,
+    pub(super) results: mpsc::Sender<(Key, CheckResult)>,
     pub(super) end: CancellationToken,
 }
 
-impl Probing {
+impl ProbeTask {
     /// Probes until `end` is cancelled.
     pub(super) async fn run(self) {
         let mut runner = match Runner::new(self.definition, self.context, self.status) {
@@ -41,13 +41,13 @@ impl Probing {
             runner = runner.with_port(port);
         }
 
-        let sink = |verdict| pass_on(&self.verdicts, &self.key, verdict);
+        let sink = |result| pass_on(&self.results, &self.key, result);
         runner.run(sink, self.end).await;
     }
 }
 
-fn pass_on(verdicts: &mpsc::Sender<(Key, CheckResult)>, key: &Key, verdict: CheckResult) {
-    if verdicts.try_send((key.clone(), verdict)).is_err() {
+fn pass_on(results: &mpsc::Sender<(Key, CheckResult)>, key: &Key, result: CheckResult) {
+    if results.try_send((key.clone(), result)).is_err() {
         warn!(
             node = %key.0,
             check = %key.1,

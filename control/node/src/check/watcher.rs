@@ -16,6 +16,7 @@ use callboard_cluster::{Cluster, Error};
 use callboard_consensus::{Peer, Status};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::definition::Probe;
+use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
 use callboard_registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
 use futures_util::future::BoxFuture;
@@ -28,7 +29,7 @@ use super::checks::Checks;
 use super::key::{Key, key_of, ttl_of};
 use super::last_heartbeat;
 use super::owner::Owners;
-use super::probing::{Probing, VERDICTS_MAX};
+use super::probing::{ProbeTask, VERDICTS_MAX};
 use crate::host::child_process::TOKEN_VARIABLES;
 
 /// The output of a check whose presence has ended.
@@ -50,6 +51,7 @@ pub fn watch_with(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let cluster = checks.shared.cluster.clone();
+        // The file is read before the task that updates it starts.
         let mut silence = file.as_deref().map(last_heartbeat::silence);
         if let Some(file) = file {
             let shared = checks.shared.clone();
@@ -58,9 +60,11 @@ pub fn watch_with(
             let keep = stop.clone().run_until_cancelled_owned(keep);
             cluster.tasks().job("time of the last heartbeat", keep);
         }
-        let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
-        let write = write_verdicts(checks.clone(), found);
+
+        let (results, found) = mpsc::channel(VERDICTS_MAX);
+        let write = write_results(checks.clone(), found);
         cluster.tasks().job("check results", write);
+
         let mut members = cluster.gossip().subscribe();
         let mut status = cluster.subscribe();
         let mut voters = status.borrow().voters.clone();
@@ -72,8 +76,9 @@ pub fn watch_with(
             reaps: HashMap::new(),
             aliases: HashSet::new(),
             context,
-            verdicts,
+            results,
         };
+
         // An alias check also depends on the instance that it follows, and on the permissions of
         // its token.
         let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
@@ -82,18 +87,21 @@ pub fn watch_with(
         let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
         reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         watcher.apply_changes(&stop).await;
+
         loop {
             let next = watcher.next_due();
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = subscription.changed() => watcher.apply_changes(&stop).await,
-                () = watcher.checks.shared.sooner.notified() => {}
+                () = watcher.checks.shared.timer_moved.notified() => {}
                 () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
                 () = sleep_until(next) => watcher.write_due(leads).await,
                 _ = reaping.tick() => watcher.reap().await,
                 now = cluster.leadership_change(leads) => {
                     let Some(now) = now else { return };
                     leads = now;
+                    // The silence counts only in the first leadership, and only if no other server
+                    // could have received heartbeats.
                     if leads {
                         watcher.apply_changes(&stop).await;
                         let silence = silence.take().filter(|_| cluster.status().is_only_voter());
@@ -137,7 +145,7 @@ struct Watcher {
     /// The alias checks.
     aliases: HashSet<Key>,
     context: Context,
-    verdicts: mpsc::Sender<(Key, CheckResult)>,
+    results: mpsc::Sender<(Key, CheckResult)>,
 }
 
 impl Watcher {
@@ -145,6 +153,8 @@ impl Watcher {
     async fn apply_changes(&mut self, stop: &CancellationToken) {
         let now = self.checks.shared.cluster.registry();
         let seen = std::mem::replace(&mut self.seen, now.clone());
+
+        // This check shows that a node has an agent, which decides where its checks run.
         let mut has_other_agents = false;
         for change in now.checks_since(&seen) {
             if let CheckChange::Added(check) | CheckChange::Removed(check) = &change {
@@ -164,6 +174,7 @@ impl Watcher {
                 CheckChange::Removed(check) => self.end(check),
             }
         }
+
         if has_other_agents {
             self.reassign(stop);
         }
@@ -172,6 +183,7 @@ impl Watcher {
         }
     }
 
+    /// Starts what a new check needs on this node. Every node keeps its timers, in case it leads.
     fn start_check(&mut self, check: &Check, stop: &CancellationToken) {
         let Some(definition) = check.definition.as_deref() else {
             return;
@@ -216,7 +228,7 @@ impl Watcher {
     fn start_timers(&self, silence: Duration) {
         let mut state = self.checks.shared.state.lock();
         let now = Instant::now();
-        let heard = state.heard_early.take().unwrap_or_default();
+        let heard = state.renewed_early.take().unwrap_or_default();
         for (key, ttl) in self
             .seen
             .checks()
@@ -231,6 +243,7 @@ impl Watcher {
         }
     }
 
+    /// Begins to run a check that is assigned to this node.
     fn take_over(&mut self, key: Key, check: &Check, stop: &CancellationToken) {
         let Some(definition) = check.definition.as_deref() else {
             return;
@@ -256,6 +269,7 @@ impl Watcher {
             check = %check.id,
             "script check not allowed by this node; it keeps its status"
         );
+
         let output = format!(
             "Not run: node {runner} runs only the scripts of its own configuration files; \
              enable_script_checks = true allows others"
@@ -263,6 +277,7 @@ impl Watcher {
         if *check.output == *output {
             return;
         }
+
         let node = check.node.clone();
         let id = check.id.clone();
         let status = check.status;
@@ -284,16 +299,18 @@ impl Watcher {
         definition: CheckDefinition,
         stop: &CancellationToken,
     ) {
+        // A script that was registered through the API must not get this node's tokens.
         let context = if self.checks.shared.scripts.is_own(check) {
             self.context.clone()
         } else {
             self.context.clone().without_variables(TOKEN_VARIABLES)
         };
+
         let cluster = &self.checks.shared.cluster;
         let registry = cluster.registry();
         let instance = registry.instance(&check.node, check.instance.as_str());
         let end = stop.child_token();
-        let probing = Probing {
+        let probing = ProbeTask {
             key: key.clone(),
             definition,
             context,
@@ -302,7 +319,7 @@ impl Watcher {
             port: instance
                 .map(|instance| instance.port)
                 .filter(|port| *port > 0),
-            verdicts: self.verdicts.clone(),
+            results: self.results.clone(),
             end: end.clone(),
         };
         cluster
@@ -345,63 +362,53 @@ impl Watcher {
                 state.outputs.due(now),
             )
         };
-        let status_of = |key: &Key| {
-            registry
-                .check(&key.0, key.1.as_str())
-                .map(|check| (check.status, check.output.clone()))
-        };
-        let late = fired.iter().filter(|_| leads).cloned().filter_map(|key| {
-            let (status, last) = status_of(&key)?;
-            let last = outputs
-                .iter()
-                .find(|(other, _)| *other == key)
-                .map_or(last, |(_, output)| output.clone());
-            let output = if ended.contains(&key) {
-                PROCESS_ENDED.into()
-            } else {
-                ttl::expired(&last).into()
+
+        let mut expired = Vec::new();
+        for key in fired.iter().filter(|_| leads) {
+            let Some(check) = registry.check(&key.0, key.1.as_str()) else {
+                continue;
             };
-            (status != CheckStatus::Critical).then_some((key, CheckStatus::Critical, output))
-        });
-        let due: Vec<_> = late.collect();
-        for (key @ (node, check), ..) in &due {
-            if ended.contains(key) {
-                info!(%node, %check, "the process of a check ended; it is critical now");
-            } else {
-                info!(%node, %check, "a check had no report within its TTL; it is critical now");
+            if check.status != CheckStatus::Critical {
+                let delayed = outputs.iter().find(|(other, _)| other == key);
+                let last_output = delayed.map_or(&check.output, |(_, output)| output);
+                expired.push((
+                    key.clone(),
+                    log_expiry(key, ended.contains(key), last_output),
+                ));
             }
         }
-        let held = outputs
-            .into_iter()
-            .filter_map(|(key, output)| Some((status_of(&key)?.0, key, output)));
-        let held = held
-            .filter(|(_, key, _)| !due.iter().any(|(late, ..)| late == key))
-            .map(|(status, key, output)| (key, status, output));
+
+        // The expiry of a check replaces its delayed output.
+        let mut updates = Vec::new();
+        for (key, output) in outputs {
+            if let Some(check) = registry.check(&key.0, key.1.as_str())
+                && !expired.iter().any(|(other, _)| *other == key)
+            {
+                updates.push(update(key, check.status, output));
+            }
+        }
+        for (key, output) in expired {
+            updates.push(update(key, CheckStatus::Critical, output));
+        }
+
         // Proposed together, so that many expiries share one log entry.
-        let writes = held
-            .collect::<Vec<_>>()
-            .into_iter()
-            .chain(due.iter().cloned())
-            .map(|((node, id), status, output)| {
-                self.checks.shared.cluster.propose(Command::UpdateCheck {
-                    node,
-                    id,
-                    status,
-                    output,
-                })
-            });
+        let cluster = &self.checks.shared.cluster;
+        let writes = updates.into_iter().map(|command| cluster.propose(command));
         for result in futures_util::future::join_all(writes).await {
             report(result.map(|_| ()));
         }
+
         if restarted {
-            let registry = self.checks.shared.cluster.registry();
-            let checks = fired
-                .iter()
-                .filter_map(|(node, id)| registry.check(node, id.as_str()));
-            checks.for_each(|check| self.checks.restart_if_missed(check));
+            let registry = cluster.registry();
+            for (node, id) in &fired {
+                if let Some(check) = registry.check(node, id.as_str()) {
+                    self.checks.restart_if_missed(check);
+                }
+            }
         }
     }
 
+    /// Writes the alias checks whose targets give them another status or output.
     async fn follow_aliases(&self) {
         let registry = &self.seen;
         let followed: Vec<(Key, CheckStatus, String)> = self
@@ -415,21 +422,11 @@ impl Watcher {
                     .then(|| (key.clone(), status, output))
             })
             .collect();
-        for ((node, id), status, output) in followed {
-            let command = Command::UpdateCheck {
-                node,
-                id,
-                status,
-                output: output.into(),
-            };
-            report(
-                self.checks
-                    .shared
-                    .cluster
-                    .propose(command)
-                    .await
-                    .map(|_| ()),
-            );
+
+        let cluster = &self.checks.shared.cluster;
+        for (key, status, output) in followed {
+            let written = cluster.propose(update(key, status, output.into())).await;
+            report(written.map(|_| ()));
         }
     }
 
@@ -438,6 +435,7 @@ impl Watcher {
         if !self.checks.shared.cluster.is_leader() {
             return;
         }
+
         let now = Instant::now();
         let due: Vec<Key> = self
             .reaps
@@ -445,6 +443,7 @@ impl Watcher {
             .filter(|(_, reap)| reap.is_due(now))
             .map(|(key, _)| key.clone())
             .collect();
+
         for (node, id) in due {
             let Some(instance) = self
                 .seen
@@ -453,7 +452,9 @@ impl Watcher {
             else {
                 continue;
             };
-            // A node that runs a control node has a health check and so never becomes empty.
+
+            // The node goes with its last instance, unless it has an agent: that has a health check
+            // and so never becomes empty.
             info!(%node, %instance, check = %id, "deregistering an instance that stayed critical");
             let command = Command::DeregisterInstance {
                 node,
@@ -461,18 +462,33 @@ impl Watcher {
                 prune: Prune::EmptyNode,
                 missing: Missing::Ignore,
             };
-            report(
-                self.checks
-                    .shared
-                    .cluster
-                    .propose(command)
-                    .await
-                    .map(|_| ()),
-            );
+            let written = self.checks.shared.cluster.propose(command).await;
+            report(written.map(|_| ()));
         }
     }
 }
 
+/// Logs that the TTL of a check has run out, and returns the output that says so.
+fn log_expiry((node, check): &Key, has_process_ended: bool, last_output: &Text) -> Text {
+    if has_process_ended {
+        info!(%node, %check, "the process of a check ended; it is critical now");
+        PROCESS_ENDED.into()
+    } else {
+        info!(%node, %check, "a check had no report within its TTL; it is critical now");
+        ttl::expired(last_output).into()
+    }
+}
+
+fn update((node, id): Key, status: CheckStatus, output: Text) -> Command {
+    Command::UpdateCheck {
+        node,
+        id,
+        status,
+        output,
+    }
+}
+
+/// Logs a write that has failed.
 fn report(result: Result<(), Error>) {
     match result {
         // The check was deregistered in the meantime.
@@ -485,16 +501,16 @@ fn report(result: Result<(), Error>) {
 }
 
 /// Writes the results of probes; results that arrive together share one proposal.
-async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, CheckResult)>) {
-    let mut verdicts = Vec::new();
-    while found.recv_many(&mut verdicts, VERDICTS_MAX).await > 0 {
+async fn write_results(checks: Checks, mut found: mpsc::Receiver<(Key, CheckResult)>) {
+    let mut results = Vec::new();
+    while found.recv_many(&mut results, VERDICTS_MAX).await > 0 {
         let registry = checks.shared.cluster.registry();
-        let writes = verdicts.drain(..).filter_map(|(key, verdict)| {
+        let writes = results.drain(..).filter_map(|(key, result)| {
             let known = registry.check(&key.0, key.1.as_str())?;
-            if known.status != verdict.status {
+            if known.status != result.status {
                 let service = &known.service;
                 let before = known.status;
-                let now = verdict.status;
+                let now = result.status;
                 info!(
                     node = %key.0,
                     check = %key.1,
@@ -504,11 +520,11 @@ async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, CheckRes
                     "the status of a check changed"
                 );
             }
-            Some(checks.found(key, Some(known), verdict.status, verdict.output))
+            Some(checks.record_result(key, Some(known), result.status, result.output))
         });
-        futures_util::future::join_all(writes.collect::<Vec<_>>())
-            .await
-            .into_iter()
-            .for_each(report);
+
+        for result in futures_util::future::join_all(writes.collect::<Vec<_>>()).await {
+            report(result);
+        }
     }
 }

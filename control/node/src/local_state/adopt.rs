@@ -27,23 +27,25 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
             .cloned()
             .collect()
     };
-    let services = registry.instances_on(node).filter(|instance| {
-        let external = registry
-            .checks_of(node, &instance.id)
-            .any(|check| check.owner == CheckOwner::Catalog);
-        !external && may_be_of_agent(instance)
-    });
-    let services = services.filter_map(|instance| registry.registration(node, &instance.id));
-    let services = services.map(|instance| {
-        (
-            Key::Service(instance.id.clone()),
-            entry(Some(instance.clone()), of_agent(&instance.id)),
-        )
-    });
-    let checks = of_agent(&InstanceId::none()).into_iter();
-    services
-        .chain(checks.map(|check| (Key::Check(check.id.clone()), entry(None, vec![check]))))
-        .collect()
+
+    // A service with a check of the catalog was registered there, not with the agent.
+    let has_catalog_check = |id: &InstanceId| {
+        let mut checks = registry.checks_of(node, id);
+        checks.any(|check| check.owner == CheckOwner::Catalog)
+    };
+    let services = registry
+        .instances_on(node)
+        .filter(|instance| !has_catalog_check(&instance.id) && may_be_of_agent(instance))
+        .filter_map(|instance| registry.registration(node, &instance.id))
+        .map(|instance| {
+            let key = Key::Service(instance.id.clone());
+            (key, entry(Some(instance.clone()), of_agent(&instance.id)))
+        });
+
+    let node_checks = of_agent(&InstanceId::none())
+        .into_iter()
+        .map(|check| (Key::Check(check.id.clone()), entry(None, vec![check])));
+    services.chain(node_checks).collect()
 }
 
 fn may_be_of_agent(instance: &Instance) -> bool {

@@ -7,6 +7,7 @@ use callboard_registry::Command;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Key, Writer};
+use super::local_write::LocalWrite;
 
 /// Identifies an attempt, also among those of earlier runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,26 +35,24 @@ impl Attempt {
     /// The attempt for a command; `None` for a status update, because the registry always has the
     /// newest status.
     pub(super) fn of(command: &Command, writer: &Writer) -> Option<Attempt> {
-        let (keys, removes) = match command {
-            Command::Register(registration) => {
+        let (keys, removes) = match LocalWrite::of(command)? {
+            LocalWrite::Register(registration) => {
+                // The checks of the registered service are part of its entry.
                 let service = registration.instance.as_ref().map(|instance| &instance.id);
-                let checks = registration.checks.iter().map(|new| &new.check);
-                let checks = checks.filter(|check| service != Some(&check.instance));
-                let checks = checks.map(|check| Key::Check(check.id.clone()));
-                (
-                    service
-                        .cloned()
-                        .map(Key::Service)
-                        .into_iter()
-                        .chain(checks)
-                        .collect(),
-                    false,
-                )
+                let other_checks = registration
+                    .checks
+                    .iter()
+                    .map(|new| &new.check)
+                    .filter(|check| service != Some(&check.instance))
+                    .map(|check| Key::Check(check.id.clone()));
+                let service = service.cloned().map(Key::Service);
+                (service.into_iter().chain(other_checks).collect(), false)
             }
-            Command::DeregisterInstance { id, .. } => (vec![Key::Service(id.clone())], true),
-            Command::DeregisterCheck { id, .. } => (vec![Key::Check(id.clone())], true),
-            _ => return None,
+            LocalWrite::DeregisterService(id) => (vec![Key::Service(id.clone())], true),
+            LocalWrite::DeregisterCheck(id) => (vec![Key::Check(id.clone())], true),
+            LocalWrite::UpdateCheck(_) => return None,
         };
+
         Some(Attempt {
             keys,
             removes,

@@ -1,5 +1,6 @@
 //! Computes the effect of a command on a registry that contains all entries of this node. Pure.
 
+use callboard_proto::Check;
 use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
 
 use super::entry::{Registered, Writer, is_of_agent, same_check};
@@ -8,7 +9,7 @@ use super::entry::{Registered, Writer, is_of_agent, same_check};
 pub(super) struct Effect<'a> {
     pub(super) before: &'a Registry,
     pub(super) after: &'a Registry,
-    /// The registry itself, if it has the command.
+    /// The real registry, if it has the command and no earlier write can still change it.
     pub(super) written: Option<&'a Registry>,
 }
 
@@ -37,29 +38,33 @@ pub(super) fn added(
     if before.instance(node, instance.id.as_str()).is_some() {
         return None;
     }
+
+    // Another write may have changed the rows since the command was applied.
     let row = written
         .registration(node, &instance.id)
         .filter(|row| row.same_as(instance))?;
     let mut checks: Vec<_> = written.checks_of(node, &instance.id).cloned().collect();
+    let is_new_and_written = |check: &Check| {
+        before.check(node, check.id.as_str()).is_none()
+            && checks
+                .iter()
+                .any(|row| row.id == check.id && same_check(check, row))
+    };
     let has_same_checks = checks.len() == registration.checks.len()
         && registration
             .checks
             .iter()
-            .map(|new| &new.check)
-            .all(|check| {
-                before.check(node, check.id.as_str()).is_none()
-                    && checks
-                        .iter()
-                        .any(|row| row.id == check.id && same_check(check, row))
-            });
+            .all(|new| is_new_and_written(&new.check));
+    if !has_same_checks {
+        return None;
+    }
+
     checks.retain(|check| is_of_agent(check));
     checks.shrink_to_fit();
-    let instance = Some(row.clone());
-    let writer = Writer::Client;
-    has_same_checks.then(|| Registered {
-        instance,
+    Some(Registered {
+        instance: Some(row.clone()),
         checks,
         newer: Default::default(),
-        writer,
+        writer: Writer::Client,
     })
 }

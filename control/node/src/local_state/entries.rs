@@ -17,6 +17,7 @@ use super::effect::Effect;
 use super::entry::{
     Entry, Key, Registered, Writer, is_of_agent, same_check, same_service, to_restore,
 };
+use super::local_write::LocalWrite;
 use super::row_addresses::RowAddresses;
 
 /// The entries of one node.
@@ -95,35 +96,57 @@ impl Entries {
         effect: &Effect<'_>,
         writer: &Writer,
     ) -> Vec<Key> {
-        let mut keys = BTreeSet::new();
-        let mut checks = Vec::new();
-        match command {
-            Command::Register(registration) => {
-                keys.extend(
-                    registration
-                        .instance
-                        .iter()
-                        .map(|instance| Key::Service(instance.id.clone())),
-                );
-                checks.extend(registration.checks.iter().map(|new| new.check.id.clone()));
-            }
-            Command::DeregisterInstance { id, .. } => drop(keys.insert(Key::Service(id.clone()))),
-            Command::DeregisterCheck { id, .. } | Command::UpdateCheck { id, .. } => {
-                checks.push(id.clone());
-            }
-            _ => return Vec::new(),
-        }
-        // A command can also remove or move checks that it does not name.
+        let Some(write) = LocalWrite::of(command) else {
+            return Vec::new();
+        };
+        let keys = self.keys_touched(write, effect);
+
+        let mut changed = Vec::new();
         for key in &keys {
-            if let Key::Service(id) = key {
-                let ids = effect
-                    .before
-                    .checks_of(&self.node, id)
-                    .map(|check| check.id.clone());
-                // Deregistering such a check later would end the decision.
-                checks.extend(ids.filter(|id| !effect.before.is_decided(&self.node, id)));
+            let rows = self.rows(key, effect.after, &keys);
+            let before = self.by_key.remove(key);
+            let entry = match rows {
+                Some(rows) => entry_with_rows(rows, before.clone(), write, effect, writer),
+                None => self.entry_without_rows(key, before.as_ref(), effect, writer),
+            };
+
+            if entry != before {
+                changed.push(key.clone());
             }
+            self.by_key.extend(entry.map(|entry| (key.clone(), entry)));
         }
+
+        self.written.extend(changed.iter().cloned());
+        changed
+    }
+
+    /// The keys of all entries that a write may have changed.
+    fn keys_touched(&self, write: LocalWrite<'_>, effect: &Effect<'_>) -> BTreeSet<Key> {
+        let (service, mut checks) = match write {
+            LocalWrite::Register(registration) => {
+                let service = registration.instance.as_ref().map(|instance| &instance.id);
+                let checks = registration.checks.iter().map(|new| new.check.id.clone());
+                (service, checks.collect())
+            }
+            LocalWrite::DeregisterService(id) => (Some(id), Vec::new()),
+            LocalWrite::DeregisterCheck(id) | LocalWrite::UpdateCheck(id) => {
+                (None, vec![id.clone()])
+            }
+        };
+
+        // A write of a service can also remove or move checks that it does not name. A check that
+        // stands for an operator's decision is left out: deregistering it would end the decision.
+        let mut keys = BTreeSet::new();
+        if let Some(service) = service {
+            keys.insert(Key::Service(service.clone()));
+            let earlier = effect
+                .before
+                .checks_of(&self.node, service)
+                .map(|check| check.id.clone());
+            checks.extend(earlier.filter(|id| !effect.before.is_decided(&self.node, id)));
+        }
+
+        // A check that has moved touches the entry that it left and the one that it joined.
         for id in checks {
             let rows = [effect.before, effect.after]
                 .map(|registry| registry.check(&self.node, id.as_str()));
@@ -132,52 +155,34 @@ impl Entries {
             }
             keys.insert(Key::Check(id));
         }
-        let named = if let Command::UpdateCheck { id, .. } = command {
-            Some(id)
-        } else {
-            None
-        };
-        let registers = matches!(command, Command::Register(_));
-        let mut changed = Vec::new();
-        for key in &keys {
-            let rows = self.rows(key, effect.after, &keys);
-            let before = self.by_key.remove(key);
-            let known = before.clone();
-            let entry = match (rows, before) {
-                (Some(rows), Some(Entry::Registered(before))) => {
-                    Some(Entry::Registered(before.with(
-                        rows,
-                        named,
-                        effect.written.is_some(),
-                        registers.then_some(writer),
-                    )))
-                }
-                (Some(rows), _) if registers => Some(Entry::Registered(Registered {
-                    writer: writer.clone(),
-                    ..rows
-                })),
-                (Some(_), before) => before,
-                (None, _) if self.is_in(key, effect.after) => None,
-                (None, _)
-                    if effect
-                        .written
-                        .is_some_and(|registry| !self.is_in(key, registry)) =>
-                {
-                    None
-                }
-                (None, Some(Entry::Deregistered(writer))) => Some(Entry::Deregistered(writer)),
-                (None, before) => {
-                    let known = before.is_some() || self.is_in(key, effect.before);
-                    known.then(|| Entry::Deregistered(writer.clone()))
-                }
-            };
-            if entry != known {
-                changed.push(key.clone());
-            }
-            self.by_key.extend(entry.map(|entry| (key.clone(), entry)));
+        keys
+    }
+
+    /// The entry of a key that has no rows of its own after a write: none, or a note that its rows
+    /// must still be removed from the registry.
+    fn entry_without_rows(
+        &self,
+        key: &Key,
+        before: Option<&Entry>,
+        effect: &Effect<'_>,
+        writer: &Writer,
+    ) -> Option<Entry> {
+        // A check that still exists has become part of the entry of its service.
+        let has_joined_service = self.is_in(key, effect.after);
+        let is_removed_already = effect
+            .written
+            .is_some_and(|registry| !self.is_in(key, registry));
+        if has_joined_service || is_removed_already {
+            return None;
         }
-        self.written.extend(changed.iter().cloned());
-        changed
+
+        match before {
+            Some(Entry::Deregistered(first_writer)) => {
+                Some(Entry::Deregistered(first_writer.clone()))
+            }
+            None if !self.is_in(key, effect.before) => None,
+            Some(Entry::Registered(_)) | None => Some(Entry::Deregistered(writer.clone())),
+        }
     }
 
     /// As [`Self::record`] for the rows of a new service, unless one of their ids has an entry.
@@ -190,14 +195,16 @@ impl Entries {
         {
             return None;
         }
-        let MapEntry::Vacant(place) = self
+
+        let MapEntry::Vacant(position) = self
             .by_key
             .entry(Key::Service(rows.instance.as_ref()?.id.clone()))
         else {
             return None;
         };
-        let key = place.key().clone();
-        place.insert(Entry::Registered(rows));
+
+        let key = position.key().clone();
+        position.insert(Entry::Registered(rows));
         self.written.insert(key.clone());
         Some(key)
     }
@@ -215,7 +222,8 @@ impl Entries {
         }
     }
 
-    /// The rows that a registry has for an entry.
+    /// The rows that a registry has for an entry. None for a check that is part of the entry of its
+    /// service; `new` is as in [`Self::key_of`].
     fn rows(&self, key: &Key, registry: &Registry, new: &BTreeSet<Key>) -> Option<Registered> {
         let (instance, checks) = match key {
             Key::Service(id) => {
@@ -227,12 +235,13 @@ impl Entries {
             }
             Key::Check(id) => {
                 let check = registry.check(&self.node, id.as_str())?;
-                (
-                    None,
-                    (self.key_of(check, new) == *key).then(|| vec![check.clone()])?,
-                )
+                if self.key_of(check, new) != *key {
+                    return None;
+                }
+                (None, vec![check.clone()])
             }
         };
+
         Some(Registered {
             instance,
             checks,
@@ -259,14 +268,8 @@ impl Entries {
             Entry::Registered(registered) => rows.contains_all_of(registered),
             _ => false,
         };
-        self.missing_of(
-            self.by_key
-                .iter()
-                .filter(|(_, entry)| !is_there(entry))
-                .map(|(key, _)| key),
-            registry,
-            node,
-        )
+        let uncertain = self.by_key.iter().filter(|(_, entry)| !is_there(entry));
+        self.missing_of(uncertain.map(|(key, _)| key), registry, node)
     }
 
     /// As [`Self::missing_in`], for some entries.
@@ -301,6 +304,7 @@ impl Entries {
         let instances = now
             .instances_since(before)
             .filter(|(node, _)| **node == own);
+
         let checks = now
             .checks_since(before)
             .map(changed_row)
@@ -311,18 +315,22 @@ impl Entries {
                 Key::Check(check.id.clone()),
             ]
         });
+
         instances
             .map(|(_, change)| Key::Service(changed_row(change).id.clone()))
             .chain(checks)
             .collect()
     }
 
+    /// The commands that give the registry the rows of an entry; none if it has them.
     fn register(
         &self,
         ours: &Registered,
         registry: &Registry,
         node: &impl Fn() -> Node,
     ) -> Vec<Command> {
+        // Only the rows that are missing or differ are written. Most are shared with the registry,
+        // which the comparison of pointers shows at once.
         let known = |check: &Check| registry.check(&self.node, check.id.as_str());
         let instance = ours.instance.as_ref().filter(|instance| {
             let theirs = registry.registration(&self.node, &instance.id);
@@ -335,6 +343,7 @@ impl Entries {
                 .is_none_or(|theirs| !Arc::ptr_eq(check, theirs) && !same_check(check, theirs))
                 && !registry.is_decided(&self.node, &check.id)
         });
+
         // A check that the registry knows keeps its status there.
         let checks: Vec<_> = checks
             .map(|check| NewCheck {
@@ -342,6 +351,7 @@ impl Entries {
                 status_given: false,
             })
             .collect();
+
         let mut commands = Vec::new();
         if instance.is_some() || !checks.is_empty() {
             commands.push(Command::Register(Box::new(Registration {
@@ -353,6 +363,8 @@ impl Entries {
                 checks_replace: false,
             })));
         }
+
+        // So a status that was reported while there was no leader needs a command of its own.
         let newer = ours
             .checks
             .iter()
@@ -372,6 +384,8 @@ impl Entries {
     /// Those that applications keep registered are not its own to remove.
     pub(super) fn unknown_in(&self, registry: &Registry) -> Vec<(Key, Command)> {
         let is_known = |key: &Key| self.by_key.contains_key(key);
+
+        // The leader keeps the service `consul` of a server registered.
         let services = registry.instances_on(&self.node).filter(|instance| {
             instance.id.as_str() != CONSUL_SERVICE
                 && !registers_itself(instance)
@@ -380,6 +394,9 @@ impl Entries {
         let services: BTreeSet<Key> = services
             .map(|instance| Key::Service(instance.id.clone()))
             .collect();
+
+        // The checks of an unknown service go with it. The leader and the bridge keep the first two
+        // checks, and operators those that stand for their decisions.
         let known: HashSet<&CheckId> = self
             .registered()
             .flat_map(|(_, entry)| &entry.checks)
@@ -394,6 +411,7 @@ impl Entries {
                 && !registry.is_decided(&self.node, &check.id)
         });
         let checks: Vec<Key> = checks.map(|check| Key::Check(check.id.clone())).collect();
+
         services
             .into_iter()
             .chain(checks)
@@ -415,9 +433,9 @@ impl Entries {
     pub(super) fn adopt(&mut self, found: Vec<(Key, Entry)>) -> Vec<Key> {
         let mut adopted = Vec::new();
         for (key, entry) in found {
-            if let MapEntry::Vacant(place) = self.by_key.entry(key) {
-                adopted.push(place.key().clone());
-                place.insert(entry);
+            if let MapEntry::Vacant(position) = self.by_key.entry(key) {
+                adopted.push(position.key().clone());
+                position.insert(entry);
             }
         }
         adopted
@@ -456,8 +474,8 @@ impl Entries {
     }
 
     /// Adopts the services that the registry has in a newer version: the agent was killed after the
-    /// registry had the write, and before it was stored here. Writes that the registry lacks
-    /// have a higher index than its rows. Returns the keys of changed entries.
+    /// registry had the write, and before it was stored here. An entry that the registry lacks is
+    /// safe from this, because its index is higher than that of the row. Returns the changed keys.
     pub(super) fn take_over_newer(&mut self, registry: &Registry) -> Vec<Key> {
         let mut changed = Vec::new();
         for (key, entry) in &mut self.by_key {
@@ -495,31 +513,40 @@ impl Entries {
                 });
             }
         }
+
+        // The attempt of a burst names no keys: it covers all services created after an index.
         for attempt in interrupted {
-            let Some(after) = attempt.after else { continue };
-            let found =
-                registered_on(registry, &self.node)
-                    .into_iter()
-                    .filter_map(|(key, entry)| {
-                        let Entry::Registered(rows) = entry else {
-                            return None;
-                        };
-                        let is_new = rows.instance.as_ref()?.created > after;
-                        is_new.then(|| {
-                            (
-                                key,
-                                Entry::Registered(Registered {
-                                    writer: attempt.writer.clone(),
-                                    ..rows
-                                }),
-                            )
-                        })
-                    });
-            changed.extend(self.adopt(found.collect()));
+            if let Some(after) = attempt.after {
+                let found = self.created_after(after, &attempt.writer, registry);
+                changed.extend(self.adopt(found));
+            }
         }
         changed
     }
 
+    /// Entries for the agent's services that the registry has created after an index.
+    fn created_after(
+        &self,
+        after: Index,
+        writer: &Writer,
+        registry: &Registry,
+    ) -> Vec<(Key, Entry)> {
+        let mut found = Vec::new();
+        for (key, entry) in registered_on(registry, &self.node) {
+            if let Entry::Registered(mut rows) = entry
+                && rows
+                    .instance
+                    .as_ref()
+                    .is_some_and(|instance| instance.created > after)
+            {
+                rows.writer = writer.clone();
+                found.push((key, Entry::Registered(rows)));
+            }
+        }
+        found
+    }
+
+    /// Replaces an entry by the registry's rows, if those are newer. Returns the key of the entry.
     fn take_over_registered(
         &mut self,
         key: &Key,
@@ -532,21 +559,20 @@ impl Entries {
             Key::Check(id) => self.key_of(registry.check(&self.node, id.as_str())?, &none),
         };
         let rows = self.rows(&key, registry, &none)?;
+
         let is_newer = match self.by_key.get(&key) {
             None => true,
             Some(Entry::Registered(ours)) => ours.modified() < rows.modified(),
             Some(Entry::Deregistered(_)) => false,
         };
-        is_newer.then(|| {
-            self.by_key.insert(
-                key.clone(),
-                Entry::Registered(Registered {
-                    writer: writer.clone(),
-                    ..rows
-                }),
-            );
-            key
-        })
+        if !is_newer {
+            return None;
+        }
+
+        let writer = writer.clone();
+        let entry = Entry::Registered(Registered { writer, ..rows });
+        self.by_key.insert(key.clone(), entry);
+        Some(key)
     }
 
     /// Forgets a service, or a check of its own or of a service. Returns the key of the changed
@@ -555,13 +581,15 @@ impl Entries {
         if self.by_key.remove(key).is_some() {
             return Some(key.clone());
         }
+
+        // A check without an entry of its own may be part of that of its service.
         let Key::Check(id) = key else { return None };
         self.by_key.iter_mut().find_map(|(key, entry)| {
             let Entry::Registered(ours) = entry else {
                 return None;
             };
-            let place = ours.checks.iter().position(|check| check.id == *id)?;
-            ours.checks.remove(place);
+            let position = ours.checks.iter().position(|check| check.id == *id)?;
+            ours.checks.remove(position);
             ours.newer.remove(id);
             Some(key.clone())
         })
@@ -595,6 +623,7 @@ impl Entries {
             }
             Entry::Registered(_) => false,
         };
+
         let gone: Vec<Key> = self
             .by_key
             .iter()
@@ -619,7 +648,8 @@ impl Registered {
             .max()
     }
 
-    /// The entry with new rows. `updated` is the check whose status was reported, if any.
+    /// The entry with new rows. `updated` is the check whose status was reported, if any, and
+    /// `written` tells whether the registry has that status.
     fn with(
         self,
         rows: Registered,
@@ -643,6 +673,8 @@ impl Registered {
         }
     }
 
+    /// Takes the registry's rows where they have the same definition. Returns whether the entry
+    /// must be stored again.
     fn follow(&mut self, node: &NodeName, registry: &Registry) -> bool {
         let mut changed = false;
         if let Some(ours) = &mut self.instance
@@ -653,6 +685,7 @@ impl Registered {
             changed |= ours.tags != theirs.tags;
             *ours = theirs.clone();
         }
+
         for ours in &mut self.checks {
             let Some(theirs) = registry.check(node, ours.id.as_str()) else {
                 continue;
@@ -660,6 +693,8 @@ impl Registered {
             if Arc::ptr_eq(ours, theirs) || !same_check(ours, theirs) {
                 continue;
             }
+
+            // A status that waits to be written is newer than that of the registry.
             let same = same_status(ours, theirs);
             if !same && self.newer.contains(&ours.id) {
                 continue;
@@ -669,6 +704,33 @@ impl Registered {
         }
         changed
     }
+}
+
+/// The entry of a key that has `rows` after a write.
+fn entry_with_rows(
+    rows: Registered,
+    before: Option<Entry>,
+    write: LocalWrite<'_>,
+    effect: &Effect<'_>,
+    writer: &Writer,
+) -> Option<Entry> {
+    let registrant = matches!(write, LocalWrite::Register(_)).then_some(writer);
+    if let Some(Entry::Registered(before)) = before {
+        let updated = match write {
+            LocalWrite::UpdateCheck(id) => Some(id),
+            _ => None,
+        };
+        let is_written = effect.written.is_some();
+        return Some(Entry::Registered(
+            before.with(rows, updated, is_written, registrant),
+        ));
+    }
+
+    // Only a registration makes rows those of this agent.
+    let Some(writer) = registrant.cloned() else {
+        return before;
+    };
+    Some(Entry::Registered(Registered { writer, ..rows }))
 }
 
 fn changed_row<T>(change: RowChange<'_, T>) -> &T {

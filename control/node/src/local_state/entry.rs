@@ -80,11 +80,13 @@ impl Entry {
             return;
         };
         for check in &mut registered.checks {
-            let valid = match check
+            // A probe runs again soon. A heartbeat counts if the agent was away for less than the
+            // TTL.
+            let probe = check
                 .definition
                 .as_deref()
-                .map(|definition| &definition.probe)
-            {
+                .map(|definition| &definition.probe);
+            let valid = match probe {
                 None => true,
                 Some(Probe::Ttl { ttl }) => stopped.is_some_and(|stopped| stopped < *ttl),
                 Some(_) => false,

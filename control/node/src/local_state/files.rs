@@ -34,7 +34,7 @@ pub(super) struct Files {
 }
 
 /// The contents of the directory.
-pub(super) struct Stored {
+pub(super) struct StoredState {
     pub(super) entries: BTreeMap<Key, Entry>,
     /// Whether entries may be missing: the directory is new or damaged.
     pub(super) incomplete: bool,
@@ -48,45 +48,45 @@ pub(super) struct Stored {
 
 impl Files {
     /// Opens the directory or creates it. Damaged files are set aside.
-    pub(super) fn open(folder: PathBuf) -> io::Result<(Files, Stored)> {
+    pub(super) fn open(folder: PathBuf) -> io::Result<(Files, StoredState)> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&folder)?;
         let path = folder.join(JOURNAL);
         convert_version_1(&folder)?;
+
         let lines = fs::read(&path)?;
         let mut contents = Contents::read(&lines[..])?;
         let is_damaged = contents.damaged > 0;
+        // The mark goes before the journal loses its damaged lines. After a crash in between, the
+        // next start still knows that entries may be missing.
         let length = if is_damaged {
             set_aside(&path, &lines)?;
             remove(&folder, COMPLETE)?;
             private_files::replace_with(&path, |to| contents.write(to))?
         } else {
+            // What follows the last line is the reserve, or a write that was never acknowledged.
             lines
                 .iter()
                 .rposition(|byte| *byte == b'\n')
                 .map_or(0, |last| last as u64 + 1)
         };
+
         let stopped = take_stopped(&folder);
-        contents
-            .entries
-            .values_mut()
-            .for_each(|entry| entry.restart(stopped));
-        let stored = Stored {
+        for entry in contents.entries.values_mut() {
+            entry.restart(stopped);
+        }
+
+        let stored = StoredState {
             incomplete: !folder.join(COMPLETE).exists(),
             used: is_damaged || !contents.entries.is_empty(),
             killed: is_damaged || stopped.is_none(),
             entries: contents.entries,
             interrupted: contents.attempts,
         };
-        Ok((
-            Files {
-                folder,
-                journal: Journal::open(path, length)?,
-            },
-            stored,
-        ))
+        let journal = Journal::open(path, length)?;
+        Ok((Files { folder, journal }, stored))
     }
 
     /// Records that entries may be missing.
@@ -119,10 +119,14 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
         key: Key,
         entry: Entry,
     }
+
     let mut paths = fs::read_dir(folder)?
         .map(|file| Ok(file?.path()))
         .collect::<io::Result<Vec<_>>>()?;
     paths.retain(|path| is_of_version_1(path));
+
+    // A mark of version 1 beside a journal means that a binary of that version ran last, or that a
+    // conversion was interrupted. In both cases its files replace the journal.
     let mut is_complete = folder.join(COMPLETE_1).exists();
     if is_complete || !folder.join(JOURNAL).exists() {
         let mut contents = Contents::default();
@@ -142,6 +146,8 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
                 is_complete = false;
             }
         }
+
+        // The journal is written before the marks change, and the files go last.
         remove(folder, COMPLETE)?;
         private_files::replace_with(&folder.join(JOURNAL), |to| contents.write(to))?;
         if is_complete {
@@ -181,7 +187,8 @@ fn remove(folder: &Path, name: &str) -> io::Result<()> {
     }
 }
 
-/// The time since the agent stopped, unless it was killed.
+/// The time since the agent stopped, unless it was killed. Removes the mark, so that the next start
+/// recognizes a kill.
 fn take_stopped(folder: &Path) -> Option<Duration> {
     let path = folder.join(STOPPED);
     let seconds = fs::read_to_string(&path).ok()?.parse().ok()?;

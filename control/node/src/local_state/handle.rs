@@ -36,7 +36,7 @@ use super::record::Record;
 /// How long a leader must have been silent before a client gets a response without it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How often a waiting write checks whether the leader is silent.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a leaving node waits for running writes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -86,12 +86,12 @@ pub(super) struct Shared {
     /// `None` keeps the state in memory, like the registry in `-dev` mode.
     files: Option<Files>,
     unstored: Mutex<Unstored>,
-    /// The lock for writing to the registry: shared by the writes of clients, exclusive for
-    /// `sync`.
-    pub(super) turn: Arc<RwLock<()>>,
+    /// Shared by the writes of clients, and exclusive for `sync`, which must not compare while one
+    /// of them is under way.
+    pub(super) write_lock: Arc<RwLock<()>>,
     /// Writes whose clients got a response before they completed. They may still take effect.
     unsettled: AtomicUsize,
-    /// Whether the registry may lack something.
+    /// Whether the local state may be ahead of the registry.
     pub(super) ahead: AtomicBool,
     /// Whether the registry may have newer writes: the agent was killed before this start, or an
     /// earlier release ran.
@@ -123,6 +123,8 @@ impl LocalState {
             .map(|folder| Files::open(folder.path))
             .transpose()?
             .unzip();
+
+        // Without a directory, the state begins empty and complete.
         let mut entries = Entries::new(node.clone(), BTreeMap::new());
         let mut killed = false;
         let mut incomplete = false;
@@ -131,10 +133,12 @@ impl LocalState {
             killed = stored.killed || outdated;
             interrupted = stored.interrupted;
             entries = Entries::new(node.clone(), stored.entries);
+
             if stored.incomplete || outdated {
                 // The mark stays until `complete` has succeeded, even if the agent is killed
                 // before.
                 files.set_incomplete()?;
+
                 let registry = cluster.registry();
                 // In a new data directory, nothing was registered, whatever the registry has under
                 // the name of this node.
@@ -153,6 +157,7 @@ impl LocalState {
                 }
             }
         }
+
         let shared = Shared {
             cluster,
             identity,
@@ -160,7 +165,7 @@ impl LocalState {
             entries: Mutex::new(entries),
             files,
             unstored: Mutex::default(),
-            turn: Arc::default(),
+            write_lock: Arc::default(),
             unsettled: AtomicUsize::new(0),
             ahead: AtomicBool::new(true),
             killed,
@@ -226,6 +231,7 @@ impl LocalState {
     /// written.
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let command = Arc::new(command);
+        // The attempt is stored before the registry can have the write.
         let write = {
             let local = self.clone();
             let writer = writer.clone();
@@ -244,6 +250,8 @@ impl LocalState {
                 done
             }
         };
+
+        // Without a leader, or after a failure that may pass, the write is left to `sync`.
         match self.attempt(write).await {
             Some(Err(WriteError::Cluster(error))) if !is_final(&error) => {
                 debug!(
@@ -314,35 +322,34 @@ impl LocalState {
         if !answer.take() {
             return None;
         }
+
         if let Err(error) = outcome {
             return Some(Err(error.into()));
         }
+
         // An earlier write that may still take effect must not bring back what this one removes.
         let settled = self.shared.unsettled.load(Ordering::Acquire) == 0;
         let registry = self.shared.cluster.registry();
+
+        // A new service is the usual case, and needs no second application of the command.
         let added = added(&before, command, &registry);
         let is_added = added.is_some();
-        let changed = match added.and_then(|rows| self.add(rows, writer, settled)) {
-            Some(key) => vec![key],
-            None => {
-                let after = if is_added {
-                    None
-                } else {
-                    after(&before, command).ok()
-                };
-                let after = after.as_ref().unwrap_or(&registry);
-                let written = Some(&*registry).filter(|_| settled);
-                self.record(
-                    command,
-                    &Effect {
-                        before: &before,
-                        after,
-                        written,
-                    },
-                    writer,
-                )
-            }
+        let changed = if let Some(key) = added.and_then(|rows| self.add(rows, writer, settled)) {
+            vec![key]
+        } else {
+            let after = if is_added {
+                None
+            } else {
+                after(&before, command).ok()
+            };
+            let effect = Effect {
+                before: &before,
+                after: after.as_ref().unwrap_or(&registry),
+                written: settled.then_some(&*registry),
+            };
+            self.record(command, &effect, writer)
         };
+
         // The states are freed before the wait for the disk.
         drop((before, registry));
         let ended = begun.take_if(|_| !changed.is_empty());
@@ -356,12 +363,14 @@ impl LocalState {
     /// If it does not fit what this node knows, or it is a registration and the data directory
     /// cannot be written.
     pub async fn keep(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
+        // An empty append tests for space, so that a registration is refused before its effect.
         if let Some(files) = self.shared.files.as_ref().filter(|_| needs_space(&command)) {
             files
                 .journal
                 .append(Vec::new(), Survives::Kill, Space::Spare)
                 .await?;
         }
+
         let before = self.view();
         let after = after(&before, &command).map_err(Error::Refused)?;
         let effect = Effect {
@@ -369,6 +378,8 @@ impl LocalState {
             after: &after,
             written: None,
         };
+
+        // The reserve is for changes that take instances out of use, and not for heartbeats.
         let space = if matches!(command, Command::UpdateCheck { .. }) {
             Space::Spare
         } else {
@@ -411,40 +422,45 @@ impl LocalState {
     #[must_use]
     pub fn holds(&self, instance: Option<&Instance>, checks: &[NewCheck]) -> bool {
         let entries = self.shared.entries.lock();
-        instance.is_none_or(|wanted| {
-            entries
-                .service(&wanted.id)
-                .is_some_and(|known| same_service(wanted, known))
-        }) && checks.iter().all(|new| {
-            entries
-                .check(&new.check.instance, &new.check.id)
-                .is_some_and(|known| same_check(&new.check, known))
-        })
+        let has_service = |wanted: &Instance| {
+            let known = entries.service(&wanted.id);
+            known.is_some_and(|known| same_service(wanted, known))
+        };
+        let has_check = |new: &NewCheck| {
+            let known = entries.check(&new.check.instance, &new.check.id);
+            known.is_some_and(|known| same_check(&new.check, known))
+        };
+        instance.is_none_or(has_service) && checks.iter().all(has_check)
     }
 
     /// Runs a write of the registry to its end, also if the client is gone. Returns `None` when
     /// there is no leader: the write may still take effect, and nothing else is written before
     /// its end is known.
+    ///
+    /// `write` must call [`Answer::take`] before it uses its result, and return `None` if that
+    /// fails.
     pub async fn attempt<T, F>(&self, write: impl FnOnce(Answer) -> F) -> Option<T>
     where
         T: Send + 'static,
         F: Future<Output = Option<T>> + Send + 'static,
     {
-        let turn = tokio::select! {
+        let write_lock = tokio::select! {
             biased;
-            turn = self.shared.turn.clone().read_owned() => turn,
+            write_lock = self.shared.write_lock.clone().read_owned() => write_lock,
             () = self.leaderless() => return None,
         };
+
         let answer = Answer(Arc::default());
         let shared = self.shared.clone();
         let write = write(answer.clone());
+
         // In a task, so that the write reaches its end even if the client leaves.
         let task = tokio::spawn(async move {
             let done = write.await;
             if done.is_none() {
                 shared.unsettled.fetch_sub(1, Ordering::AcqRel);
             }
-            drop(turn);
+            drop(write_lock);
             done
         });
         let mut task = task.map(|joined| match joined.map_err(JoinError::try_into_panic) {
@@ -453,15 +469,21 @@ impl LocalState {
             // The runtime is stopping.
             Err(Err(_)) => None,
         });
+
         tokio::select! {
             biased;
             done = &mut task => return done,
             () = self.leaderless() => {}
         }
+
+        // The write is counted before the right to respond is taken: the task uncounts it as soon
+        // as it finds the right gone.
         self.shared.unsettled.fetch_add(1, Ordering::AcqRel);
         if answer.take() {
             return None;
         }
+
+        // The task was faster, and is about to finish.
         self.shared.unsettled.fetch_sub(1, Ordering::AcqRel);
         task.await
     }
@@ -473,7 +495,7 @@ impl LocalState {
             if stale.is_ok_and(|view| !view.known_leader && view.last_contact > SILENCE_MAX) {
                 return;
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 
@@ -501,12 +523,14 @@ impl LocalState {
     /// As [`Self::record`] for a new service, in the usual case. Returns `None` in others.
     fn add(&self, rows: Registered, writer: &Writer, settled: bool) -> Option<Key> {
         let is_usual = settled && self.shared.interrupted.lock().is_empty();
-        is_usual.then(|| {
-            self.shared.entries.lock().add(Registered {
-                writer: writer.clone(),
-                ..rows
-            })
-        })?
+        if !is_usual {
+            return None;
+        }
+        let writer = writer.clone();
+        self.shared
+            .entries
+            .lock()
+            .add(Registered { writer, ..rows })
     }
 
     /// Records the effect of a command. Returns the keys to store.
@@ -520,6 +544,7 @@ impl LocalState {
             }
             changed
         };
+
         // This write supersedes any write of these entries that was interrupted before the start.
         self.shared.interrupted.lock().retain(|id, attempt| {
             let outdated = attempt.keys.iter().any(|key| changed.contains(key));
@@ -567,14 +592,13 @@ impl LocalState {
     }
 
     async fn append(&self, keys: &[Key], ended: &[AttemptId], space: Space) -> std::io::Result<()> {
-        let Some(files) = self
-            .shared
-            .files
-            .as_ref()
-            .filter(|_| keys.len() + ended.len() > 0)
-        else {
+        let Some(files) = &self.shared.files else {
             return Ok(());
         };
+        if keys.is_empty() && ended.is_empty() {
+            return Ok(());
+        }
+
         let stored = {
             // Within the lock, so that the newest state of an entry is the last in the journal.
             let entries = self.shared.entries.lock();
@@ -588,7 +612,7 @@ impl LocalState {
     /// Lets running writes end, and allows no others while the result exists. For a node that
     /// leaves: a late registration would bring it back.
     pub async fn pause(&self) -> Option<impl Drop + use<>> {
-        tokio::time::timeout(PAUSE_MAX, self.shared.turn.clone().write_owned())
+        tokio::time::timeout(PAUSE_MAX, self.shared.write_lock.clone().write_owned())
             .await
             .ok()
     }

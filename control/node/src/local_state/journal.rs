@@ -105,23 +105,23 @@ struct Writer {
 }
 
 impl Writer {
+    /// Writes a group of requests together, with at most one sync.
     fn append(&mut self, mut group: Vec<Append>) {
         if let Err(error) = self.fill_reserve() {
-            answer(
-                group
-                    .extract_if(.., |append| append.space == Space::Spare)
-                    .collect(),
-                Some(&error),
-            );
+            let refused = group.extract_if(.., |append| append.space == Space::Spare);
+            acknowledge(refused.collect(), Some(&error));
         }
+
+        // A written line survives a kill, so only the other requests wait for the sync.
         let written = self.write(group.iter().flat_map(|append| &append.records));
         let (unsynced, synced): (Vec<_>, Vec<_>) = group
             .into_iter()
             .partition(|one| one.survives == Survives::Kill);
-        answer(unsynced, written.as_ref().err());
+        acknowledge(unsynced, written.as_ref().err());
         if !synced.is_empty() {
-            answer(synced, written.and_then(File::sync_data).as_ref().err());
+            acknowledge(synced, written.and_then(File::sync_data).as_ref().err());
         }
+
         if self.length >= self.compact_at {
             if let Err(error) = self.compact() {
                 warn!(
@@ -181,12 +181,14 @@ impl Writer {
                 lines.clear();
             }
         }
+
         self.length = end;
         self.allocated = self.allocated.max(end);
         Ok(self.file.insert(file))
     }
 
-    /// Line by line: the allocator would keep the memory of a buffer for the whole file.
+    /// Replaces the file by its current lines. They are copied one by one: the allocator would keep
+    /// the memory of a buffer for the whole file.
     fn compact(&mut self) -> io::Result<()> {
         let file = File::open(&self.path)?;
         let Some(current) = current_lines(BufReader::new(&file))? else {
@@ -194,17 +196,23 @@ impl Writer {
                 "the journal is damaged; the next start repairs it",
             ));
         };
-        let length = current.iter().map(|place| place.end - place.start).sum();
+
+        let length = current
+            .iter()
+            .map(|position| position.end - position.start)
+            .sum();
         if length > self.length / 2 {
             // The state itself has grown.
             return Ok(());
         }
+
+        // The open file is the one that is being replaced.
         self.file = None;
         private_files::replace_with(&self.path, |to| {
             let mut line = Vec::new();
-            current.into_iter().try_for_each(|place| {
-                line.resize((place.end - place.start) as usize, 0);
-                file.read_exact_at(&mut line, place.start)?;
+            current.into_iter().try_for_each(|position| {
+                line.resize((position.end - position.start) as usize, 0);
+                file.read_exact_at(&mut line, position.start)?;
                 to.write_all(&line)
             })
         })?;
@@ -213,7 +221,7 @@ impl Writer {
     }
 }
 
-fn answer(group: Vec<Append>, error: Option<&io::Error>) {
+fn acknowledge(group: Vec<Append>, error: Option<&io::Error>) {
     for append in group {
         let result = error.map_or(Ok(()), |error| {
             Err(io::Error::new(error.kind(), error.to_string()))

@@ -2,12 +2,19 @@
 //! `/v1/agent/*` and of configuration files.
 //!
 //! The registry is a copy of it that can be lost: by a leave, a restored snapshot, or a mistaken
-//! deregistration. `sync` writes again what is missing there, and removes what this agent does not
-//! know at the times of `full_sync`. `entries` takes its rows from the registry and computes the
-//! commands that bring the registry in line; `files` stores them in a `journal` of `record`s;
-//! `adopt` fills them from a data directory of an earlier release, and `attempt` tells what to
-//! compare after a kill. `handle` connects these parts, and keeps writes for later while there is
-//! no leader.
+//! deregistration. So the agent compares the two, and writes again what is missing (Consul's
+//! anti-entropy).
+//!
+//! An *entry* is a service with its checks, or a check of its own. A *row* is the registry's copy
+//! of a service or a check.
+//!
+//! | Task | Files |
+//! | --- | --- |
+//! | Take a client's write, also without a leader | `handle` |
+//! | Record its effect on the entries | `local_write`, `effect`, `entries` |
+//! | Store the entries | `files`, a `journal` of `record`s, `full_disk` |
+//! | Bring the registry in line | `sync`, and `full_sync` for when unknown rows are removed |
+//! | Recover after a kill or an upgrade | `attempt`, `adopt` |
 
 mod adopt;
 mod attempt;
@@ -19,6 +26,7 @@ mod full_disk;
 mod full_sync;
 mod handle;
 mod journal;
+mod local_write;
 mod record;
 mod row_addresses;
 mod sync;

@@ -90,23 +90,23 @@ pub(super) fn current_lines(mut lines: impl BufRead) -> io::Result<Option<Vec<Ra
     let mut line = Vec::new();
     let mut start = 0;
     while lines.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
-        let place = start..start + line.len() as u64;
-        start = place.end;
+        let position = start..start + line.len() as u64;
+        start = position.end;
         match parse(&line) {
-            Some(Subject::Entry(key, Some(_))) => entries.insert(key, place),
+            Some(Subject::Entry(key, Some(_))) => entries.insert(key, position),
             Some(Subject::Entry(key, None)) => entries.remove(&key),
-            Some(Subject::Begin(id, _)) => attempts.insert(id, place),
+            Some(Subject::Begin(id, _)) => attempts.insert(id, position),
             Some(Subject::End(id)) => attempts.remove(&id),
             None => return Ok(None),
         };
         line.clear();
     }
-    let mut places: Vec<_> = entries
+    let mut positions: Vec<_> = entries
         .into_values()
         .chain(attempts.into_values())
         .collect();
-    places.sort_unstable_by_key(|place| place.start);
-    Ok(Some(places))
+    positions.sort_unstable_by_key(|position| position.start);
+    Ok(Some(positions))
 }
 
 /// The state that results from the records.

@@ -24,9 +24,9 @@ use super::handle::{LocalState, is_final};
 use super::journal::Space;
 
 /// The interval while this node leaves the cluster.
-const LEAVING: Duration = Duration::from_secs(60);
+const LEAVING_PAUSE: Duration = Duration::from_secs(60);
 /// The interval while there is no leader.
-const RETRY: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The interval while the disk cannot be written.
 const STORE_RETRY: Duration = Duration::from_secs(1);
 /// How long changes of the registry are collected, and how much longer for each entry, because a
@@ -34,7 +34,8 @@ const STORE_RETRY: Duration = Duration::from_secs(1);
 const COLLECT: Duration = Duration::from_millis(100);
 const COLLECT_PER_ENTRY: Duration = Duration::from_micros(100);
 /// The first and the longest pause after the leader refused an entry.
-const REFUSED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
+const REFUSED_PAUSE_FIRST: Duration = Duration::from_secs(5);
+const REFUSED_PAUSE_LAST: Duration = Duration::from_secs(600);
 /// How much later than the leader this node may notice that an instance stayed critical for too
 /// long.
 const REAP_DELAY: Duration = Duration::from_secs(5);
@@ -42,31 +43,30 @@ const REAP_DELAY: Duration = Duration::from_secs(5);
 /// Runs until `stop` is cancelled.
 pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut subscription =
-            local
-                .shared
-                .cluster
-                .hub()
-                .subscribe(&[Topic::Nodes, Topic::Services, Topic::Checks]);
+        let topics = [Topic::Nodes, Topic::Services, Topic::Checks];
+        let mut subscription = local.shared.cluster.hub().subscribe(&topics);
         let mut members = local.shared.cluster.gossip().subscribe();
         let mut sync = Sync {
             local: local.clone(),
-            current: false,
+            has_caught_up: false,
             compared: None,
             full: FullSync::new(Instant::now()),
             refused: HashMap::new(),
-            kept: HashSet::new(),
+            unremovable: HashSet::new(),
             reaps: HashMap::new(),
         };
+
         loop {
             let mut pause = sync.round().await;
             if !local.store_again().await {
                 pause = pause.min(STORE_RETRY);
             }
+
             let collect =
                 COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
             tokio::select! {
                 () = stop.cancelled() => {
+                    // The last chance for changes that a full disk has kept in memory.
                     local.store_again().await;
                     return;
                 }
@@ -82,18 +82,22 @@ pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()>
 struct Sync {
     local: LocalState,
     /// Whether the registry on this node has caught up with the leader since the start.
-    current: bool,
+    has_caught_up: bool,
     /// The registry at the last comparison; `None` if the next one has to cover all entries.
     compared: Option<Arc<Registry>>,
     full: FullSync,
-    refused: HashMap<Key, Refused>,
+    refused: HashMap<Key, RefusedEntry>,
     /// Entries that this agent does not know and may not remove.
-    kept: HashSet<Key>,
+    unremovable: HashSet<Key>,
+    /// Since when the checks are critical that deregister their service after a while.
     reaps: HashMap<Key, HashMap<CheckId, Reap>>,
 }
 
+/// The commands that the registry lacks for an entry, and the permissions to write them with.
+type MissingWrites = Vec<(Key, Writer, Vec<Command>)>;
+
 /// An entry that the leader refused.
-struct Refused {
+struct RefusedEntry {
     reason: String,
     times: u32,
     until: Instant,
@@ -105,8 +109,11 @@ impl Sync {
         let local = self.local.clone();
         let cluster = &local.shared.cluster;
         if cluster.is_leaving() {
-            return LEAVING;
+            return LEAVING_PAUSE;
         }
+
+        // A full sync compares all entries, and also removes the rows that this agent does not
+        // know.
         let members = cluster.members();
         let servers = members
             .iter()
@@ -118,49 +125,38 @@ impl Sync {
         );
         let full = self.full.due() <= Instant::now();
         self.compared.take_if(|_| full);
+
+        // Usually this node's copy of the registry shows that there is nothing to do.
         let registry = cluster.registry();
         let removes = {
             let entries = local.shared.entries.lock();
             entries.has_deregistered() || full && !entries.unknown_in(&registry).is_empty()
         };
-        if self.current && !removes && self.compare(|| cluster.registry()).await.is_empty() {
+        if self.has_caught_up && !removes && self.compare(|| cluster.registry()).await.is_empty() {
             if full {
                 self.full
                     .done(members.len(), Instant::now(), fastrand::f64());
             }
             return self.pause();
         }
-        if !cluster
-            .query(Consistency::Stale)
-            .await
-            .is_ok_and(|view| view.known_leader)
-        {
-            return RETRY;
+
+        let stale = cluster.query(Consistency::Stale).await;
+        if !stale.is_ok_and(|view| view.known_leader) {
+            return RETRY_PAUSE;
         }
-        let _turn = local.shared.turn.write().await;
-        // No other write of this node is under way, so the registry is complete.
+
+        // The lock comes before the read. With no other write of this node under way, the leader's
+        // registry has all of them, and no command below can undo a newer one.
+        let _exclusive = local.shared.write_lock.write().await;
         let Ok(view) = cluster.query(Consistency::Leader).await else {
-            return RETRY;
+            return RETRY_PAUSE;
         };
-        if !self.current && local.shared.killed {
-            let newer = local.shared.entries.lock().take_over_newer(&view.registry);
-            self.store(newer).await;
-        }
-        local.take_over_interrupted(&view.registry).await;
-        if let Err(error) = local.complete(&view.registry).await {
-            warn!(
-                error = &error as &dyn std::error::Error,
-                "could not store the entries adopted from the registry"
-            );
-        }
-        self.current = true;
-        self.compared = None;
-        self.forget_reaped(&view.registry).await;
-        let gone = local.shared.entries.lock().forget_gone(&view.registry);
-        self.store(gone).await;
+        self.catch_up(&view.registry).await;
         let missing = self.compare(|| view.registry.clone()).await;
+
+        // A write after the leave would bring this node back.
         if cluster.is_leaving() {
-            return LEAVING;
+            return LEAVING_PAUSE;
         }
         if full {
             if self.remove_unknown(&view.registry).await {
@@ -173,6 +169,36 @@ impl Sync {
         if missing.is_empty() {
             return self.pause();
         }
+        self.write_missing(missing).await
+    }
+
+    /// Updates the entries from the leader's registry, before they are written to it: adopts what
+    /// a kill or an upgrade has kept from them, and forgets what is gone for good.
+    async fn catch_up(&mut self, registry: &Registry) {
+        let local = self.local.clone();
+        if !self.has_caught_up && local.shared.killed {
+            let newer = local.shared.entries.lock().take_over_newer(registry);
+            self.store(newer).await;
+        }
+        local.take_over_interrupted(registry).await;
+        if let Err(error) = local.complete(registry).await {
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not store the entries adopted from the registry"
+            );
+        }
+        self.has_caught_up = true;
+        self.compared = None;
+
+        self.forget_reaped(registry).await;
+        let gone = local.shared.entries.lock().forget_gone(registry);
+        self.store(gone).await;
+    }
+
+    /// Writes all entries at once, and the commands of each in order. Returns the pause before the
+    /// next round.
+    async fn write_missing(&mut self, missing: MissingWrites) -> Duration {
+        let local = self.local.clone();
         let writes = missing.into_iter().map(async |(key, writer, commands)| {
             for command in commands {
                 if let Err(error) = local.propose(&writer, command).await {
@@ -181,12 +207,13 @@ impl Sync {
             }
             (key, Ok(()))
         });
+
         let mut pause = COLLECT;
         for (key, result) in futures_util::future::join_all(writes).await {
             match result {
                 Ok(()) => drop(self.refused.remove(&key)),
                 Err(error @ (Error::Refused(_) | Error::Forwarded(_))) => self.refuse(key, &error),
-                Err(_) => pause = RETRY,
+                Err(_) => pause = RETRY_PAUSE,
             }
         }
         pause
@@ -195,13 +222,15 @@ impl Sync {
     /// Removes what this agent does not know. Returns false if a later attempt may succeed.
     async fn remove_unknown(&mut self, registry: &Registry) -> bool {
         let unknown = self.local.shared.entries.lock().unknown_in(registry);
-        self.kept
+        self.unremovable
             .retain(|key| unknown.iter().any(|(other, _)| other == key));
+
         let writes = unknown.into_iter().map(async |(key, command)| {
             let result = self.local.propose(&Writer::Node, command).await;
             (key, result)
         });
         let results = futures_util::future::join_all(writes).await;
+
         let mut complete = true;
         for (key, result) in results {
             match result {
@@ -213,7 +242,8 @@ impl Sync {
                 }
                 Err(error) if is_final(&error) => {
                     let error = &error as &dyn std::error::Error;
-                    if self.kept.insert(key.clone()) {
+                    // A refusal repeats at each full sync, and is logged once.
+                    if self.unremovable.insert(key.clone()) {
                         warn!(
                             entry = key.to_string(),
                             error,
@@ -238,16 +268,15 @@ impl Sync {
 
     /// Adopts changes from the registry. Returns the writes that the registry lacks and that are
     /// due.
-    async fn compare(
-        &mut self,
-        registry: impl Fn() -> Arc<Registry>,
-    ) -> Vec<(Key, Writer, Vec<Command>)> {
+    async fn compare(&mut self, registry: impl Fn() -> Arc<Registry>) -> MissingWrites {
         let shared = self.local.shared.clone();
         let (changed, missing) = {
             let mut entries = shared.entries.lock();
             // Within the lock: an earlier state would seem to lack the entries that were recorded
             // since.
             let registry = &registry();
+
+            // If the last comparison found nothing missing, only what has changed since can be.
             let mut keys = match self.compared.replace(registry.clone()) {
                 Some(before) if !shared.ahead.load(Ordering::Acquire) => {
                     entries.keys_changed(&before, registry)
@@ -260,9 +289,11 @@ impl Sync {
             };
             keys.extend(entries.take_written());
             self.note_critical(&entries, &keys, registry);
+
             let changed = entries.follow(&keys, registry);
             let missing = entries.missing_of(&keys, registry, || shared.identity.node());
             shared.ahead.store(!missing.is_empty(), Ordering::Release);
+
             let missing: Vec<_> = missing
                 .into_iter()
                 .filter_map(|(key, commands)| {
@@ -276,6 +307,8 @@ impl Sync {
             (changed, missing)
         };
         self.store(changed).await;
+
+        // An entry that the leader has refused waits until its pause is over.
         self.refused
             .retain(|key, _| missing.iter().any(|(other, ..)| other == key));
         let now = Instant::now();
@@ -299,7 +332,9 @@ impl Sync {
             .map(|refused| refused.until)
             .chain([self.full.due()])
             .min();
-        due.map_or(LEAVING, |due| due.saturating_duration_since(Instant::now()))
+        due.map_or(LEAVING_PAUSE, |due| {
+            due.saturating_duration_since(Instant::now())
+        })
     }
 
     fn refuse(&mut self, key: Key, error: &Error) {
@@ -312,11 +347,12 @@ impl Sync {
                 "the registry refused a registration of this agent; retrying with growing pauses"
             );
         }
+
         let times = known.map_or(1, |known| known.times + 1);
-        let pause = backoff::doubling(REFUSED.0, REFUSED.1, times);
+        let pause = backoff::doubling(REFUSED_PAUSE_FIRST, REFUSED_PAUSE_LAST, times);
         self.refused.insert(
             key,
-            Refused {
+            RefusedEntry {
                 reason,
                 times,
                 until: Instant::now() + pause,
@@ -332,6 +368,8 @@ impl Sync {
             let Some(Entry::Registered(registered)) = entries.get(key) else {
                 continue;
             };
+
+            // A check whose row is gone keeps its time, which `forget_reaped` needs then.
             let reaps = registered.checks.iter().filter_map(|check| {
                 let after = check.definition.as_deref()?.reap_after?;
                 let mut reap = before.remove(&check.id);
@@ -348,7 +386,8 @@ impl Sync {
         }
     }
 
-    /// Forgets services that the leader deregistered because they stayed critical.
+    /// Forgets services that the leader deregistered because they stayed critical. They would be
+    /// registered again otherwise.
     async fn forget_reaped(&mut self, registry: &Registry) {
         let late = Instant::now() + REAP_DELAY;
         let mut reaped = Vec::new();
@@ -364,13 +403,11 @@ impl Sync {
                 if registry.instance(node, instance.id.as_str()).is_some() {
                     continue;
                 }
-                if self
-                    .reaps
-                    .remove(key)
-                    .unwrap_or_default()
-                    .values()
-                    .any(|reap| reap.is_due(late))
-                {
+
+                // The service is missing. Whether it was reaped or lost shows only in how long it
+                // had been critical.
+                let reaps = self.reaps.remove(key).unwrap_or_default();
+                if reaps.values().any(|reap| reap.is_due(late)) {
                     info!(
                         instance = %instance.id,
                         "forgetting a service that was deregistered because it stayed critical"
@@ -378,6 +415,7 @@ impl Sync {
                     reaped.push(key.clone());
                 }
             }
+
             for key in &reaped {
                 entries.remove(key);
             }

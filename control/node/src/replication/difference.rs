@@ -8,7 +8,7 @@ use callboard_registry::{GlobalKey, GlobalRow, PrimaryRow, Replicate};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-/// How many tokens one write has.
+/// The maximum number of tokens in one write.
 const TOKENS_PER_WRITE: usize = 500;
 
 pub(super) type Rows = BTreeMap<GlobalKey, GlobalRow>;
@@ -58,6 +58,7 @@ impl Difference {
         self.buckets.is_empty()
     }
 
+    /// The own entries that the primary lacks or has in another form.
     fn outdated<'a>(&self, own: &'a Rows) -> impl Iterator<Item = (&'a GlobalKey, &'a GlobalRow)> {
         own.iter().filter(|(key, row)| {
             self.buckets.contains(&bucket(key)) && self.rows.get(key) != Some(row)
@@ -87,14 +88,17 @@ impl Difference {
         self.outdated(own).filter_map(name).collect()
     }
 
-    /// The writes, of which each leaves a valid registry: everything but tokens is in the first.
-    /// Only the last one has the primary's index.
+    /// The writes that make the `own` entries equal to the primary's. `seen` is the row of the
+    /// primary that the registry has before them.
+    ///
+    /// Each write leaves a valid registry: everything but tokens is in the first.
     pub(super) fn writes(
         self,
         own: &Rows,
         mut seen: Option<PrimaryRow>,
         primary: &PrimaryRow,
     ) -> Vec<Replicate> {
+        // The built-in entries are never removed.
         let stays = |key: &GlobalKey| match key {
             GlobalKey::Policy(id) if is_builtin(id) => true,
             GlobalKey::Token(id) if &**id == ANONYMOUS => true,
@@ -105,6 +109,7 @@ impl Difference {
             .map(|(key, _)| key.clone())
             .filter(|key| !stays(key))
             .collect();
+
         let rows = self
             .rows
             .into_iter()
@@ -112,14 +117,20 @@ impl Difference {
             .map(|(_, row)| row);
         let (mut tokens, mut changed): (Vec<_>, Vec<_>) =
             rows.partition(|row| matches!(row, GlobalRow::Token(..)));
+
+        // There is a write even without a changed entry, for the row of the primary.
         let mut writes = Vec::new();
         while writes.is_empty() || !tokens.is_empty() {
             changed.extend(tokens.drain(..tokens.len().min(TOKENS_PER_WRITE)));
+
+            // Only the last write has the primary's index: readers wait for it to know that all
+            // entries up to it are here.
             let replicated = if tokens.is_empty() {
                 primary.replicated
             } else {
                 Index::ZERO
             };
+
             let removed = std::mem::take(&mut removed);
             let changed = std::mem::take(&mut changed);
             let primary = PrimaryRow {

@@ -11,10 +11,10 @@ use tracing::{info, warn};
 
 use super::difference::{Difference, Hashes, bucket, differing, hashes};
 use super::handle::Replication;
-use super::message::FactsAnswer;
+use super::message::FactsResponse;
 
 /// How many facts one request offers to the primary.
-const OFFERED: usize = 1000;
+const FACTS_PER_REQUEST: usize = 1000;
 
 /// What the restore of a snapshot would do to the entries that datacenters share.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -42,22 +42,23 @@ pub(super) fn describe(fact: &FactKey) -> String {
     }
 }
 
-impl FactsAnswer {
-    pub(super) fn new(federation: &Federation, theirs: &Hashes) -> FactsAnswer {
+impl FactsResponse {
+    pub(super) fn new(federation: &Federation, theirs: &Hashes) -> FactsResponse {
         let buckets = differing(&fact_hashes(federation), theirs);
         let facts = federation
             .facts
             .iter()
             .filter(|(key, _)| buckets.contains(&bucket(key)));
         let facts = facts.map(|(key, fact)| (key.clone(), *fact)).collect();
-        FactsAnswer {
+        FactsResponse {
             buckets,
             facts,
             restored: federation.restored.clone(),
         }
     }
 
-    /// Some of a secondary's facts that the primary does not have.
+    /// The facts that a secondary has in a newer form than the primary, as far as one request holds
+    /// them.
     pub(super) fn lacking(&self, own: &Federation) -> Vec<(FactKey, Fact)> {
         let is_newer = |(key, fact): &(&FactKey, &Fact)| {
             self.buckets.contains(&bucket(key)) && self.facts.get(key) < Some(fact)
@@ -65,7 +66,7 @@ impl FactsAnswer {
         own.facts
             .iter()
             .filter(is_newer)
-            .take(OFFERED)
+            .take(FACTS_PER_REQUEST)
             .map(|(key, fact)| (key.clone(), *fact))
             .collect()
     }
@@ -95,8 +96,8 @@ impl Replication {
             .map_err(|error| error.to_string())
     }
 
-    /// States the facts that do not hold yet, if this datacenter can store them.
-    pub(super) async fn note(&self, facts: [FactKey; 2]) -> Result<(), String> {
+    /// Records those of the facts that do not hold yet, if this datacenter can store facts.
+    pub(super) async fn record_facts(&self, facts: [FactKey; 2]) -> Result<(), String> {
         let new = facts
             .into_iter()
             .filter(|fact| !self.cluster.registry().federation().holds(fact));
@@ -133,6 +134,7 @@ impl Replication {
                 "{datacenter} is the primary; promote another datacenter first"
             ));
         }
+
         let admitted = FactKey::Admitted(datacenter.into());
         let is_known = self.links.status(datacenter).is_some()
             || self.links.is_expelled(datacenter)
@@ -142,6 +144,7 @@ impl Replication {
                 "no datacenter {datacenter:?} is known; callboard join -wan links a new one"
             ));
         }
+
         let mut facts = vec![
             (FactKey::Expelled(datacenter.into()), is_expelled),
             (admitted, !is_expelled),
@@ -152,6 +155,7 @@ impl Replication {
             datacenter,
             is_expelled, "the list of datacenters has changed"
         );
+
         if self.is_secondary()
             && let Err(reason) = self.check().await
         {
@@ -196,6 +200,7 @@ impl Replication {
                 .filter(|(name, is_expelled)| !is_expelled && name != self.links.own());
             effect.kept_in = others.map(|(name, _)| name).collect();
         }
+
         if saved.stays_federated_over(&present) {
             effect.still_revoked = saved
                 .contradicted(present.federation())

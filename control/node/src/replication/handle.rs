@@ -16,9 +16,9 @@ use crate::connect::Authority;
 
 /// The largest write, in bytes: all changed entries except tokens.
 const WRITE_MAX: usize = 8 * 1024 * 1024;
-/// How long a global write waits for its own replication, and a server for the statements of the
-/// others.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long a global write waits for its own replication, and how long a server waits to learn
+/// which commands the other servers can read.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Replication at one server; clones share it.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ impl Replication {
             }
         };
         // The write has succeeded either way.
-        let _ = tokio::time::timeout(PATIENCE, waited).await;
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, waited).await;
     }
 
     pub(super) async fn set_primary(
@@ -96,20 +96,25 @@ impl Replication {
         .await
     }
 
+    /// Proposes one write. It fails if the row of the primary is not the one that it has seen.
     pub(super) async fn write(&self, write: Replicate) -> Result<(), String> {
-        if !self.cluster.all_read(REPLICATION_COMMANDS, PATIENCE).await {
+        if !self
+            .cluster
+            .all_read(REPLICATION_COMMANDS, CATCH_UP_TIMEOUT)
+            .await
+        {
             return Err(format!(
                 "upgrade all servers and read replicas of {} first",
                 self.links.own()
             ));
         }
-        if postcard::serialize_with_flavor(&write, postcard::ser_flavors::Size::default())
-            .is_ok_and(|size| size > WRITE_MAX)
-        {
+        let size = postcard::serialize_with_flavor(&write, postcard::ser_flavors::Size::default());
+        if size.is_ok_and(|bytes| bytes > WRITE_MAX) {
             return Err(format!(
                 "the policies, roles and config entries to replicate exceed {WRITE_MAX} bytes"
             ));
         }
+
         // The versions of config entries are needed here after a promotion.
         let description = format!("replication from {}", write.primary.datacenter).into();
         let author = Author {
@@ -117,18 +122,12 @@ impl Replication {
             description,
             ..Author::default()
         };
-        let author = self
-            .cluster
-            .registry()
-            .history_limits()
-            .is_enabled()
-            .then(|| Arc::new(author));
-        match self
-            .cluster
-            .propose(Command::Replicate(Box::new(write)).by(author))
-            .await
-            .map_err(|error| error.to_string())?
-        {
+        let keeps_history = self.cluster.registry().history_limits().is_enabled();
+        let command =
+            Command::Replicate(Box::new(write)).by(keeps_history.then(|| Arc::new(author)));
+
+        let outcome = self.cluster.propose(command).await;
+        match outcome.map_err(|error| error.to_string())? {
             Outcome::Conflict => {
                 Err("the primary has changed, or later entries have arrived".to_owned())
             }

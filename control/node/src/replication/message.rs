@@ -21,33 +21,36 @@ pub(super) enum Purpose {
     /// For the next change.
     Wait,
     /// For the present entries.
-    Look,
+    Compare,
     /// To become the primary, with the last entries of the present one.
-    Succeed,
+    TakeOver,
 }
 
+/// The request of a secondary.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Ask {
+pub(super) struct SyncRequest {
     pub(super) purpose: Purpose,
     pub(super) token: Hidden,
+    /// The row of the primary as the secondary has it; none before its first replication.
     pub(super) known: Option<PrimaryRow>,
+    /// Those of the secondary's global entries.
     pub(super) hashes: Hashes,
 }
 
 /// The row that the secondary has once it has applied the difference, or why it gets none.
-pub(super) type Answer = Result<(PrimaryRow, Difference), String>;
+pub(super) type SyncResponse = Result<(PrimaryRow, Difference), String>;
 
-/// Follows an [`Ask`] of a datacenter that records facts.
+/// Follows an [`SyncRequest`] of a datacenter that records facts.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct FactsAsk {
+pub(super) struct FactsRequest {
     pub(super) hashes: Hashes,
     /// Facts that the primary's last response lacked.
     pub(super) offered: Vec<(FactKey, Fact)>,
 }
 
-/// Follows the [`Answer`] to it, if the primary records facts too.
+/// Follows the [`SyncResponse`] to it, if the primary records facts too.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct FactsAnswer {
+pub(super) struct FactsResponse {
     /// The buckets that differ, and the primary's facts in them.
     pub(super) buckets: BTreeSet<u8>,
     pub(super) facts: BTreeMap<FactKey, Fact>,
@@ -55,9 +58,11 @@ pub(super) struct FactsAnswer {
     pub(super) restored: Text,
 }
 
-/// Decodes a request: an [`Ask`], a [`FactsAsk`] if there is one, and whether all servers of the
+/// Decodes a request: an [`SyncRequest`], a [`FactsRequest`] if there is one, and whether all servers of the
 /// secondary read releases. Earlier servers send only the first part or the first two.
-pub(super) fn decode_ask(bytes: &[u8]) -> postcard::Result<(Ask, Option<FactsAsk>, bool)> {
+pub(super) fn decode_request(
+    bytes: &[u8],
+) -> postcard::Result<(SyncRequest, Option<FactsRequest>, bool)> {
     // Zeros stand for the missing parts, and are ignored after a whole request.
     postcard::from_bytes(&[bytes, &[0, 0]].concat())
 }
@@ -67,12 +72,8 @@ pub(super) fn decode<T: DeserializeOwned, U: DeserializeOwned>(
     bytes: &[u8],
 ) -> postcard::Result<(T, Option<U>)> {
     let (message, rest) = postcard::take_from_bytes(bytes)?;
-    Ok((
-        message,
-        if rest.is_empty() {
-            None
-        } else {
-            postcard::from_bytes(rest)?
-        },
-    ))
+    if rest.is_empty() {
+        return Ok((message, None));
+    }
+    Ok((message, postcard::from_bytes(rest)?))
 }

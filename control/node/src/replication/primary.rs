@@ -9,7 +9,7 @@ use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::config_entry::EntryKind;
-use callboard_registry::{FactKey, PrimaryRow, Registry, Topic};
+use callboard_registry::{Fact, FactKey, PrimaryRow, Registry, Topic};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -19,13 +19,15 @@ use tracing::{info, warn};
 use super::difference::Difference;
 use super::facts::describe;
 use super::handle::{Replication, new_federation};
-use super::message::{Answer, Ask, FactsAnswer, FactsAsk, PATH, Purpose, WAIT, decode_ask};
+use super::message::{
+    FactsRequest, FactsResponse, PATH, Purpose, SyncRequest, SyncResponse, WAIT, decode_request,
+};
 use crate::connect;
 
 /// The largest request, in bytes.
 const ASK_MAX: usize = 2 * 1024 * 1024;
 /// How long changes are collected for one response.
-const GATHER: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 impl LinkHandler for Replication {
     fn prefix(&self) -> &'static str {
@@ -38,13 +40,15 @@ impl LinkHandler for Replication {
                 .collect()
                 .await
                 .ok();
-            let answer = match body.and_then(|body| decode_ask(&body.to_bytes()).ok()) {
+            let answer = match body.and_then(|body| decode_request(&body.to_bytes()).ok()) {
                 Some((ask, facts, reads_releases)) => {
                     self.answer(&datacenter, ask, facts, reads_releases).await
                 }
                 None => Err("the request cannot be read".to_owned()),
             };
-            let answer: (Answer, _) = match answer {
+
+            // The facts follow the result, where a secondary of an earlier release ignores them.
+            let answer: (SyncResponse, _) = match answer {
                 Ok((row, difference, facts)) => (Ok((row, difference)), facts),
                 Err(reason) => (Err(reason), None),
             };
@@ -56,23 +60,25 @@ impl LinkHandler for Replication {
 }
 
 impl Replication {
+    /// Compares the entries and facts of a secondary with those here. If it asks to wait and
+    /// nothing differs, the response is delayed until a change, for at most [`WAIT`].
     async fn answer(
         &self,
         secondary: &str,
-        ask: Ask,
-        mut facts: Option<FactsAsk>,
+        ask: SyncRequest,
+        mut facts: Option<FactsRequest>,
         reads_releases: bool,
-    ) -> Result<(PrimaryRow, Difference, Option<FactsAnswer>), String> {
-        let topics = EntryKind::ALL
+    ) -> Result<(PrimaryRow, Difference, Option<FactsResponse>), String> {
+        // Subscribed before the first comparison, so that no change after it is missed.
+        let topics: Vec<_> = EntryKind::ALL
             .into_iter()
             .map(Topic::Config)
-            .chain(Topic::PERMISSIONS);
-        let mut changes = self.cluster.hub().subscribe(
-            &topics
-                .chain([Topic::CaRoots, Topic::Primary])
-                .collect::<Vec<_>>(),
-        );
+            .chain(Topic::PERMISSIONS)
+            .chain([Topic::CaRoots, Topic::Primary])
+            .collect();
+        let mut changes = self.cluster.hub().subscribe(&topics);
         let deadline = Instant::now() + WAIT;
+
         loop {
             // A lagging server would bring back what was deleted.
             let view = self
@@ -82,40 +88,25 @@ impl Replication {
                 .map_err(|error| error.to_string())?;
             self.permit(&view.registry, secondary, &ask)?;
             drop(view);
+
             let mut row = self.found_federation().await?;
-            self.note([
+            self.record_facts([
                 FactKey::Admitted(secondary.into()),
                 FactKey::WasPrimary(self.links.own().into()),
             ])
             .await?;
+
+            // The secondary's revocations apply before the comparison, or the response would
+            // bring the revoked entries back there. Those of another federation do not count.
             if let Some(facts) = facts.as_mut().filter(|_| is_member(&row, &ask)) {
-                for (key, _) in facts
-                    .offered
-                    .iter()
-                    .filter(|(key, fact)| fact.holds && !self.cluster.registry().is_in_effect(key))
-                {
-                    warn!(
-                        from = secondary,
-                        change = describe(key),
-                        "applying a revocation that this primary had missed"
-                    );
-                }
-                self.merge(std::mem::take(&mut facts.offered)).await?;
+                self.accept_facts(secondary, std::mem::take(&mut facts.offered))
+                    .await?;
             }
-            if ask.purpose == Purpose::Succeed {
-                let successor = PrimaryRow {
-                    datacenter: secondary.into(),
-                    epoch: row.epoch + 1,
-                    replicated: Index::ZERO,
-                    ..row.clone()
-                };
-                self.set_primary(
-                    Some(std::mem::replace(&mut row, successor.clone())),
-                    successor,
-                )
-                .await?;
-                info!(primary = secondary, "another datacenter is the primary now");
+            // The handover precedes the comparison too, so that the successor gets the last entries.
+            if ask.purpose == Purpose::TakeOver {
+                row = self.hand_over(secondary, row).await?;
             }
+
             let registry = self.cluster.registry();
             row.replicated = registry.global_index();
             let rows = if reads_releases {
@@ -125,8 +116,9 @@ impl Replication {
             };
             let difference = Difference::new(rows, &ask.hashes);
             let asked = facts.as_ref().filter(|_| registry.federation().is_on());
-            let facts = asked.map(|asked| FactsAnswer::new(registry.federation(), &asked.hashes));
+            let facts = asked.map(|asked| FactsResponse::new(registry.federation(), &asked.hashes));
             drop(registry);
+
             let is_equal = difference.is_empty()
                 && facts.as_ref().is_none_or(|facts| facts.buckets.is_empty());
             let waits =
@@ -138,11 +130,48 @@ impl Replication {
             {
                 return Ok((row, difference, facts));
             }
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(BATCH_DELAY).await;
         }
     }
 
-    fn permit(&self, registry: &Registry, secondary: &str, ask: &Ask) -> Result<(), String> {
+    /// Takes over the facts that a secondary offers, and logs those that revoke something here.
+    async fn accept_facts(
+        &self,
+        secondary: &str,
+        offered: Vec<(FactKey, Fact)>,
+    ) -> Result<(), String> {
+        for (key, fact) in &offered {
+            if fact.holds && !self.cluster.registry().is_in_effect(key) {
+                warn!(
+                    from = secondary,
+                    change = describe(key),
+                    "applying a revocation that this primary had missed"
+                );
+            }
+        }
+        self.merge(offered).await.map(drop)
+    }
+
+    /// Makes a secondary the primary, in the next epoch. Returns its row.
+    async fn hand_over(&self, secondary: &str, present: PrimaryRow) -> Result<PrimaryRow, String> {
+        let successor = PrimaryRow {
+            datacenter: secondary.into(),
+            epoch: present.epoch + 1,
+            replicated: Index::ZERO,
+            ..present.clone()
+        };
+        self.set_primary(Some(present), successor.clone()).await?;
+        info!(primary = secondary, "another datacenter is the primary now");
+        Ok(successor)
+    }
+
+    /// Checks that this datacenter is the primary, and that the secondary may have its entries.
+    fn permit(
+        &self,
+        registry: &Registry,
+        secondary: &str,
+        ask: &SyncRequest,
+    ) -> Result<(), String> {
         if self.is_secondary() {
             return Err(format!(
                 "the primary datacenter is {}, not {}",
@@ -153,13 +182,16 @@ impl Replication {
         if self.links.is_expelled(secondary) {
             return Err(format!("{secondary} is expelled"));
         }
-        // With access control, its certificate has proved its name.
+
+        // A former primary of this federation needs no token. With access control, its
+        // certificate has proved its name.
         let was_primary = registry
             .federation()
             .holds(&FactKey::WasPrimary(secondary.into()));
         if was_primary && registry.primary().is_some_and(|row| is_member(row, ask)) {
             return Ok(());
         }
+
         if !self
             .acl
             .access_or_none(registry, &Secret::new(ask.token.reveal()))
@@ -183,6 +215,7 @@ impl Replication {
         if let Some(row) = self.cluster.registry().primary() {
             return Ok(row.clone());
         }
+
         let row = new_federation(self.links.own());
         // Another request may be faster; then its row applies.
         let written = self.set_primary(None, row).await;
@@ -194,7 +227,8 @@ impl Replication {
     }
 }
 
-fn is_member(row: &PrimaryRow, ask: &Ask) -> bool {
+/// Whether the secondary has already followed a primary of this federation.
+fn is_member(row: &PrimaryRow, ask: &SyncRequest) -> bool {
     ask.known
         .as_ref()
         .is_some_and(|known| known.federation == row.federation)

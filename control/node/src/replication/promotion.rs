@@ -33,6 +33,7 @@ impl Replication {
         if primary == self.links.own() {
             return Err("a datacenter cannot follow itself; promote it instead".to_owned());
         }
+
         if *primary != *self.links.primary() {
             let link = self
                 .links
@@ -47,6 +48,7 @@ impl Replication {
             )
             .await?;
         }
+
         let mut changes = self.links.subscribe();
         let linked = async {
             while self
@@ -61,6 +63,7 @@ impl Replication {
             .map_err(|_elapsed| format!("{primary} is the primary now, but its link is down"))
     }
 
+    /// Tells the operator what a forced promotion would lose.
     fn loss_by_force(&self, primary: &str) -> String {
         let last = self
             .status()
@@ -89,6 +92,8 @@ impl Replication {
         if !self.is_secondary() {
             return Ok(Promotion::default());
         }
+
+        // Without a row there is no federation to take over, only a new one to found.
         let Some(present) = self.links.primary_row() else {
             let reason = "this datacenter has never replicated the primary's entries";
             if !force {
@@ -99,18 +104,22 @@ impl Replication {
             return Ok(promoted(Some(reason.to_owned())));
         };
 
+        // The check comes first: once the primary is asked to hand over, it steps down, even if
+        // its entries are then refused here.
         let former = FactKey::WasPrimary(present.datacenter.clone());
         let handed_over = async {
             self.check().await?;
-            self.plan(Purpose::Succeed, OwnEntries::Keep).await
+            self.plan(Purpose::TakeOver, OwnEntries::Keep).await
         };
         let handed_over = handed_over
             .await
             .map_err(|reason| format!("{} did not hand over: {reason}", present.datacenter));
         let handover_error = handed_over.as_ref().err().cloned();
+
         let writes = match handed_over {
             Ok(plan) => plan.writes,
             Err(_) if force => {
+                // The higher epoch makes the others, the former primary too, follow this one.
                 let primary = PrimaryRow {
                     datacenter: self.links.own().into(),
                     epoch: present.epoch + 1,
@@ -131,25 +140,28 @@ impl Replication {
             }
         };
 
-        self.note([former, FactKey::WasPrimary(self.links.own().into())])
+        self.record_facts([former, FactKey::WasPrimary(self.links.own().into())])
             .await?;
         for write in writes {
-            // Meanwhile the leader may have replicated, or have heard of this promotion.
-            loop {
-                let seen = self.cluster.registry().primary().cloned();
-                match self
-                    .write(Replicate {
-                        seen: seen.clone(),
-                        ..write.clone()
-                    })
-                    .await
-                {
-                    Err(_) if self.cluster.registry().primary() != seen.as_ref() => {}
-                    written => break written?,
-                }
-            }
+            self.write_over_present_row(write).await?;
         }
         Ok(promoted(handover_error))
+    }
+
+    /// Writes, whatever the present row of the primary is. Meanwhile the leader may have
+    /// replicated, or have heard of this promotion, and either changes the row.
+    async fn write_over_present_row(&self, write: Replicate) -> Result<(), String> {
+        loop {
+            let seen = self.cluster.registry().primary().cloned();
+            let attempt = Replicate {
+                seen: seen.clone(),
+                ..write.clone()
+            };
+            match self.write(attempt).await {
+                Err(_) if self.cluster.registry().primary() != seen.as_ref() => {}
+                written => return written,
+            }
+        }
     }
 }
 

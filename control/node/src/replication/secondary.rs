@@ -6,24 +6,28 @@ use callboard_cluster::links::whole_body;
 use callboard_proto::Index;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::text::Text;
-use callboard_registry::{Federate, Hidden, Replicate, Topic};
+use callboard_registry::{Fact, FactKey, Federate, Hidden, PrimaryRow, Replicate, Topic};
 use futures_util::future::BoxFuture;
 use http::Request;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::difference::hashes;
+use super::difference::{Difference, Rows, hashes};
 use super::facts::fact_hashes;
 use super::handle::{Replication, ReplicationStatus};
-use super::message::{Answer, Ask, FactsAnswer, FactsAsk, PATH, Purpose, WAIT, decode};
+use super::message::{
+    FactsRequest, FactsResponse, PATH, Purpose, SyncRequest, SyncResponse, WAIT, decode,
+};
 
 /// The pause after a failure.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The pause of a leader after a response without a change.
+const IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// How often a server that does not lead finds out whether it could replicate.
-const PROBE: Duration = Duration::from_secs(10);
-/// How many entries a message names.
-const NAMED: usize = 10;
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// How many entries an error names. A line of the log names ten times as many.
+const NAMES_PER_ERROR: usize = 10;
 /// How many requests may be needed until the primary has all facts.
 const ROUNDS: usize = 12;
 
@@ -42,6 +46,78 @@ pub(super) struct Plan {
     erased: Vec<String>,
     /// The id of the primary's restore that they follow.
     restored: Option<Text>,
+}
+
+/// One request to the primary, with its response.
+struct Comparison {
+    /// The global entries of this datacenter.
+    own_rows: Rows,
+    /// The row of the primary that this datacenter had.
+    known: Option<PrimaryRow>,
+    /// The ID of the primary's last restore that this datacenter has followed.
+    followed: Text,
+    /// The row that the primary has.
+    primary: PrimaryRow,
+    difference: Difference,
+    /// None if either side does not record facts.
+    facts: Option<FactsResponse>,
+}
+
+impl Comparison {
+    /// The known row of the primary; none if this datacenter is about to join its federation.
+    fn membership(&self) -> Option<&PrimaryRow> {
+        let federation = &self.primary.federation;
+        self.known
+            .as_ref()
+            .filter(|known| known.federation == *federation)
+    }
+
+    /// Fails if the primary has gone back to an earlier state, and entries that are to be kept
+    /// would be erased.
+    fn into_plan(mut self, own: OwnEntries) -> Result<Plan, String> {
+        // The primary has gone back if it names a new restore, or if its index has fallen without
+        // a promotion.
+        let restored = self
+            .facts
+            .take()
+            .map(|facts| facts.restored)
+            .filter(|id| !id.is_empty() && *id != self.followed);
+        let is_older = self.membership().is_some_and(|known| {
+            !self.primary.outranks(known) && self.primary.replicated < known.replicated
+        });
+        let has_gone_back = restored.is_some() || is_older;
+
+        // Otherwise, what the same primary removes was deleted there on purpose, and is no loss.
+        let is_new_primary = self
+            .membership()
+            .is_none_or(|known| known.replicated == Index::ZERO);
+        let erased = if has_gone_back || is_new_primary {
+            self.difference.erased(&self.own_rows)
+        } else {
+            Vec::new()
+        };
+        if has_gone_back && own == OwnEntries::Keep {
+            let name = &self.primary.datacenter;
+            let keep = "keep them with `callboard operator datacenter promote -force`";
+            refuse_erasing(&erased, name, keep)
+                .map_err(|text| format!("{name} has gone back to an earlier state; {text}"))?;
+        }
+
+        // A write that changes nothing would still add an entry to the log.
+        let mut writes = self
+            .difference
+            .writes(&self.own_rows, self.known, &self.primary);
+        writes.retain(|write| {
+            write.seen.as_ref() != Some(&write.primary)
+                || !write.changed.is_empty()
+                || !write.removed.is_empty()
+        });
+        Ok(Plan {
+            writes,
+            erased,
+            restored,
+        })
+    }
 }
 
 impl Replication {
@@ -66,8 +142,10 @@ impl Replication {
         })
     }
 
-    /// Returns the time until the next round; none at the primary.
+    /// Replicates once if this server `leads`, or else only tests whether it could. Returns the
+    /// time until the next round; none at the primary.
     async fn round(&self, leads: bool) -> Option<Duration> {
+        // A promotion elsewhere becomes known through the links. The leader stores it first.
         let stored = self.cluster.registry().primary().cloned();
         if let Some(heard) = self
             .links
@@ -75,40 +153,20 @@ impl Replication {
             .filter(|heard| leads && stored.as_ref().is_some_and(|row| heard.outranks(row)))
         {
             info!(primary = %heard.datacenter, "the primary datacenter has changed");
-            return Some(
-                self.set_primary(stored, heard)
-                    .await
-                    .map_or(RETRY, |()| Duration::ZERO),
-            );
+            let written = self.set_primary(stored, heard).await;
+            return Some(written.map_or(RETRY_PAUSE, |()| Duration::ZERO));
         }
+
         if !self.is_secondary() {
             *self.status.lock() = ReplicationStatus::default();
             self.links.state_following(None);
             return None;
         }
+
         let status = self.status();
-        let is_current = leads && status.failure.is_none() && status.last_success.is_some();
-        let result = match self
-            .plan(
-                if is_current {
-                    Purpose::Wait
-                } else {
-                    Purpose::Look
-                },
-                OwnEntries::Keep,
-            )
-            .await
-        {
-            Ok(plan) if leads => self.apply(plan).await.map(|has_written| {
-                if has_written || !is_current {
-                    Duration::ZERO
-                } else {
-                    RETRY / 10
-                }
-            }),
-            planned => planned.map(|_| PROBE),
-        };
+        let result = self.replicate_once(leads, &status).await;
         self.links.state_following(Some(result.clone().map(drop)));
+
         let now = SystemTime::now();
         match result {
             Ok(pause) => {
@@ -121,11 +179,9 @@ impl Replication {
             // This datacenter was promoted while it waited.
             Err(_) if !self.is_secondary() => Some(Duration::ZERO),
             Err(reason) => {
-                if status
-                    .failure
-                    .as_ref()
-                    .is_none_or(|(_, earlier)| *earlier != reason)
-                {
+                // The same failure is logged once, and keeps the time at which failures began.
+                let last_reason = status.failure.as_ref().map(|(_, reason)| reason);
+                if last_reason != Some(&reason) {
                     warn!(
                         primary = %self.links.primary(),
                         reason,
@@ -134,102 +190,126 @@ impl Replication {
                 }
                 self.status.lock().failure =
                     Some((status.failure.map_or(now, |(since, _)| since), reason));
-                Some(RETRY)
+                Some(RETRY_PAUSE)
             }
         }
     }
 
-    /// Exchanges facts with the primary, and compares the entries.
+    /// Asks the primary, and writes the difference if this server `leads`. Returns the pause before
+    /// the next request.
+    async fn replicate_once(
+        &self,
+        leads: bool,
+        status: &ReplicationStatus,
+    ) -> Result<Duration, String> {
+        // After a start or a failure the response must come at once, to update the status.
+        let is_current = leads && status.failure.is_none() && status.last_success.is_some();
+        let purpose = if is_current {
+            Purpose::Wait
+        } else {
+            Purpose::Compare
+        };
+        let plan = self.plan(purpose, OwnEntries::Keep).await?;
+        if !leads {
+            return Ok(PROBE_INTERVAL);
+        }
+
+        let has_written = self.apply(plan).await?;
+        Ok(if has_written || !is_current {
+            Duration::ZERO
+        } else {
+            IDLE_PAUSE
+        })
+    }
+
+    /// Exchanges facts with the primary, and compares the entries. Only facts are written.
     pub(super) async fn plan(&self, mut purpose: Purpose, own: OwnEntries) -> Result<Plan, String> {
+        // The facts that the primary's last response lacked.
         let mut offered = Vec::new();
+
         for _ in 0..ROUNDS {
-            let registry = self
-                .cluster
-                .query(Consistency::Leader)
-                .await
-                .map_err(|error| error.to_string())?
-                .registry;
-            let mut rows = registry.global_rows();
-            let token = Hidden::new(self.acl.replication_token().reveal());
-            let ask = Ask {
-                purpose,
-                token,
-                known: registry.primary().cloned(),
-                hashes: hashes(&rows),
-            };
-            let facts = FactsAsk {
-                hashes: fact_hashes(registry.federation()),
-                offered: std::mem::take(&mut offered),
-            };
-            let followed = registry.federation().followed.clone();
-            drop(registry);
-            let answer = timeout(3 * WAIT, self.ask(&ask, facts))
-                .await
-                .map_err(|_elapsed| "the primary does not respond")?;
-            let (answer, facts) = answer.map_err(|error| error.to_string())?;
-            let (primary, difference) = answer?;
-            let name = &primary.datacenter;
-            let member = ask
-                .known
-                .as_ref()
-                .filter(|known| known.federation == primary.federation);
-            if member.is_none() && own == OwnEntries::Keep {
-                refuse_erasing(&difference.erased(&rows), name, "write them there")?;
+            let mut comparison = self.compare(purpose, std::mem::take(&mut offered)).await?;
+
+            // This refusal precedes the facts, which could themselves delete entries here.
+            let is_member = comparison.membership().is_some();
+            if !is_member && own == OwnEntries::Keep {
+                let erased = comparison.difference.erased(&comparison.own_rows);
+                refuse_erasing(&erased, &comparison.primary.datacenter, "write them there")?;
             }
-            if let Some(facts) = &facts {
-                if self
-                    .merge(facts.facts.clone().into_iter().collect())
-                    .await?
-                {
-                    rows = self.cluster.registry().global_rows();
+
+            if let Some(answer) = &comparison.facts {
+                let has_merged = self
+                    .merge(answer.facts.clone().into_iter().collect())
+                    .await?;
+                if has_merged {
+                    comparison.own_rows = self.cluster.registry().global_rows();
                 }
-                offered = facts.lacking(self.cluster.registry().federation());
+                offered = answer.lacking(self.cluster.registry().federation());
             }
-            if !offered.is_empty() && member.is_some() && purpose != Purpose::Succeed {
-                purpose = Purpose::Look;
-                continue;
+
+            // While the primary lacks a revocation, its entries could bring back what was revoked.
+            // It takes facts only from a member, and not after it has handed over.
+            let must_offer_facts = !offered.is_empty() && is_member && purpose != Purpose::TakeOver;
+            if !must_offer_facts {
+                return comparison.into_plan(own);
             }
-            let restored = facts
-                .map(|facts| facts.restored)
-                .filter(|id| !id.is_empty() && *id != followed);
-            let is_older = member.is_some_and(|known| {
-                !primary.outranks(known) && primary.replicated < known.replicated
-            });
-            let has_gone_back = restored.is_some() || is_older;
-            let is_new_primary = member.is_none_or(|known| known.replicated == Index::ZERO);
-            let erased = if has_gone_back || is_new_primary {
-                difference.erased(&rows)
-            } else {
-                Vec::new()
-            };
-            if has_gone_back && own == OwnEntries::Keep {
-                let keep = "keep them with `callboard operator datacenter promote -force`";
-                refuse_erasing(&erased, name, keep)
-                    .map_err(|text| format!("{name} has gone back to an earlier state; {text}"))?;
-            }
-            let mut writes = difference.writes(&rows, ask.known, &primary);
-            writes.retain(|write| {
-                write.seen.as_ref() != Some(&write.primary)
-                    || !write.changed.is_empty()
-                    || !write.removed.is_empty()
-            });
-            return Ok(Plan {
-                writes,
-                erased,
-                restored,
-            });
+            purpose = Purpose::Compare;
         }
         Err("the primary does not take over what was revoked here".to_owned())
     }
 
+    /// Sends the primary the hashes of the entries and facts here, with the `offered` facts.
+    async fn compare(
+        &self,
+        purpose: Purpose,
+        offered: Vec<(FactKey, Fact)>,
+    ) -> Result<Comparison, String> {
+        let registry = self
+            .cluster
+            .query(Consistency::Leader)
+            .await
+            .map_err(|error| error.to_string())?
+            .registry;
+        let own_rows = registry.global_rows();
+        let ask = SyncRequest {
+            purpose,
+            token: Hidden::new(self.acl.replication_token().reveal()),
+            known: registry.primary().cloned(),
+            hashes: hashes(&own_rows),
+        };
+        let facts = FactsRequest {
+            hashes: fact_hashes(registry.federation()),
+            offered,
+        };
+        let followed = registry.federation().followed.clone();
+        // The primary may take long, and this version of the registry need not live that long.
+        drop(registry);
+
+        let response = timeout(3 * WAIT, self.ask(&ask, facts))
+            .await
+            .map_err(|_elapsed| "the primary does not respond")?;
+        let (answer, facts) = response.map_err(|error| error.to_string())?;
+        let (primary, difference) = answer?;
+        Ok(Comparison {
+            own_rows,
+            known: ask.known,
+            followed,
+            primary,
+            difference,
+            facts,
+        })
+    }
+
     async fn ask(
         &self,
-        ask: &Ask,
-        facts: FactsAsk,
-    ) -> Result<(Answer, Option<FactsAnswer>), Box<dyn std::error::Error + Send + Sync>> {
+        ask: &SyncRequest,
+        facts: FactsRequest,
+    ) -> Result<(SyncResponse, Option<FactsResponse>), Box<dyn std::error::Error + Send + Sync>>
+    {
         let facts = self.has_facts().await.then_some(facts);
         let reads_releases = self.cluster.reads_releases(Duration::ZERO).await;
         let body = postcard::to_allocvec(&(ask, facts, reads_releases))?;
+
         let request = Request::post(PATH).body(whole_body(body))?;
         let response = self.links.fetch(&self.links.primary(), request).await?;
         if !response.status().is_success() {
@@ -251,12 +331,15 @@ impl Replication {
         for write in writes {
             self.write(write).await?;
         }
-        for names in erased.chunks(10 * NAMED) {
+
+        for names in erased.chunks(10 * NAMES_PER_ERROR) {
             warn!(
                 erased = names.join(", "),
                 "the entries of a new or restored primary datacenter have replaced others"
             );
         }
+
+        // Last, so that a restore counts as followed only once its entries are here.
         if let Some(id) = restored {
             self.federate(Federate::Followed(id)).await?;
         }
@@ -268,7 +351,9 @@ impl Replication {
     /// # Errors
     /// Says why not.
     pub async fn check(&self) -> Result<(), String> {
-        self.plan(Purpose::Look, OwnEntries::Keep).await.map(drop)
+        self.plan(Purpose::Compare, OwnEntries::Keep)
+            .await
+            .map(drop)
     }
 
     /// Takes over the primary's entries, also where they erase this datacenter's own.
@@ -276,7 +361,7 @@ impl Replication {
     /// # Errors
     /// Says why not.
     pub async fn discard_own_entries(&self) -> Result<(), String> {
-        self.apply(self.plan(Purpose::Look, OwnEntries::Discard).await?)
+        self.apply(self.plan(Purpose::Compare, OwnEntries::Discard).await?)
             .await
             .map(drop)
     }
@@ -288,7 +373,7 @@ fn refuse_erasing(names: &[String], primary: &str, keep: &str) -> Result<(), Str
         return Ok(());
     }
     let count = names.len();
-    let first = names[..count.min(NAMED)].join(", ");
+    let first = names[..count.min(NAMES_PER_ERROR)].join(", ");
     Err(format!(
         "following {primary} would erase {count} global entries, such as {first}; {keep}, or \
          discard them with `callboard operator datacenter follow -discard`"

@@ -10,7 +10,7 @@ use callboard_proto::api::traffic::{TrafficReceipt, TrafficSummary};
 use super::ledger::Ledger;
 use super::refusals::{Refusals, RefusedReporter};
 use super::rows::OUTSIDE;
-use super::samples::{Kept, Samples};
+use super::samples::{Samples, ServiceSamples};
 use super::table::TrafficTable;
 use super::timeline::{Timelines, Window};
 
@@ -43,14 +43,14 @@ impl Traffic {
         self.refusals.accepted(&summary, now);
 
         let interval = self.interval();
-        let is_held = self.ledger.enter(&mut summary, &may_read, interval, now);
-        if !is_held {
+        let has_room = self.ledger.enter(&mut summary, &may_read, interval, now);
+        if !has_room {
             self.table.note_full(now);
         }
 
         self.record(&mut summary, now);
         let mut receipt = self.table.put(summary, may_read, now);
-        receipt.stored &= is_held;
+        receipt.stored &= has_room;
         receipt
     }
 
@@ -85,7 +85,7 @@ impl Traffic {
     }
 
     /// The sampled calls to a service.
-    pub fn samples(&mut self, service: &str, now: Instant) -> Kept {
+    pub fn samples(&mut self, service: &str, now: Instant) -> ServiceSamples {
         self.settle(now);
         self.samples.of(service, now)
     }
@@ -96,14 +96,14 @@ impl Traffic {
 
     /// Counts the served calls that have waited long enough.
     fn settle(&mut self, now: Instant) {
-        while let Some(mut held) = self.ledger.next_settled(now) {
-            self.record(&mut held.summary, held.arrived);
-            self.table.put_served(held.summary, held.due);
+        while let Some(mut settled) = self.ledger.next_settled(now) {
+            self.record(&mut settled.summary, settled.arrived);
+            self.table.put_served(settled.summary, settled.due);
         }
         self.ledger.sweep(self.interval(), now);
     }
 
-    /// Adds a summary to the timelines, and moves its sampled calls to the others.
+    /// Adds a summary to the timelines, and moves its sampled calls out of it into `samples`.
     fn record(&mut self, summary: &mut TrafficSummary, arrived: Instant) {
         let interval = self.interval();
         let complete_after = interval + self.ledger.delay(interval);

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The number of calls that is enough to judge a service.
-pub(super) const SAMPLE: u64 = 20;
+pub(super) const SAMPLE_CALLS: u64 = 20;
 /// How long a call is remembered for judging a service.
-const KEPT: Duration = Duration::from_secs(60);
+const RETENTION: Duration = Duration::from_secs(60);
 
 /// Calls by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Counts {
     }
 }
 
-/// The last summaries of a caller about a service, oldest first: as few as hold [`SAMPLE`] calls.
+/// The last summaries of a caller about a service, oldest first: as few as hold [`SAMPLE_CALLS`] calls.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LastCalls(VecDeque<(Instant, Counts)>);
 
@@ -56,29 +56,32 @@ impl LastCalls {
             return;
         }
         self.0.push_back((now, counts));
-        while self
-            .0
-            .iter()
-            .skip(1)
-            .map(|(_, counts)| counts.calls().min(SAMPLE))
-            .sum::<u64>()
-            >= SAMPLE
-        {
+        while self.is_enough_without_oldest() {
             self.0.pop_front();
         }
     }
 
-    /// Adds up the newest summaries of several pairs until they hold [`SAMPLE`] calls, or are a
+    fn is_enough_without_oldest(&self) -> bool {
+        // Each number is capped, so that the sum cannot overflow.
+        let newer = self.0.iter().skip(1);
+        let calls: u64 = newer
+            .map(|(_, counts)| counts.calls().min(SAMPLE_CALLS))
+            .sum();
+        calls >= SAMPLE_CALLS
+    }
+
+    /// Adds up the newest summaries of several pairs until they hold [`SAMPLE_CALLS`] calls, or are a
     /// minute old.
     pub(super) fn sample(pairs: &[&Self], now: Instant) -> Counts {
         let mut summaries: Vec<_> = pairs
             .iter()
             .flat_map(|pair| &pair.0)
-            .filter(|(at, _)| now < *at + KEPT)
+            .filter(|(at, _)| now < *at + RETENTION)
             .collect();
         summaries.sort_by_key(|(at, _)| *at);
+
         let mut sum = Counts::default();
-        while sum.calls() < SAMPLE
+        while sum.calls() < SAMPLE_CALLS
             && let Some((_, counts)) = summaries.pop()
         {
             sum.add(*counts);

@@ -1,9 +1,12 @@
-//! Takes the calls that their callers report out of what their servers report. Pure.
+//! Keeps a call from being counted twice when both its caller and its server report it. Pure.
 //!
 //! A server leaves out marked requests by itself. It cannot recognize raw connections, or the
 //! requests of an earlier release, so both sides report those, in periods that do not line up. Each
 //! row of a caller is therefore a claim on calls at certain instances. A served row waits until the
 //! claims for its time have arrived, and only its unclaimed calls count.
+//!
+//! For example, instance `web1` reports 100 served calls, and its callers claim 70 calls at `web1`
+//! in overlapping periods. The served row is reduced to 30 calls, from outside.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -23,26 +26,27 @@ const SLACK: Duration = Duration::from_secs(2);
 const ENTRY_SIZE: usize = 256;
 
 /// The hash of a name. Claims are many, and their names are only compared.
-type Key = u64;
+type NameHash = u64;
 
 /// The served rows that wait, and the claims on them.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    waiting: VecDeque<Held>,
+    waiting: VecDeque<ServedRows>,
     /// By service.
-    accounts: HashMap<Key, Account>,
+    accounts: HashMap<NameHash, Account>,
     waiting_size: usize,
     accounts_size: usize,
+    /// Whether any summary has had a served row. Until then, nothing needs to wait.
     has_served_rows: bool,
     swept: Option<Instant>,
 }
 
 /// The served rows of one summary.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct ServedRows {
     pub(super) summary: TrafficSummary,
     pub(super) arrived: Instant,
-    /// When the claims on its calls have arrived.
+    /// When all claims on its calls should have arrived.
     pub(super) due: Instant,
     size: usize,
 }
@@ -52,26 +56,28 @@ pub(super) struct Held {
 struct Account {
     claims: VecDeque<Claim>,
     /// The callers that its servers know by a certificate, and when each was last reported.
-    identities: HashMap<Key, Instant>,
+    identities: HashMap<NameHash, Instant>,
     /// The instances that report raw connections from outside the mesh.
-    listeners: HashMap<Key, Listener>,
+    listeners: HashMap<NameHash, Listener>,
 }
 
-/// One row of a caller.
+/// One row of a caller: calls that its servers may report too.
 #[derive(Debug)]
 struct Claim {
-    caller: Key,
-    process: Key,
+    caller: NameHash,
+    process: NameHash,
     period: Period,
+    /// Whether its requests carried the mark by which servers leave them out.
     is_marked: bool,
     /// The open raw connections; none for HTTP, and for a caller of an earlier release.
     open: Option<u64>,
     /// By instance, the calls that no served row has matched yet.
-    credits: HashMap<Key, Credit>,
+    credits: HashMap<NameHash, Credit>,
     /// The same for refusals, and for the instances that did not fit into the summary.
     unlisted: Credit,
 }
 
+/// A number of calls, and of those that failed or got no response.
 #[derive(Debug, Clone, Copy, Default)]
 struct Credit {
     calls: u64,
@@ -88,7 +94,7 @@ struct Period {
 #[derive(Debug)]
 struct Listener {
     open: u64,
-    /// How many of them can be unclaimed; none before its first row is settled.
+    /// How many of them may be unclaimed at most; none before its first row is settled.
     unclaimed: Option<u64>,
     reported: Instant,
 }
@@ -123,14 +129,15 @@ impl Ledger {
             self.has_served_rows = true;
         }
 
-        // A summary without served rows waits too, because it ends those of its predecessor.
+        // A summary without served rows waits too: once it is due, it removes the served rows of
+        // its process's previous summary from the table.
         if self.has_served_rows {
             served.caller.clone_from(&summary.caller);
             served.process.clone_from(&summary.process);
             served.period_ms = summary.period_ms;
             let size = size(&served);
             self.waiting_size += size;
-            self.waiting.push_back(Held {
+            self.waiting.push_back(ServedRows {
                 summary: served,
                 arrived: now,
                 due: now + self.delay(interval),
@@ -150,19 +157,19 @@ impl Ledger {
     }
 
     /// The oldest summary that is due, with only its unclaimed calls.
-    pub(super) fn next_settled(&mut self, now: Instant) -> Option<Held> {
+    pub(super) fn next_settled(&mut self, now: Instant) -> Option<ServedRows> {
         if self.waiting.front()?.due > now {
             return None;
         }
-        let mut held = self.waiting.pop_front()?;
-        self.waiting_size -= held.size;
+        let mut waiting = self.waiting.pop_front()?;
+        self.waiting_size -= waiting.size;
 
-        let period = Period::of(&held.summary, held.arrived);
-        held.summary.served.retain_mut(|row| {
+        let period = Period::of(&waiting.summary, waiting.arrived);
+        waiting.summary.served.retain_mut(|row| {
             let account = self.accounts.get_mut(&key(&row.calls.service));
             account.is_none_or(|account| account.settle(row, period))
         });
-        Some(held)
+        Some(waiting)
     }
 
     /// Forgets what no served row can refer to any more, at most once a second.
@@ -198,8 +205,8 @@ impl Account {
             && claim.credits.is_empty()
             && let Some(last) = self.claims.iter().rfind(|it| it.process == claim.process)
         {
-            let places = last.credits.keys();
-            claim.credits = places.map(|place| (*place, Credit::default())).collect();
+            let instances = last.credits.keys();
+            claim.credits = instances.map(|key| (*key, Credit::default())).collect();
         }
 
         let size = claim.size();
@@ -207,39 +214,47 @@ impl Account {
         size
     }
 
-    /// Notes what the rows of other instances must know about a row that still waits.
+    /// Notes the caller or the open connections of a row that still waits. The rows of other
+    /// instances need them to be settled.
     fn announce(&mut self, row: &ServedCalls, now: Instant) {
         if let Some(caller) = &row.caller {
             self.identities.insert(key(caller), now);
         } else if let Some(connections) = row.calls.connections {
-            let place = served_place(&row.calls);
+            let instance_key = serving_instance(&row.calls);
             let listener = Listener {
                 open: connections.open,
-                unclaimed: self.listeners.get(&place).and_then(|last| last.unclaimed),
+                unclaimed: self
+                    .listeners
+                    .get(&instance_key)
+                    .and_then(|last| last.unclaimed),
                 reported: now,
             };
-            self.listeners.insert(place, listener);
+            self.listeners.insert(instance_key, listener);
         }
     }
 
     /// Reduces a row to its unclaimed calls. Returns whether any are left.
     fn settle(&mut self, row: &mut ServedCalls, period: Period) -> bool {
-        // A port sees no marks in the connections that it forwards or refuses unread.
+        // A server cannot see the marks of requests within a connection that it only forwards, or
+        // that it refuses as plaintext. Such a row may repeat the calls of any caller.
         let mut causes = row.calls.failures.iter().map(|failure| &failure.cause);
         let is_raw =
             row.calls.connections.is_some() || causes.any(|cause| cause == FailureCount::PLAINTEXT);
+
+        // A caller with a certificate has a row of its own. If it reports, the row adds nothing.
         if let Some(caller) = row.caller.as_deref().map(key) {
             let is_its_claim =
                 |claim: &Claim| claim.caller == caller && claim.covers(is_raw, period);
             return !self.claims.iter().any(is_its_claim);
         }
 
+        // Plaintext calls have no known caller, so they can only be matched by number.
         let calls = &mut row.calls;
         let served = Credit::new(calls.calls, calls.errors, calls.unanswered);
-        let place = served_place(calls);
-        let left = self.unclaimed_calls(served, place, is_raw, period);
+        let instance_key = serving_instance(calls);
+        let left = self.unclaimed_calls(served, instance_key, is_raw, period);
         if let Some(connections) = &mut calls.connections {
-            self.keep_unclaimed_connections(connections, served, left, place, period);
+            self.keep_unclaimed_connections(connections, served, left, instance_key, period);
         }
         keep_only(calls, served, left);
 
@@ -251,7 +266,7 @@ impl Account {
     fn unclaimed_calls(
         &mut self,
         served: Credit,
-        place: Key,
+        instance_key: NameHash,
         is_raw: bool,
         period: Period,
     ) -> Credit {
@@ -259,11 +274,12 @@ impl Account {
         let mut credits = Vec::new();
         for claim in &mut self.claims {
             if claim.covers(is_raw, period) && !self.identities.contains_key(&claim.caller) {
-                credits.extend(claim.credits.get_mut(&place));
+                credits.extend(claim.credits.get_mut(&instance_key));
                 credits.push(&mut claim.unlisted);
             }
         }
 
+        // Failures are matched first. A claimed call is used up once it has matched.
         let mut failed = served.failed;
         for credit in &mut credits {
             cancel(&mut failed, &mut credit.failed);
@@ -275,28 +291,32 @@ impl Account {
         for credit in &mut credits {
             cancel(&mut others, &mut credit.calls);
         }
+
         Credit {
             calls: surely_unclaimed + others,
             failed,
         }
     }
 
-    /// Estimates the unclaimed part of an instance's connections, whose callers count them only by
-    /// service. Two bounds apply: each was once opened without a claim, and the service has at
-    /// least that many more than its callers report.
+    /// Reduces the connections of an instance to an estimate of those that no caller reports.
+    ///
+    /// Callers count their open connections by service, not by instance. So the estimate is the
+    /// lower of two bounds: the connections that were opened here without a claim, and those that
+    /// the whole service has beyond what its callers report.
     fn keep_unclaimed_connections(
         &mut self,
         connections: &mut Connections,
         opened: Credit,
         unclaimed: Credit,
-        place: Key,
+        instance_key: NameHash,
         period: Period,
     ) {
         let surplus = self.open_surplus(period);
-        let Some(listener) = self.listeners.get_mut(&place) else {
+        let Some(listener) = self.listeners.get_mut(&instance_key) else {
             return;
         };
 
+        // At the first row of an instance, all connections from before its period may be unclaimed.
         let older = connections.open.saturating_sub(opened.calls);
         let earlier = listener.unclaimed.unwrap_or(older);
         let possible = earlier
@@ -304,10 +324,12 @@ impl Account {
             .min(connections.open);
         let open = surplus.map_or(possible, |surplus| possible.min(surplus));
 
-        // While connections come and go, the two sides have counted at different moments.
+        // While connections come and go, callers and servers have counted at different moments. So
+        // the surplus lowers the remembered bound only after a period in which none was opened.
         listener.unclaimed = Some(if opened.calls == 0 { open } else { possible });
 
-        // Without either, the bytes are the last ones of connections that have closed.
+        // The bytes shrink to the unclaimed share of the connections. If none is open or was
+        // opened, they are the last bytes of closed connections, and count if any was unclaimed.
         let (part, whole) = match connections.open.saturating_add(opened.calls) {
             0 => (earlier.min(1), 1),
             whole => (open.saturating_add(unclaimed.calls), whole),
@@ -320,14 +342,16 @@ impl Account {
     /// The open plaintext connections of the service, less those that callers report; none if no
     /// caller reports any.
     fn open_surplus(&self, period: Period) -> Option<u64> {
-        let mut by_process = HashMap::<Key, u64>::new();
+        let mut by_process = HashMap::<NameHash, u64>::new();
         for claim in &self.claims {
-            let mut places = claim.credits.keys();
+            // Only connections that may lead to an instance that reports plaintext ones count.
+            let mut instances = claim.credits.keys();
             if let Some(open) = claim.open
                 && claim.period.overlaps(period)
                 && !self.identities.contains_key(&claim.caller)
-                && (claim.credits.is_empty() || places.any(|at| self.listeners.contains_key(at)))
+                && (claim.credits.is_empty() || instances.any(|at| self.listeners.contains_key(at)))
             {
+                // Several summaries of one process can overlap the period.
                 let most = by_process.entry(claim.process).or_default();
                 *most = open.max(*most);
             }
@@ -351,7 +375,7 @@ impl Claim {
         for endpoint in &calls.endpoints {
             let credit = Credit::new(endpoint.calls, endpoint.errors, endpoint.unanswered);
             unlisted.subtract(credit);
-            credits.insert(place(endpoint), credit);
+            credits.insert(instance_key(endpoint), credit);
         }
 
         // These calls have reached no server.
@@ -372,15 +396,16 @@ impl Claim {
         }
     }
 
-    /// Whether its calls can be in a served row of this period. The requests within a raw
-    /// connection are not its caller's calls.
+    /// Whether a served row of this period can contain its calls. A row of raw connections can
+    /// contain those of any claim. A row of HTTP requests lacks the marked ones, and a caller that
+    /// reports a raw connection has not counted the requests within it.
     fn covers(&self, is_row_raw: bool, period: Period) -> bool {
         let is_unmarked_http = !self.is_marked && self.open.is_none();
         (is_row_raw || is_unmarked_http) && self.period.overlaps(period)
     }
 
     fn size(&self) -> usize {
-        ENTRY_SIZE + self.credits.capacity() * size_of::<(Key, Credit)>()
+        ENTRY_SIZE + self.credits.capacity() * size_of::<(NameHash, Credit)>()
     }
 }
 
@@ -456,27 +481,28 @@ fn scaled(count: u64, part: u64, whole: u64) -> u64 {
     (count as f64 * part as f64 / whole as f64).round() as u64
 }
 
-/// Takes as much as possible from both numbers.
+/// Subtracts the smaller number from both.
 fn cancel(served: &mut u64, claimed: &mut u64) {
     let both = (*served).min(*claimed);
     *served -= both;
     *claimed -= both;
 }
 
-fn served_place(calls: &ServiceCalls) -> Key {
-    calls.endpoints.first().map_or(0, place)
+/// The instance that has reported a served row, which is its only endpoint.
+fn serving_instance(calls: &ServiceCalls) -> NameHash {
+    calls.endpoints.first().map_or(0, instance_key)
 }
 
-fn place(endpoint: &EndpointCalls) -> Key {
+fn instance_key(endpoint: &EndpointCalls) -> NameHash {
     pair_key(&endpoint.node, &endpoint.id)
 }
 
-fn key(name: &str) -> Key {
+fn key(name: &str) -> NameHash {
     pair_key(name, "")
 }
 
 /// The key of an ID below a name, whose case does not count.
-fn pair_key(name: &str, id: &str) -> Key {
+fn pair_key(name: &str, id: &str) -> NameHash {
     let mut hasher = DefaultHasher::new();
     (name.to_ascii_lowercase(), id).hash(&mut hasher);
     hasher.finish()

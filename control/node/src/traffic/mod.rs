@@ -3,6 +3,17 @@
 //! The leader keeps the last summary of each process in memory, a timeline of the last hour, and
 //! samples of failed and slow calls. Only its verdicts on instances go through the log: a new
 //! leader knows the present after one round of summaries.
+//!
+//! A *summary* has the calls of one process in one period, in one *row* for each service. A
+//! *verdict* is the leader's decision that all callers should avoid an instance.
+//!
+//! | Step | Files |
+//! | --- | --- |
+//! | A summary arrives | `validate`, then `collector`; `refusals` if its token may not report |
+//! | Calls that both sides report are counted once | `ledger` |
+//! | It is kept | `table` (the last one), `timeline` (an hour), `samples` (single calls) |
+//! | A reader asks | `report` with `sums` and `routes`, `timeline_report` |
+//! | It is judged | `problem` for operators; `verdict` and `verdict_checks` for callers |
 
 mod clocks;
 mod collector;
@@ -34,7 +45,7 @@ pub use problem::{CallProblem, cause_words};
 pub use refusals::RefusedReporter;
 pub use report::{Selection, TrafficReport, report};
 pub use routes::RouteFigures;
-pub use samples::{CallSelection, Kept, SampledCall, SampledCalls};
+pub use samples::{CallSelection, SampledCall, SampledCalls, ServiceSamples};
 pub use sums::{ConnectionFigures, Figures};
 pub use table::TrafficTable;
 pub use timeline::Window;

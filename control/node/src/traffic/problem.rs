@@ -1,6 +1,6 @@
 //! Decides whether the calls to a service need attention, and at which instances. Pure.
 //!
-//! `top`, `status`, `doctor` and the console all show this verdict and its wording.
+//! `top`, `status`, `doctor` and the console all show this decision and its wording.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,16 +11,32 @@ use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
 
-/// The minimum number and share of failed calls for a warning about a service.
-const WARNING: (u64, f64) = (3, 0.01);
-/// The minimum number and share of failed calls for a critical problem.
-const CRITICAL: (u64, f64) = (5, 0.05);
-/// The minimum number and share of failed calls for an instance that is not ejected.
-const INSTANCE: (u64, f64) = (3, 0.05);
+/// The failures that cause a warning about a service.
+const WARNING: Threshold = Threshold {
+    failed: 3,
+    share: 0.01,
+};
+/// The failures that make the problem critical.
+const CRITICAL: Threshold = Threshold {
+    failed: 5,
+    share: 0.05,
+};
+/// The failures at which an instance is named although it is not ejected.
+const INSTANCE: Threshold = Threshold {
+    failed: 3,
+    share: 0.05,
+};
 /// The maximum number of instances in a problem.
 const INSTANCES_MAX: usize = 10;
 /// The maximum number of names in a sentence.
 const NAMES_MAX: usize = 3;
+
+/// A minimum number and share of failed calls. Both must be reached.
+#[derive(Clone, Copy)]
+struct Threshold {
+    failed: u64,
+    share: f64,
+}
 
 /// A service whose calls fail, or that has a failing or ejected instance.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -111,9 +127,11 @@ impl CallProblem {
                 .map(|instance| format!("{} on {}: {}", instance.id, instance.node, instance.text))
                 .collect()
         };
+
         if parts.is_empty() {
             return self.text.clone();
         }
+
         parts.extend((more > 0).then(|| format!("and {more} more")));
         if self.alike {
             format!("{}: {}", self.text, parts.join(", "))
@@ -125,7 +143,7 @@ impl CallProblem {
 
 /// Whether so many calls failed that [`judge`] can find a problem without an ejection.
 pub(super) fn has_failures(calls: Counts) -> bool {
-    calls.failed >= WARNING.0.min(INSTANCE.0)
+    calls.failed >= WARNING.failed.min(INSTANCE.failed)
 }
 
 /// Judges the calls to a service. Instances on nodes that are not readable count, but are not
@@ -143,46 +161,56 @@ pub(super) fn judge(
         .filter(|counts| counts.calls() > 0)
         .collect();
     let alike = is_failing && fail_alike(&called);
+
+    // If the failures of the service belong to no particular instance, each one with a failure is
+    // named. Otherwise only those that stand out are.
     let stands_out =
         |at: &InstanceCalls<'_>| !at.ejections.is_empty() || reaches(at.counts, INSTANCE);
-    let any_failure_counts = alike || is_failing && !instances.iter().any(stands_out);
+    let any_failure_counts = alike || (is_failing && !instances.iter().any(stands_out));
     let mut failing: Vec<_> = instances
         .iter()
-        .filter(|at| stands_out(at) || any_failure_counts && at.counts.failed > 0)
+        .filter(|at| stands_out(at) || (any_failure_counts && at.counts.failed > 0))
         .collect();
     failing.sort_by_key(|at| (at.ejections.is_empty(), Reverse(at.counts.failed)));
-    let text = match (
-        failing.len(),
-        failing.iter().all(|at| !at.ejections.is_empty()),
-    ) {
-        _ if alike => format!(
+
+    let text = if alike {
+        format!(
             "{}, at all {} called instances alike",
             failures(calls),
             called.len()
-        ),
-        _ if is_failing => failures(calls),
-        (0, _) => return None,
-        (1, true) => "1 instance is ejected".to_owned(),
-        (1, false) => "1 instance fails".to_owned(),
-        (count, true) => format!("{count} instances are ejected"),
-        (count, false) => format!("{count} instances fail"),
+        )
+    } else if is_failing {
+        failures(calls)
+    } else {
+        count_of_failing(&failing)?
     };
+
     let named = failing
         .iter()
         .filter(|at| may_read_node(at.node))
         .take(INSTANCES_MAX);
     let instances: Vec<_> = named.map(|at| describe(at)).collect();
-    let critical = reaches(calls, CRITICAL);
-    let omitted = failing.len() - instances.len();
     Some(CallProblem {
         service: service.to_owned(),
-        critical,
+        critical: reaches(calls, CRITICAL),
         text,
         alike,
+        omitted: failing.len() - instances.len(),
         instances,
-        omitted,
         causes: Vec::new(),
         has_healthy_instance: called.iter().any(|counts| counts.failed == 0),
+    })
+}
+
+/// Says how many instances fail or are ejected; none if there are none.
+fn count_of_failing(failing: &[&InstanceCalls<'_>]) -> Option<String> {
+    let are_all_ejected = failing.iter().all(|at| !at.ejections.is_empty());
+    Some(match (failing.len(), are_all_ejected) {
+        (0, _) => return None,
+        (1, true) => "1 instance is ejected".to_owned(),
+        (1, false) => "1 instance fails".to_owned(),
+        (count, true) => format!("{count} instances are ejected"),
+        (count, false) => format!("{count} instances fail"),
     })
 }
 
@@ -197,20 +225,21 @@ pub fn cause_words(cause: EjectionCause) -> &'static str {
     }
 }
 
-fn reaches(counts: Counts, (failed, share): (u64, f64)) -> bool {
-    counts.failed >= failed && counts.failed_share() >= share
+fn reaches(counts: Counts, threshold: Threshold) -> bool {
+    counts.failed >= threshold.failed && counts.failed_share() >= threshold.share
 }
 
-/// Whether most instances had a failure, and each had between half and twice its part of them. A
-/// difference of two calls counts as noise.
+/// Whether most instances had a failure, and each had between half and twice the failures that its
+/// number of calls would explain. A difference of two calls counts as noise.
 fn fail_alike(called: &[Counts]) -> bool {
     let mut all = Counts::default();
     for counts in called {
         all.add(*counts);
     }
+
     let has_its_part = |counts: &Counts| {
-        let part = counts.calls() as f64 * all.failed_share();
-        (part / 2.0 - 2.0..=part * 2.0 + 2.0).contains(&(counts.failed as f64))
+        let expected = counts.calls() as f64 * all.failed_share();
+        (expected / 2.0 - 2.0..=expected * 2.0 + 2.0).contains(&(counts.failed as f64))
     };
     let with_failure = called.iter().filter(|counts| counts.failed > 0).count();
     called.len() > 1 && with_failure * 2 > called.len() && called.iter().all(has_its_part)
@@ -246,6 +275,7 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
             unanswered(counts)
         ));
     }
+
     if !instance.ejections.is_empty() {
         let callers: BTreeSet<&str> = instance
             .ejections
@@ -263,6 +293,7 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
             listed(&causes)
         ));
     }
+
     FailingInstance {
         id: instance.id.to_owned(),
         node: instance.node.to_owned(),

@@ -13,7 +13,7 @@ const REPORTERS_MAX: usize = 256;
 /// The maximum number of services that are remembered for a reporter.
 const SERVICES_MAX: usize = 16;
 /// How long a refusal is listed. A process of an earlier release tries again after five minutes.
-const KEPT: Duration = Duration::from_secs(330);
+const RETENTION: Duration = Duration::from_secs(330);
 /// A process that has not tried again within this time may have been replaced by one whose
 /// summaries are accepted.
 const RETRIED_WITHIN: Duration = Duration::from_secs(75);
@@ -72,7 +72,7 @@ impl Refusals {
         services.dedup();
         services.truncate(SERVICES_MAX);
 
-        self.0.retain(|_, refusal| now < refusal.at + KEPT);
+        self.0.retain(|_, refusal| now < refusal.at + RETENTION);
         if self.0.len() < REPORTERS_MAX || self.0.contains_key(reporter) {
             let refusal = Refusal {
                 process: process.to_owned(),
@@ -99,7 +99,7 @@ impl Refusals {
     pub(super) fn list(&self, now: Instant) -> Vec<RefusedReporter> {
         self.0
             .iter()
-            .filter(|(_, refusal)| now < refusal.at + KEPT)
+            .filter(|(_, refusal)| now < refusal.at + RETENTION)
             .map(|(reporter, refusal)| RefusedReporter {
                 reporter: reporter.clone(),
                 services: refusal.services.clone(),

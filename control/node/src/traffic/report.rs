@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::{ReportedClock, wrong_clocks};
-use super::counts::{Counts, LastCalls, SAMPLE};
+use super::counts::{Counts, LastCalls, SAMPLE_CALLS};
 use super::edges::{ReportedEdge, reported_edges};
 use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
 use super::refusals::RefusedReporter;
@@ -113,7 +113,7 @@ impl TrafficReport {
         selection: Selection<'_>,
         registered: impl Iterator<Item = &'a str>,
     ) {
-        // What one caller leaves alone says nothing about the others.
+        // A service that this caller does not call may still have other callers.
         if selection.caller.is_some() {
             return;
         }
@@ -166,6 +166,7 @@ impl TrafficReport {
                 0,
             )
         };
+
         let instances = self.endpoints.iter().map(|row| InstanceCalls {
             id: &row.id,
             node: &row.node,
@@ -176,6 +177,7 @@ impl TrafficReport {
                 .map(|by| (by.caller.as_str(), by.cause))
                 .collect(),
         });
+
         let all = self.services.first()?;
         judge(
             &all.service,
@@ -202,8 +204,7 @@ pub fn report(
         is_selected && may_read_caller(caller, &may_read) && may_read(Resource::Service, service)
     };
     let may_read_node = |node: &str| may_read(Resource::Node, node);
-    let mut services: BTreeMap<&str, ServiceSum<'_>> = BTreeMap::new();
-    let mut edges: BTreeMap<(&str, &str), Sum<'_>> = BTreeMap::new();
+
     let mut report = TrafficReport {
         incomplete: table.full.is_some(),
         routes: selection.service.map(|_| Vec::new()),
@@ -211,63 +212,14 @@ pub fn report(
         edge_proxies: reported_edges(table, |caller| may_read(Resource::Service, caller)),
         ..TrafficReport::default()
     };
+
+    // A process omits rows that do not fit into its summary.
     report.incomplete |= table
         .summaries
         .values()
         .any(|stored| stored.summary.omitted > 0 && selection.has_caller(&stored.summary.caller));
 
-    for shown in shown_rows(table, is_shown) {
-        let ShownRow {
-            caller,
-            calls,
-            seconds,
-            processes,
-        } = shown;
-        let Some(service) = row(
-            &mut services,
-            &calls.service,
-            SERVICE_ROWS_MAX,
-            &mut report.incomplete,
-        ) else {
-            continue;
-        };
-        service.all.add(calls, seconds);
-        service.all.processes += processes;
-        service.routes.push((seconds, &calls.routes));
-        service.failures.extend(&calls.failures);
-        service.listed.push((caller, seconds, &calls.endpoints));
-        if let Some(edge) = row(
-            &mut edges,
-            (caller, &calls.service),
-            PAIRS_MAX,
-            &mut report.incomplete,
-        ) {
-            edge.add(calls, seconds);
-            edge.processes += processes;
-        }
-    }
-    for ((caller, name), pair) in table
-        .pairs
-        .iter()
-        .filter(|((caller, service), _)| is_shown(caller, service))
-    {
-        let Some(service) = row(
-            &mut services,
-            name,
-            SERVICE_ROWS_MAX,
-            &mut report.incomplete,
-        ) else {
-            continue;
-        };
-        service.last.push(&pair.last);
-        service.earlier_failures.extend(&pair.failure);
-        row(
-            &mut edges,
-            (caller, name),
-            PAIRS_MAX,
-            &mut report.incomplete,
-        );
-    }
+    let (services, edges) = add_up(table, is_shown, &mut report.incomplete);
     report.edges = edges
         .iter()
         .map(|((caller, service), sum)| sum.figures(Some(caller), service))
@@ -284,6 +236,47 @@ pub fn report(
     report
 }
 
+/// The sums of a report by service.
+type ServiceSums<'a> = BTreeMap<&'a str, ServiceSum<'a>>;
+/// The sums of a report by caller and service.
+type PairSums<'a> = BTreeMap<(&'a str, &'a str), Sum<'a>>;
+
+/// Adds up the rows whose caller and service are shown. Sets `incomplete` if one gets no sum
+/// because there are too many.
+fn add_up<'a>(
+    table: &'a TrafficTable,
+    is_shown: impl Fn(&str, &str) -> bool,
+    incomplete: &mut bool,
+) -> (ServiceSums<'a>, PairSums<'a>) {
+    let mut services = ServiceSums::new();
+    let mut pairs = PairSums::new();
+
+    for shown in shown_rows(table, &is_shown) {
+        let name = shown.calls.service.as_str();
+        let Some(service) = bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete) else {
+            continue;
+        };
+        service.add(&shown);
+        if let Some(pair) = bounded_entry(&mut pairs, (shown.caller, name), PAIRS_MAX, incomplete) {
+            pair.add(shown.calls, shown.seconds);
+            pair.processes += shown.processes;
+        }
+    }
+
+    // A pair stays listed for a while after its last call, with a rate of zero. Its earlier calls
+    // help to judge a service that has too few present ones.
+    for ((caller, name), pair) in &table.pairs {
+        if is_shown(caller, name)
+            && let Some(service) = bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete)
+        {
+            service.last.push(&pair.last);
+            service.earlier_failures.extend(&pair.failure);
+            bounded_entry(&mut pairs, (caller, name), PAIRS_MAX, incomplete);
+        }
+    }
+    (services, pairs)
+}
+
 /// A row of a summary that a report includes.
 struct ShownRow<'a> {
     caller: &'a str,
@@ -293,7 +286,8 @@ struct ShownRow<'a> {
     processes: usize,
 }
 
-/// The rows whose caller and service are shown, in the order in which they get a place in a report.
+/// The rows whose caller and service are shown. Those with failures come first, and then the
+/// busiest, so that they are the ones that a full report keeps.
 fn shown_rows(table: &TrafficTable, is_shown: impl Fn(&str, &str) -> bool) -> Vec<ShownRow<'_>> {
     let mut shown = Vec::new();
     for (summaries, processes) in [(&table.summaries, 1), (&table.served, 0)] {
@@ -322,7 +316,7 @@ fn shown_rows(table: &TrafficTable, is_shown: impl Fn(&str, &str) -> bool) -> Ve
 /// figures of its instances and routes.
 fn add_services(
     report: &mut TrafficReport,
-    services: &BTreeMap<&str, ServiceSum<'_>>,
+    services: &ServiceSums<'_>,
     selection: Selection<'_>,
     now: Instant,
     may_read_node: &impl Fn(&str) -> bool,
@@ -331,10 +325,14 @@ fn add_services(
     let mut problems = Vec::new();
     for (name, service) in services {
         report.services.push(service.all.figures(None, name));
+
+        // The sums by instance are needed only to show them, or to find a problem.
         let sample = service.sample(now);
-        if selection.service.is_none() && !has_failures(sample) && service.all.ejected.is_empty() {
+        let may_have_problem = has_failures(sample) || !service.all.ejected.is_empty();
+        if selection.service.is_none() && !may_have_problem {
             continue;
         }
+
         if let Some(routes) = &mut report.routes {
             routes.extend(routes::figures(&service.routes));
         }
@@ -348,6 +346,8 @@ fn add_services(
                 .endpoints
                 .extend(readable.map(|((id, node), sum)| sum.figures(id, node, is_waiting)));
         }
+
+        // The ejection of an instance that the registry keeps from its callers is no problem.
         let instances = endpoints.iter().map(|(&(id, node), sum)| {
             let ejections = sum
                 .ejections
@@ -373,7 +373,7 @@ fn add_services(
 }
 
 /// The row of a key. A new one is added unless there are `max` rows; then the report is incomplete.
-fn row<'r, K: Ord, V: Default>(
+fn bounded_entry<'r, K: Ord, V: Default>(
     rows: &'r mut BTreeMap<K, V>,
     key: K,
     max: usize,
@@ -396,6 +396,7 @@ fn is_troubled(endpoint: &EndpointCalls) -> bool {
 #[derive(Default)]
 struct ServiceSum<'a> {
     all: Sum<'a>,
+    /// The recent calls of each of its callers.
     last: Vec<&'a LastCalls>,
     failures: Vec<&'a FailureCount>,
     earlier_failures: Vec<&'a FailureCount>,
@@ -407,11 +408,20 @@ struct ServiceSum<'a> {
 }
 
 impl<'a> ServiceSum<'a> {
+    fn add(&mut self, row: &ShownRow<'a>) {
+        self.all.add(row.calls, row.seconds);
+        self.all.processes += row.processes;
+        self.routes.push((row.seconds, &row.calls.routes));
+        self.failures.extend(&row.calls.failures);
+        self.listed
+            .push((row.caller, row.seconds, &row.calls.endpoints));
+    }
+
     /// The calls by which the service is judged: those of the last summaries, and earlier ones if
     /// they are few.
     fn sample(&self, now: Instant) -> Counts {
         let present = self.all.rates.counts;
-        if present.calls() >= SAMPLE {
+        if present.calls() >= SAMPLE_CALLS {
             return present;
         }
         let earlier = LastCalls::sample(&self.last, now);
@@ -426,11 +436,12 @@ impl<'a> ServiceSum<'a> {
     /// ones.
     fn causes(&self) -> Vec<FailureCount> {
         let mut rows = if self.failures.is_empty() {
-            &self.earlier_failures
+            self.earlier_failures.clone()
         } else {
-            &self.failures
-        }
-        .clone();
+            self.failures.clone()
+        };
+
+        // The list of causes is bounded, so the most frequent are added first.
         rows.sort_by_key(|row| Reverse(row.calls));
         let mut causes = Vec::new();
         for row in rows {
@@ -444,17 +455,17 @@ impl<'a> ServiceSum<'a> {
     fn endpoints(&self, incomplete: &mut bool) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
         let mut sums: BTreeMap<_, EndpointSum<'a>> = BTreeMap::new();
         let key = |endpoint: &'a EndpointCalls| (endpoint.id.as_str(), endpoint.node.as_str());
-        for endpoint in self
-            .listed
-            .iter()
-            .flat_map(|(_, _, endpoints)| *endpoints)
-            .filter(|at| is_troubled(at))
-        {
-            row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete);
+
+        let all = self.listed.iter().flat_map(|(_, _, endpoints)| *endpoints);
+        for endpoint in all.filter(|at| is_troubled(at)) {
+            bounded_entry(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete);
         }
+
         for &(caller, seconds, endpoints) in &self.listed {
             for endpoint in endpoints {
-                if let Some(sum) = row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete) {
+                if let Some(sum) =
+                    bounded_entry(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete)
+                {
                     sum.add(caller, endpoint, seconds);
                 }
             }

@@ -8,6 +8,8 @@ use callboard_proto::api::traffic::{
 
 /// The caller of calls from outside the mesh. No service has an empty name.
 pub(super) const OUTSIDE: &str = "";
+/// The approximate memory of a summary without its rows and its caller's name, in bytes.
+const SUMMARY_SIZE: usize = 512;
 
 /// The calls that a process has made and served, each with its caller.
 pub(super) fn rows(summary: &TrafficSummary) -> impl Iterator<Item = (&str, &ServiceCalls)> {
@@ -48,7 +50,7 @@ pub(super) fn size(summary: &TrafficSummary) -> usize {
         .iter()
         .map(|it| 1 + it.certificates.len() + it.faults.len());
     let edge = edge_rows.sum::<usize>() * EDGE_TEXT_MAX;
-    512 + 2 * summary.caller.len() + lists + contents + edge
+    SUMMARY_SIZE + 2 * summary.caller.len() + lists + contents + edge
 }
 
 /// The approximate memory of a sampled call, in bytes.

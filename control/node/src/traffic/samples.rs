@@ -1,7 +1,7 @@
 //! Some failed and the slowest calls of the last five minutes, by service. Pure.
 //!
-//! Each minute has its own places, so that the calls of an earlier incident do not keep those of
-//! the present out.
+//! Each minute has its own quota, so that the calls of an earlier incident do not keep those of the
+//! present out.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::rows::{OUTSIDE, may_read_caller, sample_size, shown_name};
 
 /// How long a call is listed.
-const KEPT: Duration = Duration::from_secs(300);
+const RETENTION: Duration = Duration::from_secs(300);
 const MINUTE: Duration = Duration::from_secs(60);
 /// The maximum number of failed calls of a service in a minute.
 const FAILED_MAX: usize = 20;
@@ -85,7 +85,7 @@ pub(super) struct Samples(VecDeque<Minute>);
 
 /// The calls to one service, as a copy that needs no lock.
 #[derive(Debug)]
-pub struct Kept {
+pub struct ServiceSamples {
     calls: Vec<Arc<Call>>,
     is_incomplete: bool,
     at: Instant,
@@ -95,14 +95,14 @@ pub struct Kept {
 struct Minute {
     start: Instant,
     /// By name in lower case.
-    services: HashMap<String, Places>,
+    services: HashMap<String, MinuteSamples>,
     size: usize,
     is_full: bool,
 }
 
 /// The calls to one service in one minute.
 #[derive(Debug, Default)]
-struct Places {
+struct MinuteSamples {
     failed: Vec<Arc<Call>>,
     slow: Vec<Arc<Call>>,
 }
@@ -115,7 +115,7 @@ struct Call {
 }
 
 impl Samples {
-    /// Moves the sampled calls out of a row, and keeps those that get a place.
+    /// Moves the sampled calls out of a row, and keeps those that fit into their minute's quota.
     pub(super) fn take(&mut self, caller: &str, calls: &mut ServiceCalls, arrived: Instant) {
         let samples = std::mem::take(&mut calls.samples);
         if samples.is_empty() {
@@ -144,16 +144,16 @@ impl Samples {
         self.0.push_back(minute);
     }
 
-    pub(super) fn of(&mut self, service: &str, now: Instant) -> Kept {
+    pub(super) fn of(&mut self, service: &str, now: Instant) -> ServiceSamples {
         self.expire(now);
         let service = service.to_ascii_lowercase();
         let calls = self
             .0
             .iter()
             .filter_map(|minute| minute.services.get(&service))
-            .flat_map(|places| places.failed.iter().chain(&places.slow))
-            .filter(|call| now < call.ended + KEPT);
-        Kept {
+            .flat_map(|samples| samples.failed.iter().chain(&samples.slow))
+            .filter(|call| now < call.ended + RETENTION);
+        ServiceSamples {
             calls: calls.cloned().collect(),
             is_incomplete: self.0.iter().any(|minute| minute.is_full),
             at: now,
@@ -161,7 +161,8 @@ impl Samples {
     }
 
     fn expire(&mut self, now: Instant) {
-        self.0.retain(|minute| now < minute.start + MINUTE + KEPT);
+        self.0
+            .retain(|minute| now < minute.start + MINUTE + RETENTION);
     }
 }
 
@@ -180,24 +181,24 @@ impl Minute {
             self.is_full = true;
             return;
         }
-        let places = self.services.entry(service.to_owned()).or_insert_with(|| {
+        let samples = self.services.entry(service.to_owned()).or_insert_with(|| {
             self.size += SERVICE_SIZE + service.len();
-            Places::default()
+            MinuteSamples::default()
         });
 
         self.size += call.size();
         let displaced = if call.sample.cause.is_some() {
-            places.add_failed(call)
+            samples.add_failed(call)
         } else {
-            places.add_slow(call)
+            samples.add_slow(call)
         };
         self.size -= displaced.map_or(0, |call| call.size());
     }
 }
 
-impl Places {
-    /// Returns the call that has lost its place. A flood of one failure displaces its own kind, so
-    /// that a rare one stays.
+impl MinuteSamples {
+    /// Returns the call that is dropped to make room: the oldest that a later one repeats, or else
+    /// the oldest. So a flood of one failure does not push out a rare one.
     fn add_failed(&mut self, call: Call) -> Option<Arc<Call>> {
         self.failed.push(Arc::new(call));
         if self.failed.len() <= FAILED_MAX {
@@ -212,7 +213,7 @@ impl Places {
         Some(self.failed.remove(repeated.unwrap_or(0)))
     }
 
-    /// Returns the call that has lost its place, which may be the new one.
+    /// Returns the fastest call if it is dropped to make room. That may be the new one.
     fn add_slow(&mut self, call: Call) -> Option<Arc<Call>> {
         let duration_us = call.sample.duration_us;
         let at = self
@@ -238,7 +239,7 @@ impl Call {
     }
 }
 
-impl Kept {
+impl ServiceSamples {
     /// Lists the selected calls of readable callers. `now` is the time at which they were copied.
     pub fn report(
         mut self,

@@ -153,6 +153,7 @@ impl Histogram {
         if rank <= 0.0 {
             return None;
         }
+
         for (count, bound) in self.0.into_iter().zip(BOUNDS_US) {
             let upper = bound as f64 / 1000.0;
             if rank <= count {

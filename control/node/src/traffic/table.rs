@@ -17,7 +17,7 @@ const SIZE_MAX: usize = 64 << 20;
 /// The maximum number of pairs of caller and service that are remembered, and that a report lists.
 pub(super) const PAIRS_MAX: usize = 20_000;
 /// How long a pair without calls stays listed.
-const PAIR_KEPT: Duration = Duration::from_secs(300);
+const PAIR_RETENTION: Duration = Duration::from_secs(300);
 /// The interval grows by this for each process, so that the leader gets about 200 summaries a
 /// second at most.
 const MS_PER_PROCESS: usize = 5;
@@ -30,10 +30,10 @@ const FULL_FOR: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Default)]
 pub struct TrafficTable {
     /// The calls that each process has made, by caller and process.
-    pub(super) summaries: OrdMap<(String, String), Stored>,
+    pub(super) summaries: OrdMap<(String, String), StoredSummary>,
     /// The calls that it has served and no caller reports, by the same key. They are kept apart
     /// because they count later, and are no votes in verdicts.
-    pub(super) served: OrdMap<(String, String), Stored>,
+    pub(super) served: OrdMap<(String, String), StoredSummary>,
     /// By caller and service.
     pub(super) pairs: OrdMap<(String, String), Pair>,
     /// When a summary was last refused for lack of memory, if that was lately.
@@ -43,7 +43,7 @@ pub struct TrafficTable {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Stored {
+pub(super) struct StoredSummary {
     pub(super) summary: Arc<TrafficSummary>,
     /// A bit for each of its services that its token may read.
     readable: u128,
@@ -77,6 +77,7 @@ impl TrafficTable {
         receipt.next_ms = self.interval_ms();
         receipt.detailed = true;
         if let Some(mut stored) = self.admit(summary, now) {
+            // Bit `n` is that of the `n`th service.
             stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
                 bits << 1 | u128::from(may_read(&calls.service))
             });
@@ -132,7 +133,7 @@ impl TrafficTable {
     }
 
     /// Reserves the memory of a summary and notes its pairs; none if the table is full.
-    fn admit(&mut self, summary: TrafficSummary, now: Instant) -> Option<Stored> {
+    fn admit(&mut self, summary: TrafficSummary, now: Instant) -> Option<StoredSummary> {
         let size = size(&summary);
         if self.size + size > SIZE_MAX {
             self.note_full(now);
@@ -143,11 +144,11 @@ impl TrafficTable {
         for (caller, calls) in rows(&summary) {
             self.note_pair(caller, calls, now);
         }
-        Some(Stored {
+        Some(StoredSummary {
             summary: Arc::new(summary),
             readable: 0,
             size,
-            // One summary may be lost.
+            // Two and a half intervals, so that one summary may be lost.
             expires: now + Duration::from_millis(self.interval_ms().into()) * 5 / 2,
         })
     }
@@ -179,7 +180,10 @@ impl TrafficTable {
             return;
         }
         self.swept = Some(now);
+
         self.full.take_if(|refused| *refused + FULL_FOR <= now);
+
+        // The clones share their nodes with the maps, and let the loops remove from them.
         for summaries in [&mut self.summaries, &mut self.served] {
             let all = summaries.clone();
             for (key, stored) in all.iter().filter(|(_, stored)| stored.expires <= now) {
@@ -191,7 +195,7 @@ impl TrafficTable {
             .pairs
             .clone()
             .iter()
-            .filter(|(_, pair)| pair.reported + PAIR_KEPT <= now)
+            .filter(|(_, pair)| pair.reported + PAIR_RETENTION <= now)
         {
             self.pairs.remove(key);
         }

@@ -38,8 +38,10 @@ pub(super) struct Timelines {
     services: BTreeMap<String, Arc<Timeline>>,
     size: usize,
     size_max: usize,
+    /// The step in which old steps were last removed.
     swept: u32,
-    /// The first step after calls were last dropped whose service has no timeline to note that.
+    /// A service that was dropped for lack of memory may have had calls before this step. A new
+    /// timeline begins here, since it may be that of such a service.
     dropped_before: u32,
 }
 
@@ -117,6 +119,8 @@ impl Timelines {
         let period = Duration::from_millis(summary.period_ms.into());
         let begun = now.checked_sub(period.min(PERIOD_COUNTED)).unwrap_or(now);
         let origin = *self.origin.get_or_insert(begun);
+
+        // The calls are divided among the steps of the period, by the time that it spends in each.
         let from = begun.duration_since(origin);
         let to = now.duration_since(origin);
         let share = |step: u32| {
@@ -125,11 +129,13 @@ impl Timelines {
         let shares: Vec<_> = (step_at(from)..=step_at(to))
             .map(|step| (step, share(step)))
             .collect();
+
         self.interval = interval;
         if step_at(to) > self.swept {
             self.swept = step_at(to);
             self.sweep(step_at(to.saturating_sub(interval)).saturating_sub(STEPS));
         }
+
         for (caller, calls) in rows(summary) {
             self.add_calls(caller, calls, &shares);
         }
@@ -146,6 +152,8 @@ impl Timelines {
             .get(&service.to_ascii_lowercase())
             .cloned()
             .unwrap_or_else(|| self.empty());
+
+        // The newest steps are left out until each process has had the time to report them.
         let elapsed = now.duration_since(origin);
         let end = step_at(elapsed.saturating_sub(self.interval));
         let hour_ago = end.saturating_sub(STEPS);
@@ -172,6 +180,7 @@ impl Timelines {
             self.size += SERVICE_SIZE + name.len();
             self.empty()
         });
+
         let series = &mut Arc::make_mut(&mut timeline).series;
         for (source, sample) in samples(caller, calls) {
             let points = series.entry(source).or_insert_with_key(|source| {
@@ -191,6 +200,7 @@ impl Timelines {
                 points[at].1.add(sample, share);
             }
         }
+
         self.services.insert(name, timeline);
         if self.size > self.size_max {
             self.make_room();
@@ -215,6 +225,8 @@ impl Timelines {
             .iter()
             .map(|(name, timeline)| (timeline.size(name), name.clone()))
             .collect();
+
+        // The largest timeline loses its oldest step, and competes again with its new size.
         while self.size > self.size_max / 16 * 15
             && let Some((size, name)) = largest.pop()
             && let Some(timeline) = self.services.get_mut(&name).map(Arc::make_mut)
@@ -226,6 +238,7 @@ impl Timelines {
                 .map(|(step, _)| *step)
                 .min();
             timeline.first = timeline.first.max(oldest.unwrap_or_default() + 1);
+
             self.size -= size;
             if timeline.keep_from(timeline.first) {
                 let size = timeline.size(&name);
@@ -304,6 +317,7 @@ fn samples(caller: &str, calls: &ServiceCalls) -> Vec<(Source, Sample)> {
         instance,
     };
     let mut all = Sample::new(calls.calls, calls.errors, calls.unanswered, None);
+
     let mut samples = Vec::new();
     for endpoint in &calls.endpoints {
         let sample = Sample::new(
@@ -312,14 +326,11 @@ fn samples(caller: &str, calls: &ServiceCalls) -> Vec<(Source, Sample)> {
             endpoint.unanswered,
             endpoint.latency_us,
         );
-        all.add(
-            Sample {
-                calls: 0.0,
-                failed: 0.0,
-                ..sample
-            },
-            1.0,
-        );
+
+        // Latencies are reported only by instance, so that of the service is their sum.
+        all.timed += sample.timed;
+        all.total_ms += sample.total_ms;
+
         samples.push((
             source(Some((endpoint.id.clone(), endpoint.node.clone()))),
             sample,

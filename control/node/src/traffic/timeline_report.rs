@@ -78,6 +78,7 @@ impl TimelineReport {
         may_read: impl Fn(Resource, &str) -> bool,
         is_selected: impl Fn(&str, &str) -> bool,
     ) -> Self {
+        // Each caller has one series for the whole service, and one for each instance.
         let mut total = Vec::new();
         let mut instances = BTreeMap::<_, (Sample, Vec<_>)>::new();
         for (source, points) in &window.timeline.series {
@@ -86,6 +87,7 @@ impl TimelineReport {
             if points.is_empty() || !may_read_caller(&source.caller, &may_read) {
                 continue;
             }
+
             match &source.instance {
                 None => total.push(points),
                 Some((id, node)) if is_selected(id, node) && may_read(Resource::Node, node) => {
@@ -98,6 +100,8 @@ impl TimelineReport {
                 Some(_) => {}
             }
         }
+
+        // The instances with the most failures are listed, and then the slowest.
         let mut instances: Vec<_> = instances.into_iter().collect();
         let latency = |sum: &Sample| sum.latency_ms().unwrap_or_default();
         instances.sort_by(|(_, (a, _)), (_, (b, _))| {
@@ -113,6 +117,7 @@ impl TimelineReport {
                 node: (*node).clone(),
                 lines: Lines::sum(series, &window.steps),
             });
+
         let cause = if window.lacks_memory {
             ShortenedBy::Memory
         } else {

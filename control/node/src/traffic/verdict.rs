@@ -1,7 +1,8 @@
 //! Decides at which instances several callers fail while they succeed elsewhere. Pure.
 //!
-//! Each process has one vote on each instance that it called, however many calls it reports. Used
-//! by `verdict_checks`.
+//! Each process has one vote on each instance that it called, however many calls it reports: it
+//! *accuses* the instance or *defends* it. A *verdict* tells all callers to avoid the instance.
+//! `verdict_checks` publishes them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,29 +18,60 @@ const VOTES_MIN: u32 = 3;
 const ODDS: f64 = 5_000.0;
 /// The lowest share of accusing votes that is assumed of healthy instances.
 const RATE_MIN: f64 = 0.02;
+/// The accusing votes that are assumed of peers that have none, so that a few defending votes do
+/// not pass for a perfect record.
+const ASSUMED_ACCUSATIONS: f64 = 0.2;
 /// How long a verdict lasts without a further failure.
-const LASTS: Duration = Duration::from_secs(30);
+const VERDICT_DURATION: Duration = Duration::from_secs(30);
 
 /// The node and the ID of an instance.
-pub(super) type Place = (String, String);
+pub(super) type InstanceKey = (String, String);
 
 /// The instances of a service that may be called, and how many of them may have a verdict.
 pub(super) struct Candidates {
-    pub(super) places: BTreeSet<Place>,
-    pub(super) room: usize,
+    pub(super) instances: BTreeSet<InstanceKey>,
+    pub(super) verdicts_max: usize,
 }
 
 /// By service and instance: when its verdict ends.
 #[derive(Default)]
-pub(super) struct Verdicts(BTreeMap<String, BTreeMap<Place, Instant>>);
+pub(super) struct Verdicts(BTreeMap<String, BTreeMap<InstanceKey, Instant>>);
 
+/// Numbers of processes.
 #[derive(Clone, Copy, Default)]
 struct Votes {
     accusing: u32,
     defending: u32,
 }
 
-/// Returns whether a process accuses an instance; none if it has no opinion.
+impl Votes {
+    fn plus(self, other: Self) -> Self {
+        Self {
+            accusing: self.accusing + other.accusing,
+            defending: self.defending + other.defending,
+        }
+    }
+
+    /// Whether other instances are compared with the one that has these votes. One that fails for
+    /// all of its callers is left out, or two broken instances would excuse each other.
+    fn is_peer(self) -> bool {
+        self.accusing < VOTES_MIN || self.defending > 0
+    }
+
+    /// How strongly these votes say that their instance is worse than its `peers`: the logarithm
+    /// of a likelihood ratio. It compares an instance that loses half of the votes that its peers
+    /// win with one that is like them. Zero favours neither.
+    fn evidence_against(self, peers: Self) -> f64 {
+        let peer_rate = (f64::from(peers.accusing) / f64::from(peers.accusing + peers.defending))
+            .max(ASSUMED_ACCUSATIONS / f64::from(peers.defending + 1))
+            .max(RATE_MIN);
+        f64::from(self.accusing) * (0.5 + 0.5 / peer_rate).ln()
+            + f64::from(self.defending) * 0.5f64.ln()
+    }
+}
+
+/// Whether a process accuses an instance: it has ejected it for its failures, or at least a quarter
+/// of its calls were bad. None if the process has no vote.
 fn accuses(calls: &EndpointCalls) -> Option<bool> {
     let bad = calls
         .bad
@@ -54,7 +86,7 @@ fn accuses(calls: &EndpointCalls) -> Option<bool> {
 }
 
 impl Verdicts {
-    pub(super) fn places(&self) -> BTreeSet<Place> {
+    pub(super) fn instances(&self) -> BTreeSet<InstanceKey> {
         self.0.values().flat_map(BTreeMap::keys).cloned().collect()
     }
 
@@ -65,116 +97,114 @@ impl Verdicts {
         candidates: impl Fn(&str) -> Candidates,
         now: Instant,
     ) {
-        for calls in table
-            .readable_calls()
-            .filter(|calls| calls.endpoints.iter().any(|at| accuses(at) == Some(true)))
-        {
-            self.0
-                .entry(calls.service.to_ascii_lowercase())
-                .or_default();
+        // Votes are counted only for the services with an accusation or a verdict: usually none.
+        for calls in table.readable_calls() {
+            if calls.endpoints.iter().any(|at| accuses(at) == Some(true)) {
+                let service = calls.service.to_ascii_lowercase();
+                self.0.entry(service).or_default();
+            }
         }
         if self.0.is_empty() {
             return;
         }
-        let mut votes: BTreeMap<String, BTreeMap<(&str, &str), Votes>> = BTreeMap::new();
+
+        let mut votes = self.count_votes(table);
+        self.0.retain(|service, verdicts| {
+            let candidates = candidates(service);
+            let of_service = votes.remove(service).into_iter().flatten();
+            let of_candidates = of_service
+                .map(|((node, id), votes)| ((node.to_owned(), id.to_owned()), votes))
+                .filter(|(instance, _)| candidates.instances.contains(instance))
+                .collect();
+            judge(verdicts, of_candidates, &candidates, now);
+            !verdicts.is_empty()
+        });
+    }
+
+    /// The votes on the instances of the services in this map, by service, node and ID.
+    fn count_votes<'a>(
+        &self,
+        table: &'a TrafficTable,
+    ) -> BTreeMap<String, BTreeMap<(&'a str, &'a str), Votes>> {
+        let mut votes = BTreeMap::<_, BTreeMap<_, Votes>>::new();
         for calls in table.readable_calls() {
-            let Some(service) =
-                Some(calls.service.to_ascii_lowercase()).filter(|name| self.0.contains_key(name))
-            else {
+            let service = calls.service.to_ascii_lowercase();
+            if !self.0.contains_key(&service) {
                 continue;
-            };
-            let of_service = votes.entry(service).or_default();
-            let opinions: BTreeMap<_, _> = calls
+            }
+
+            // A map, so that a row that lists an instance twice has one vote on it.
+            let ballot: BTreeMap<_, _> = calls
                 .endpoints
                 .iter()
                 .filter_map(|at| Some(((&*at.node, &*at.id), accuses(at)?)))
                 .collect();
-            for (place, is_accusing) in opinions {
-                let sum = of_service.entry(place).or_default();
-                *if is_accusing {
-                    &mut sum.accusing
+
+            let of_service = votes.entry(service).or_default();
+            for (instance, is_accusing) in ballot {
+                let sum = of_service.entry(instance).or_default();
+                if is_accusing {
+                    sum.accusing += 1;
                 } else {
-                    &mut sum.defending
-                } += 1;
+                    sum.defending += 1;
+                }
             }
         }
-        self.0.retain(|service, verdicts| {
-            let candidates = candidates(service);
-            let votes = votes
-                .remove(service)
-                .into_iter()
-                .flatten()
-                .map(|((node, id), votes)| ((node.to_owned(), id.to_owned()), votes));
-            judge(
-                verdicts,
-                votes
-                    .filter(|(place, _)| candidates.places.contains(place))
-                    .collect(),
-                &candidates,
-                now,
-            );
-            !verdicts.is_empty()
-        });
+        votes
     }
 }
 
+/// Begins, extends and ends the verdicts on the instances of one service. `verdicts` has the time
+/// at which each ends.
 fn judge(
-    verdicts: &mut BTreeMap<Place, Instant>,
-    mut votes: Vec<(Place, Votes)>,
+    verdicts: &mut BTreeMap<InstanceKey, Instant>,
+    mut votes: Vec<(InstanceKey, Votes)>,
     candidates: &Candidates,
     now: Instant,
 ) {
-    verdicts.retain(|place, ends| now < *ends && candidates.places.contains(place));
-    // Broken instances must not excuse each other.
-    let is_peer = |votes: &Votes| votes.accusing < VOTES_MIN || votes.defending > 0;
-    let peers = || {
-        votes
-            .iter()
-            .map(|(_, votes)| votes)
-            .filter(|votes| is_peer(votes))
-    };
-    let all: (u32, u32) = (
-        peers().map(|votes| votes.accusing).sum(),
-        peers().map(|votes| votes.defending).sum(),
-    );
-    // If the remaining instances fail too, they may need the others back.
-    let rest = votes
+    verdicts.retain(|instance, ends| now < *ends && candidates.instances.contains(instance));
+
+    // If the instances that are still in use fail too, callers may need the avoided ones back.
+    let in_use = votes
         .iter()
-        .filter(|(place, _)| !verdicts.contains_key(place));
-    let (accusing, defending) = rest.fold((0, 0), |sum, (_, votes)| {
-        (sum.0 + votes.accusing, sum.1 + votes.defending)
-    });
-    if accusing >= VOTES_MIN && accusing > defending {
+        .filter(|(instance, _)| !verdicts.contains_key(instance))
+        .fold(Votes::default(), |sum, (_, votes)| sum.plus(*votes));
+    if in_use.accusing >= VOTES_MIN && in_use.accusing > in_use.defending {
         verdicts.clear();
     }
+
+    let all_peers = votes
+        .iter()
+        .filter(|(_, votes)| votes.is_peer())
+        .fold(Votes::default(), |sum, (_, votes)| sum.plus(*votes));
+
+    // There is room for only some verdicts, so the most accused instance is judged first.
     votes.sort_by_key(|(_, votes)| Reverse(votes.accusing));
-    for (place, own) in votes {
-        let (accusing, defending) = if is_peer(&own) {
-            (all.0 - own.accusing, all.1 - own.defending)
-        } else {
-            all
-        };
-        let rate = (f64::from(accusing) / f64::from(accusing + defending))
-            .max(0.2 / f64::from(defending + 1))
-            .max(RATE_MIN);
-        // The logarithm of the likelihood ratio, if the instance lost half of the votes that its
-        // peers win.
-        let evidence = f64::from(own.accusing) * (0.5 + 0.5 / rate).ln()
-            + f64::from(own.defending) * 0.5f64.ln();
-        let holds = if verdicts.contains_key(&place) {
+    for (instance, own) in votes {
+        // An instance is not compared with itself.
+        let mut peers = all_peers;
+        if own.is_peer() {
+            peers.accusing -= own.accusing;
+            peers.defending -= own.defending;
+        }
+        let evidence = own.evidence_against(peers);
+
+        // A verdict needs strong evidence to begin, but only half of the votes to be extended.
+        let holds = if verdicts.contains_key(&instance) {
             own.accusing >= own.defending
         } else {
-            own.accusing.min(defending) >= VOTES_MIN
-                && evidence >= ODDS.ln()
-                && verdicts.len() < candidates.room
+            let has_quorum = own.accusing.min(peers.defending) >= VOTES_MIN;
+            has_quorum && evidence >= ODDS.ln() && verdicts.len() < candidates.verdicts_max
         };
         if holds {
-            verdicts.insert(place, now + LASTS);
+            verdicts.insert(instance, now + VERDICT_DURATION);
         } else if own.defending >= VOTES_MIN && evidence < 0.0 {
-            verdicts.remove(&place);
+            verdicts.remove(&instance);
         }
     }
-    while verdicts.len() > candidates.room {
+
+    // The room shrinks when instances leave or become critical.
+    while verdicts.len() > candidates.verdicts_max {
         verdicts.pop_last();
     }
 }
@@ -212,16 +242,16 @@ mod tests {
             });
             table.put(serde_json::from_value(summary).unwrap(), |_| may_read, now);
         }
-        let places = || (0..10).map(|n| ("n".to_owned(), n.to_string())).collect();
+        let instances = || (0..10).map(|n| ("n".to_owned(), n.to_string())).collect();
         verdicts.update(
             &table,
             |_| Candidates {
-                places: places(),
-                room: 5,
+                instances: instances(),
+                verdicts_max: 5,
             },
             now,
         );
-        verdicts.places().len()
+        verdicts.instances().len()
     }
 
     #[test]

@@ -19,10 +19,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::collector::Traffic;
-use super::verdict::{Candidates, Place, Verdicts};
+use super::verdict::{Candidates, InstanceKey, Verdicts};
 
 /// How often the summaries are judged within their interval.
-const ROUNDS: u32 = 10;
+const ROUNDS_PER_INTERVAL: u32 = 10;
+/// After how many rounds the registry is searched for verdicts that this leader did not publish.
+const ROUNDS_PER_SEARCH: u32 = ROUNDS_PER_INTERVAL * 6;
 /// The maximum number of commands in one write.
 const BATCH_MAX: usize = 256;
 
@@ -45,40 +47,37 @@ pub fn is_critical(registry: &Registry, node: &NodeName, id: &InstanceId) -> boo
     checks.any(|check| check.status == CheckStatus::Critical)
 }
 
+/// Judges the summaries in rounds, and keeps the checks in the registry equal to the verdicts.
 async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
     let mut verdicts = Verdicts::default();
+    // The instances that have or should have a check.
     let mut published = BTreeSet::new();
-    let mut searched = Index::ZERO;
-    let mut rounds = (0..ROUNDS * 6).cycle();
+    let mut searched_index = Index::ZERO;
+    let mut rounds = (0..ROUNDS_PER_SEARCH).cycle();
+
     loop {
-        let pause = Duration::from_millis((table.lock().interval_ms() / ROUNDS).into());
+        let pause =
+            Duration::from_millis((table.lock().interval_ms() / ROUNDS_PER_INTERVAL).into());
         tokio::time::sleep(pause).await;
+
         let now = Instant::now();
         let registry = cluster.registry();
         let summaries = table.lock().at(now);
         verdicts.update(&summaries, |service| candidates(&registry, service), now);
-        // Finds the checks of an earlier leader, a restore or an import.
-        if rounds.next() == Some(ROUNDS * 6 - 1)
-            && std::mem::replace(&mut searched, registry.checks_index()) != searched
-        {
+
+        // The checks of an earlier leader, a restore or an import must end too. The search reads
+        // all checks, so it is rare, and skipped if none has changed.
+        let is_search_due = rounds.next() == Some(ROUNDS_PER_SEARCH - 1);
+        if is_search_due && searched_index != registry.checks_index() {
+            searched_index = registry.checks_index();
             let found = registry
                 .checks()
                 .filter(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
             published
                 .extend(found.map(|check| (check.node.to_string(), check.instance.to_string())));
         }
-        let wanted = verdicts.places();
-        let mut commands = Vec::new();
-        published.extend(wanted.iter().cloned());
-        published.retain(|place| {
-            if commands.len() == BATCH_MAX {
-                return true;
-            }
-            let command = change(&registry, place, wanted.contains(place));
-            let is_pending = command.is_some();
-            commands.extend(command);
-            is_pending || wanted.contains(place)
-        });
+
+        let commands = next_batch(&registry, &verdicts.instances(), &mut published);
         if !commands.is_empty()
             && let Err(error) = cluster.propose_as_leader(&commands).await
         {
@@ -90,31 +89,62 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
     }
 }
 
+/// The commands that bring the checks of the registry closer to those that are `wanted`. An
+/// instance leaves `published` only once the registry has no check for it, so that a failed write is
+/// repeated.
+fn next_batch(
+    registry: &Registry,
+    wanted: &BTreeSet<InstanceKey>,
+    published: &mut BTreeSet<InstanceKey>,
+) -> Vec<Command> {
+    let mut commands = Vec::new();
+    published.extend(wanted.iter().cloned());
+    published.retain(|instance| {
+        if commands.len() == BATCH_MAX {
+            return true;
+        }
+        let command = change(registry, instance, wanted.contains(instance));
+        let is_pending = command.is_some();
+        commands.extend(command);
+        is_pending || wanted.contains(instance)
+    });
+    commands
+}
+
+/// The instances of a service that are not critical, and their proxies. At most half as many as
+/// there are instances may be avoided.
 fn candidates(registry: &Registry, service: &str) -> Candidates {
     let Ok(name) = ServiceName::parse(service) else {
         return Candidates {
-            places: BTreeSet::new(),
-            room: 0,
+            instances: BTreeSet::new(),
+            verdicts_max: 0,
         };
     };
-    let place = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
+
+    let instance = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
         (!is_critical(registry, &node.name, &instance.id))
             .then(|| (node.name.to_string(), instance.id.to_string()))
     };
-    let mut places: BTreeSet<Place> = registry.service(&name).filter_map(place).collect();
-    let room = places.len() / 2;
-    places.extend(registry.mesh_service(&name).filter_map(place));
-    Candidates { places, room }
+
+    let mut instances: BTreeSet<InstanceKey> =
+        registry.service(&name).filter_map(instance).collect();
+    let verdicts_max = instances.len() / 2;
+    instances.extend(registry.mesh_service(&name).filter_map(instance));
+    Candidates {
+        instances,
+        verdicts_max,
+    }
 }
 
 /// The command that adds or removes the check of an instance, unless the registry is as wanted.
-fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Option<Command> {
+fn change(registry: &Registry, (node, instance): &InstanceKey, is_wanted: bool) -> Option<Command> {
     let node = NodeName::parse(node).ok()?;
     let instance = InstanceId::parse(instance).ok()?;
     let id = CheckId::parse(&format!("{CALLERS_VERDICT}{instance}")).ok()?;
     if registry.check(&node, id.as_str()).is_some() == is_wanted {
         return None;
     }
+
     if !is_wanted {
         info!(%node, %instance, "the verdict on an instance has ended; it gets its calls again");
         return Some(Command::DeregisterCheck {
@@ -123,6 +153,7 @@ fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Opt
             missing: Missing::Ignore,
         });
     }
+
     warn!(%node, %instance, "several callers fail at an instance; all callers will avoid it");
     let mut check = Check {
         node: node.clone(),
@@ -142,6 +173,7 @@ fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Opt
         created: Index::ZERO,
         modified: Index::ZERO,
     };
+
     // Agents of every release leave such a check alone.
     check.set_of_application();
     Some(Command::Register(Box::new(Registration {
