@@ -51,6 +51,8 @@ impl ChainChange<'_> {
         if !KINDS.contains(&self.kind) {
             return Ok(());
         }
+
+        // A chain that was broken before is not this change's fault.
         let affected = self.affected();
         let request = &ChainRequest::default();
         let broken = affected.iter().find_map(|service| {
@@ -64,6 +66,8 @@ impl ChainChange<'_> {
                 .err()
                 .filter(|_| self.registry.chain(asked()).is_ok())
         });
+
+        // If the registry's own check fails, its error is the one that the client should get.
         match broken {
             Some(error)
                 if affected
@@ -90,6 +94,7 @@ impl ChainChange<'_> {
                     .push(row.entry.name());
             }
         }
+
         let mut found = BTreeSet::new();
         let mut left = vec![self.name];
         while let Some(service) = left.pop() {

@@ -34,6 +34,8 @@ pub fn check_entry(entry: &ConfigEntry) -> Checked {
     for service in entry.destinations() {
         ServiceName::parse(service).map_err(|error| format!("Service: {error}"))?;
     }
+
+    // The functions that clear a part are applied to a copy, only to learn its faults.
     let first = |faults: Vec<String>| faults.into_iter().next().map_or(Ok(()), Err);
     match entry {
         ConfigEntry::Router(router) => each("Routes", &router.routes, |route| {
@@ -82,6 +84,7 @@ pub fn check_permission(http: &HttpPermission) -> Checked {
 pub fn remove_unusable(chain: &mut Chain) -> Vec<String> {
     let mut removed = Vec::new();
     for (name, node) in &mut chain.nodes {
+        // A route whose condition is unusable goes as a whole. Of the others, only fields go.
         let mut faults = Vec::new();
         node.routes.retain(|route| {
             condition(&route.definition)
@@ -98,6 +101,7 @@ pub fn remove_unusable(chain: &mut Chain) -> Vec<String> {
                 .iter_mut()
                 .flat_map(|split| clear_split(&mut split.definition)),
         );
+
         if let Some(policy) = &mut node.load_balancer {
             policy
                 .hash_policies
@@ -105,6 +109,7 @@ pub fn remove_unusable(chain: &mut Chain) -> Vec<String> {
         }
         removed.extend(faults.into_iter().map(|fault| format!("{name}: {fault}")));
     }
+
     for (name, target) in &mut chain.targets {
         // Peers are verified by their SPIFFE ID, so calls work without a server name.
         removed.extend(clear(
@@ -131,6 +136,7 @@ fn condition(route: &Route) -> Checked {
         methods,
         ..
     } = http;
+
     pattern("PathRegex", path_regex)?;
     each("Header", header, |header| {
         header_condition(&header.name, &header.regex)
@@ -139,6 +145,7 @@ fn condition(route: &Route) -> Checked {
         at("Name", short(&parameter.name, PARAMETER_BYTES_MAX))?;
         pattern("Regex", &parameter.regex)
     })?;
+
     match methods
         .iter()
         .find(|method| method.parse::<Method>().is_err())
@@ -212,14 +219,8 @@ fn changeable(name: &str) -> Checked {
 }
 
 fn hash(source: &HashPolicy) -> Checked {
-    at(
-        "FieldValue",
-        if source.field == "header" {
-            header_name
-        } else {
-            printable
-        }(&source.field_value),
-    )?;
+let check = if source.field == "header" { header_name } else { printable };
+at("FieldValue", check(&source.field_value))?;
     source
         .cookie_config
         .iter()

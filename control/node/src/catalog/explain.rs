@@ -118,8 +118,20 @@ pub fn first_line(output: &str) -> &str {
         .unwrap_or("no output yet")
 }
 
-/// Shares by service and identity.
+/// Shares of the calls, by the service, the ID and the node of an instance.
 type Shares = BTreeMap<(String, String, String), f64>;
+
+/// What following the rules for a call has found.
+#[derive(Default)]
+struct Trace<'a> {
+/// The rules that apply, in words.
+steps: Vec<String>,
+shares: Shares,
+/// The services that the call is led to, each with its target if there are rules.
+reached: Vec<(String, Option<&'a Target>)>,
+/// The services to which the chosen route can fail over.
+standby: BTreeSet<String>,
+}
 
 /// Explains a call.
 ///
@@ -138,88 +150,61 @@ pub fn explain(
     } = facts;
     let Caller { call, zone, key } = caller;
     let key = key.map(|key| hash::key(key.as_bytes()));
-    let catalog = Catalog::default();
-    for (name, entries) in &instances {
-        catalog.set(name, entries.iter().map(endpoint));
-    }
-    let mut settings = BalancerSettings::default();
-    settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
-    if key.is_some() {
-        settings.policy = Policy::DxHash;
-    }
-    let mut steps: Vec<String> = cut_off
-        .iter()
-        .map(|name| format!("{name} cannot be read from its datacenter, so it is the last choice"))
-        .collect();
-    let mut shares = Shares::new();
-    let mut reached: Vec<(String, Option<&Target>)> = Vec::new();
-    let mut standby: BTreeSet<String> = BTreeSet::new();
-    let watched = catalog.clone();
-    let resolved = match rules {
-        Some(rules) => Some(ResolvedRules::build(rules, &settings, &move |name| {
-            Ok(watched.watch(name))
-        })?),
-        None => None,
-    };
-    match &resolved {
-        None => {
-            steps.push(format!("no rules: calls go to the instances of {service}"));
-            let balancer = catalog.balancer(service, settings.clone());
-            match key {
-                None => add(&mut shares, service, &balancer, 1.0),
-                Some(key) => add_picked(&mut shares, service, &balancer, key, 1.0),
-            }
-            reached.push((service.to_owned(), None));
-        }
-        Some(resolved) => {
-            let chosen = resolved.choose(call, key, 0);
-            match routes.get(chosen.route) {
-                Some(route) => steps.push(format!(
-                    "route {} of {} matches: {route}",
-                    chosen.route + 1,
-                    routes.len()
-                )),
-                None if routes.is_empty() => {}
-                None => steps.push(format!(
-                    "none of {} routes matches: calls go to {service}",
-                    routes.len()
-                )),
-            }
-            follow(
-                resolved,
-                &chosen,
-                key.is_some(),
-                &cut_off,
-                &mut steps,
-                &mut shares,
-                &mut reached,
-            );
-            let parts = chosen
-                .action
-                .shares()
-                .flat_map(|(target, _)| &resolved.rules().targets()[target].failover);
-            standby.extend(
-                parts.map(|target| resolved.rules().targets()[*target].service.to_string()),
-            );
-        }
-    }
 
-    Ok(Explanation {
-        service: service.to_owned(),
-        steps,
-        instances: instance_rows(&instances, &shares, &reached, &standby, &settings),
-    })
+// The SDK's own balancers and rules decide, on a fixed catalog, so that the explanation cannot
+// differ from what a client does.
+let catalog = Catalog::default();
+for (name, entries) in &instances {
+catalog.set(name, entries.iter().map(endpoint));
+}
+let mut settings = BalancerSettings::default();
+settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
+if key.is_some() {
+settings.policy = Policy::DxHash;
+}
+let watched = catalog.clone();
+let watch = move |name: &_| Ok(watched.watch(name));
+let resolved = rules.map(|rules| ResolvedRules::build(rules, &settings, &watch)).transpose()?;
+
+let mut trace = Trace::default();
+for name in &cut_off {
+trace.steps.push(format!("{name} cannot be read from its datacenter, so it is the last choice"));
+}
+if let Some(resolved) = &resolved {
+let chosen = resolved.choose(call, key, 0);
+trace.steps.extend(route_step(&routes, chosen.route, service));
+trace.follow(resolved, &chosen, key.is_some(), &cut_off);
+} else {
+trace.steps.push(format!("no rules: calls go to the instances of {service}"));
+trace.divide(service, &catalog.balancer(service, settings.clone()), key, 1.0);
+trace.reached.push((service.to_owned(), None));
+}
+
+Ok(Explanation {
+service: service.to_owned(),
+instances: instance_rows(&instances, &trace, &settings),
+steps: trace.steps,
+})
+}
+
+/// Says which of the `routes` was chosen; none if the service has no router.
+fn route_step(routes: &[String], chosen: usize, service: &str) -> Option<String> {
+let count = routes.len();
+match routes.get(chosen) {
+Some(route) => Some(format!("route {} of {count} matches: {route}", chosen + 1)),
+None if routes.is_empty() => None,
+None => Some(format!("none of {count} routes matches: calls go to {service}")),
+}
 }
 
 /// Returns each instance with its share of the calls, or the reason why it has none. The largest
 /// shares come first.
 fn instance_rows(
     instances: &BTreeMap<String, Vec<ServiceEntry>>,
-    shares: &Shares,
-    reached: &[(String, Option<&Target>)],
-    standby: &BTreeSet<String>,
-    settings: &BalancerSettings,
+trace: &Trace<'_>,
+settings: &BalancerSettings,
 ) -> Vec<Instance> {
+let Trace { shares, reached, standby, .. } = trace;
     let mut rows = Vec::new();
     for (name, entries) in instances {
         // A service can be reached by several of its subsets.
@@ -229,17 +214,19 @@ fn instance_rows(
             .filter(|(reached, _)| reached == name)
             .filter_map(|(_, target)| *target)
             .collect();
+
         for entry in entries {
             let found = endpoint(entry);
             let share = share(shares, name, &found);
-            let reason = match is_reached {
-                _ if share > 0.0 => String::new(),
-                false if standby.contains(name) => {
-                    format!("{name} is a failover, which is not needed")
-                }
-                false => format!("the rules do not lead this call to {name}"),
-                true => why_not(entry, &found, &targets, settings),
-            };
+let reason = if share > 0.0 {
+String::new()
+} else if is_reached {
+why_not(entry, &found, &targets, settings)
+} else if standby.contains(name) {
+format!("{name} is a failover, which is not needed")
+} else {
+format!("the rules do not lead this call to {name}")
+};
             rows.push(Instance {
                 service: name.clone(),
                 id: found.id().to_owned(),
@@ -262,96 +249,97 @@ fn instance_rows(
     rows
 }
 
-/// Follows the splits and the failover of a route. `has_key` says whether the application chooses
-/// by a key.
-fn follow<'a>(
-    resolved: &'a ResolvedRules,
-    chosen: &Chosen<'_>,
-    has_key: bool,
-    cut_off: &[String],
-    steps: &mut Vec<String>,
-    shares: &mut Shares,
-    reached: &mut Vec<(String, Option<&'a Target>)>,
-) {
-    let targets = resolved.rules().targets();
-    // A call with a new cookie has a random hash, so such calls are divided like calls without one.
-    let hash = chosen.hash.filter(|_| chosen.cookie.is_none());
-    let parts: Vec<(usize, f64)> = match hash {
-        Some(_) => vec![(chosen.target, 1.0)],
-        None => resolved.split(chosen.action),
-    };
-    for (target, part) in parts {
-        let label = label(&targets[target]);
-        if part == 0.0 {
-            steps.push(format!(
-                "{label} has no healthy instance: the other subsets get its share"
-            ));
-            reached.push((targets[target].service.to_string(), Some(&targets[target])));
-            continue;
-        }
-        let sticky = if hash.is_some() {
-            ", always the same for this call's key"
-        } else {
-            ""
-        };
-        steps.push(format!("{} go to {label}{sticky}", percent(part)));
-        let mut divided = resolved.shares(target, cut_off);
-        let keeps_some = divided.iter().any(|(serving, _)| *serving == target);
-        for (serving, share) in divided.iter().filter(|(serving, _)| *serving != target) {
-            let lack = if keeps_some {
-                "too few healthy instances"
-            } else {
-                "no healthy instance"
-            };
-            let extent = if divided.len() > 1 {
-                format!(" for {}", percent(*share))
-            } else {
-                String::new()
-            };
-            steps.push(format!(
-                "{label} has {lack}: its failover {} is used{extent}",
-                self::label(&targets[*serving])
-            ));
-        }
-        if let Some(hash) = hash {
-            divided = vec![(ResolvedRules::pick(&divided, hash), 1.0)];
-        }
-        for (serving, share) in divided {
-            let part = part * share;
-            let (serving, balancer) = (&targets[serving], resolved.balancer(serving));
-            let name = serving.service.to_string();
-            reached.push((name.clone(), Some(serving)));
-            let by_key = match serving.algorithm {
-                Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
-                // The application's own policy counts.
-                None => has_key,
-            };
-            match hash.filter(|_| by_key) {
-                None => add(shares, &name, balancer, part),
-                Some(hash) => add_picked(shares, &name, balancer, hash, part),
-            }
-        }
-    }
+impl<'a> Trace<'a> {
+/// Follows the splits and the failover of a route. `has_key` says whether the application
+/// chooses by a key.
+fn follow(&mut self, resolved: &'a ResolvedRules, chosen: &Chosen<'_>, has_key: bool, cut_off: &[String]) {
+let targets = resolved.rules().targets();
+for (target, _) in chosen.action.shares() {
+let failovers = targets[target].failover.iter();
+self.standby.extend(failovers.map(|other| targets[*other].service.to_string()));
 }
 
-/// Divides a part of the calls among the endpoints of a balancer.
-fn add(shares: &mut Shares, service: &str, balancer: &Balancer, part: f64) {
-    for (member, share) in balancer.shares() {
-        let (id, node) = member.endpoint().identity();
-        *shares
-            .entry((service.to_owned(), id.to_owned(), node.to_owned()))
-            .or_default() += part * share;
-    }
+// A call with a hash takes one branch of a split. A call with a new cookie has a random
+// hash, so such calls are divided like calls without one.
+let hash = chosen.hash.filter(|_| chosen.cookie.is_none());
+let (parts, sticky) = match hash {
+Some(_) => (vec![(chosen.target, 1.0)], ", always the same for this call's key"),
+None => (resolved.split(chosen.action), ""),
+};
+
+for (target, part) in parts {
+let label = label(&targets[target]);
+if part == 0.0 {
+self.steps.push(format!("{label} has no healthy instance: the other subsets get its share"));
+self.reached.push((targets[target].service.to_string(), Some(&targets[target])));
+continue;
+}
+self.steps.push(format!("{} go to {label}{sticky}", percent(part)));
+
+// The target may pass some or all of its part on to its failovers.
+let mut serving = resolved.shares(target, cut_off);
+self.describe_failover(targets, target, &serving);
+if let Some(hash) = hash {
+serving = vec![(ResolvedRules::pick(&serving, hash), 1.0)];
 }
 
-/// Gives a part of the calls to the endpoint of a key.
-fn add_picked(shares: &mut Shares, service: &str, balancer: &Balancer, hash: u64, part: f64) {
-    if let Ok(member) = balancer.choose(&PickRequest::hash(hash), Arc::clone) {
-        let (id, node) = member.endpoint().identity();
-        *shares
-            .entry((service.to_owned(), id.to_owned(), node.to_owned()))
-            .or_default() += part;
-    }
+for (position, share) in serving {
+let target = &targets[position];
+let name = target.service.to_string();
+let key = hash.filter(|_| picks_by_key(target, has_key));
+self.divide(&name, resolved.balancer(position), key, part * share);
+self.reached.push((name, Some(target)));
+}
+}
+}
+
+/// Adds a step for each failover among the targets that are `serving` the calls of `target`.
+fn describe_failover(&mut self, targets: &[Target], target: usize, serving: &[(usize, f64)]) {
+let keeps_some = serving.iter().any(|(position, _)| *position == target);
+let lack = if keeps_some { "too few healthy instances" } else { "no healthy instance" };
+
+for (failover, share) in serving.iter().filter(|(position, _)| *position != target) {
+let extent = if serving.len() > 1 {
+format!(" for {}", percent(*share))
+} else {
+String::new()
+};
+self.steps.push(format!(
+"{} has {lack}: its failover {} is used{extent}",
+label(&targets[target]),
+label(&targets[*failover])
+));
+}
+}
+
+/// Gives a `part` of the calls to the endpoint of a key, or without one divides it among all
+/// endpoints of the balancer.
+fn divide(&mut self, service: &str, balancer: &Balancer, key: Option<u64>, part: f64) {
+let Some(key) = key else {
+for (member, share) in balancer.shares() {
+self.add_share(service, member.endpoint(), part * share);
+}
+return;
+};
+if let Ok(member) = balancer.choose(&PickRequest::hash(key), Arc::clone) {
+self.add_share(service, member.endpoint(), part);
+}
+}
+
+fn add_share(&mut self, service: &str, endpoint: &Endpoint, share: f64) {
+let (id, node) = endpoint.identity();
+let key = (service.to_owned(), id.to_owned(), node.to_owned());
+*self.shares.entry(key).or_default() += share;
+}
+}
+
+/// Whether the instances of a target are picked by the hash of the call. If the rules name no
+/// algorithm, the application's own policy counts.
+fn picks_by_key(target: &Target, has_key: bool) -> bool {
+match target.algorithm {
+Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
+None => has_key,
+}
 }
 
 fn share(shares: &Shares, service: &str, endpoint: &Endpoint) -> f64 {
@@ -389,6 +377,7 @@ fn why_not(
     targets: &[&Target],
     settings: &BalancerSettings,
 ) -> String {
+    // A hold and maintenance make an instance critical too, so they are looked for first.
     if let Some(hold) = entry.checks.iter().find(|check| check.is_hold()) {
         return first_line(&hold.notes).to_owned();
     }
@@ -405,6 +394,7 @@ fn why_not(
             first_line(notes.unwrap_or("no reason"))
         );
     }
+
     let critical = entry
         .checks
         .iter()
@@ -412,15 +402,12 @@ fn why_not(
     if let Some(check) = critical {
         return format!("critical: {}: {}", check.name, first_line(&check.output));
     }
-    let subsets: Vec<_> = targets
-        .iter()
-        .map(|target| target.subset.as_ref())
-        .collect();
-    if !subsets.is_empty()
-        && subsets
-            .iter()
-            .all(|subset| subset.is_some_and(|subset| !subset.holds(endpoint)))
-    {
+
+// The instance is healthy, so the rules or the balancer pass it over.
+let subsets: Vec<_> = targets.iter().map(|target| target.subset.as_ref()).collect();
+let is_in_no_subset = !subsets.is_empty()
+&& subsets.iter().all(|subset| subset.is_some_and(|subset| !subset.holds(endpoint)));
+if is_in_no_subset {
         let names: Vec<&str> = subsets
             .iter()
             .flatten()

@@ -5,7 +5,7 @@
 //! -explain -client grpc`.
 
 use callboard_proto::api::discovery_chain::{Chain, Node};
-use callboard_proto::config_entry::{HttpMatch, RouteDestination};
+use callboard_proto::config_entry::{HttpMatch, LoadBalancer, Route, RouteDestination};
 
 /// The conditions on which gRPC clients retry.
 pub const GRPC_RETRIES: [&str; 5] = [
@@ -33,87 +33,71 @@ pub fn ignored_by_grpc(chain: &Chain) -> Vec<String> {
     chain.nodes.values().flat_map(of_node).collect()
 }
 
+/// The rules of one node of a chain that gRPC clients ignore.
 fn of_node(node: &Node) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut name = |is_given: bool, what: &str, place: &str| {
-        if is_given {
-            found.push(format!("{what} of {place}"));
-        }
-    };
-    for (number, route) in node.routes.iter().enumerate() {
-        let place = format!("route {} of service-router {:?}", number + 1, service(node));
-        let http = route
-            .definition
-            .matches
-            .as_ref()
-            .and_then(|matches| matches.http.as_ref());
-        let on_binary =
-            http.is_some_and(|http| http.header.iter().any(|header| is_binary(&header.name)));
-        name(on_binary, "a condition on a binary header", &place);
-        let Some(to) = &route.definition.destination else {
-            continue;
-        };
-        name(
-            to.num_retries > GRPC_RETRY_COUNT,
-            &format!("NumRetries above {GRPC_RETRY_COUNT}"),
-            &place,
-        );
-        name(!to.prefix_rewrite.is_empty(), "PrefixRewrite", &place);
-        name(to.request_headers.is_some(), "RequestHeaders", &place);
-        name(to.response_headers.is_some(), "ResponseHeaders", &place);
-        name(to.idle_timeout.0 > 0, "IdleTimeout", &place);
-        name(
-            has_other_retries(to),
-            "RetryOn and RetryOnStatusCodes, except for gRPC's conditions,",
-            &place,
-        );
-    }
-    for split in &node.splits {
-        let place = format!("service-splitter {:?}", service(node));
-        name(
-            split.definition.request_headers.is_some(),
-            "RequestHeaders",
-            &place,
-        );
-        name(
-            split.definition.response_headers.is_some(),
-            "ResponseHeaders",
-            &place,
-        );
-    }
-    if let Some(policy) = &node.load_balancer {
-        let place = format!("service-resolver {:?}", service(node));
-        let other_hash = policy
-            .hash_policies
-            .iter()
-            .any(|source| source.field != "header");
-        name(other_hash, "HashPolicies, except for headers,", &place);
-        let by_binary = policy
-            .hash_policies
-            .iter()
-            .any(|source| is_binary(&source.field_value));
-        name(by_binary, "a hash of a binary header", &place);
-        let is_large = policy
-            .ring_hash_config
-            .as_ref()
-            .is_some_and(|ring| ring.minimum_ring_size > GRPC_RING_SIZE);
-        name(
-            is_large,
-            &format!("MinimumRingSize above {GRPC_RING_SIZE}"),
-            &place,
-        );
-        name(
-            policy.policy == "maglev",
-            "Policy maglev (ring_hash is used)",
-            &place,
-        );
-        name(
-            policy.policy == "random",
-            "Policy random (round_robin is used)",
-            &place,
-        );
-    }
-    found
+let service = service(node);
+let mut found = Vec::new();
+
+for (number, route) in (1..).zip(&node.routes) {
+let place = format!("route {number} of service-router {service:?}");
+found.extend(of_route(&route.definition, &place));
+}
+for split in &node.splits {
+let split = &split.definition;
+let rules = [
+(split.request_headers.is_some(), "RequestHeaders"),
+(split.response_headers.is_some(), "ResponseHeaders"),
+];
+found.extend(given(&rules, &format!("service-splitter {service:?}")));
+}
+if let Some(policy) = &node.load_balancer {
+found.extend(of_policy(policy, &format!("service-resolver {service:?}")));
+}
+found
+}
+
+fn of_route(route: &Route, place: &str) -> Vec<String> {
+let http = route.matches.as_ref().and_then(|matches| matches.http.as_ref());
+let on_binary = http.is_some_and(|http| http.header.iter().any(|header| is_binary(&header.name)));
+let mut found = given(&[(on_binary, "a condition on a binary header")], place);
+
+if let Some(to) = &route.destination {
+let many_retries = format!("NumRetries above {GRPC_RETRY_COUNT}");
+let rules = [
+(to.num_retries > GRPC_RETRY_COUNT, many_retries.as_str()),
+(!to.prefix_rewrite.is_empty(), "PrefixRewrite"),
+(to.request_headers.is_some(), "RequestHeaders"),
+(to.response_headers.is_some(), "ResponseHeaders"),
+(to.idle_timeout.0 > 0, "IdleTimeout"),
+(has_other_retries(to), "RetryOn and RetryOnStatusCodes, except for gRPC's conditions,"),
+];
+found.extend(given(&rules, place));
+}
+found
+}
+
+fn of_policy(policy: &LoadBalancer, place: &str) -> Vec<String> {
+let sources = || policy.hash_policies.iter();
+let hashes_other = sources().any(|source| source.field != "header");
+let hashes_binary = sources().any(|source| is_binary(&source.field_value));
+let ring = policy.ring_hash_config.as_ref();
+let is_large = ring.is_some_and(|ring| ring.minimum_ring_size > GRPC_RING_SIZE);
+
+let large_ring = format!("MinimumRingSize above {GRPC_RING_SIZE}");
+let rules = [
+(hashes_other, "HashPolicies, except for headers,"),
+(hashes_binary, "a hash of a binary header"),
+(is_large, large_ring.as_str()),
+(policy.policy == "maglev", "Policy maglev (ring_hash is used)"),
+(policy.policy == "random", "Policy random (round_robin is used)"),
+];
+given(&rules, place)
+}
+
+/// Names those of the `rules` that are given at a place. Each comes with whether it is.
+fn given(rules: &[(bool, &str)], place: &str) -> Vec<String> {
+let given = rules.iter().filter(|(is_given, _)| *is_given);
+given.map(|(_, what)| format!("{what} of {place}")).collect()
 }
 
 fn is_binary(header: &str) -> bool {

@@ -53,6 +53,7 @@ impl Difference {
         }
     }
 
+    /// Adds the rows of instances, after those of the services that they begin or end.
     fn compare_instances(&mut self, before: &Registry, after: &Registry) {
         let mut services = BTreeSet::new();
         let mut rows = Vec::new();
@@ -67,6 +68,8 @@ impl Difference {
                 RowChange::Removed(instance) => (instance, Change::Deregistered),
             };
             services.insert(instance.service.clone());
+
+            // The node of a removed instance may be gone too.
             let row = after.node(node).or_else(|| before.node(node));
             let node = row.map_or_else(|| node.clone(), |row| row.name.clone());
             self.subjects.add(Subject::Node(Some(node.clone())));
@@ -83,6 +86,7 @@ impl Difference {
                 ..ChangeRow::new(after.index(), RowKind::Instance, action)
             });
         }
+
         for service in services {
             let is_in = |registry: &Registry| registry.service(&service).next().is_some();
             let action = match (is_in(before), is_in(after)) {
@@ -99,6 +103,7 @@ impl Difference {
         self.rows.append(&mut rows);
     }
 
+    /// Adds a row for each change of status. A new output only changes the subjects.
     fn compare_checks(&mut self, before: &Registry, after: &Registry) {
         for change in after.checks_since(before) {
             let (check, action, earlier) = match &change {
@@ -111,13 +116,11 @@ impl Difference {
                 RowChange::Removed(check) => {
                     self.removed_checks
                         .push((check.node.clone(), check.id.clone()));
-                    (
-                        check,
-                        is_registered(after, check).then_some(Change::Removed),
-                        Some(check.status),
-                    )
+                    let action = is_registered(after, check).then_some(Change::Removed);
+                    (check, action, Some(check.status))
                 }
             };
+
             if check.service.is_none() {
                 self.touch_node(after, &check.node);
             } else {
@@ -125,6 +128,7 @@ impl Difference {
                     .add(Subject::Service(Some(check.service.clone())));
                 self.subjects.add(Subject::Node(Some(check.node.clone())));
             }
+
             if let Some(action) = action {
                 self.rows.push(ChangeRow {
                     node: check.node.clone(),
@@ -215,13 +219,13 @@ fn address(host: Option<&Text>, instance: &Instance) -> Text {
 
 fn key_action(before: &KvEntry, after: &KvEntry) -> Change {
     let is_same_value = before.value == after.value && before.flags == after.flags;
-    match (
-        is_same_value && before.session != after.session,
-        after.session.is_empty(),
-    ) {
-        (true, true) => Change::Unlocked,
-        (true, false) => Change::Locked,
-        (false, _) => Change::Set,
+    let is_lock_change = is_same_value && before.session != after.session;
+    if !is_lock_change {
+        Change::Set
+    } else if after.session.is_empty() {
+        Change::Unlocked
+    } else {
+        Change::Locked
     }
 }
 

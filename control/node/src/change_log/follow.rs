@@ -19,7 +19,7 @@ use super::subject::{Subject, Subjects};
 use crate::event::Events;
 
 /// The least time between two comparisons.
-const GATHER: Duration = Duration::from_millis(100);
+const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// The log of recent changes on this node; clones share it.
 #[derive(Clone, Default)]
@@ -36,7 +36,7 @@ struct Shared {
 }
 
 impl ChangeLog {
-    /// Changes after everything that was recorded. Subscribe before reading.
+    /// Signals each recording. Subscribe before reading, so that none is missed.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.shared.changed.subscribe()
@@ -73,9 +73,9 @@ impl ChangeLog {
             }
             subjects.add(Subject::Changes);
         }
-        let is_news = !subjects.is_empty();
+        let has_changes = !subjects.is_empty();
         self.shared.recent.lock().add(index, subjects);
-        if is_news {
+        if has_changes {
             self.shared.changed.send_modify(|count| *count += 1);
         }
     }
@@ -93,10 +93,12 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
     let mut fired = events.subscribe();
     let mut seen = cluster.registry();
     log.restart(seen.index());
+
     // After a start, the registry first catches up with earlier changes, which get no rows.
     let mut is_current = false;
     let mut current = std::pin::pin!(until_current(&cluster));
     let mut leader = None;
+
     loop {
         let records_rows = is_current;
         let mut has_members = false;
@@ -116,8 +118,9 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             }
             changed = fired.changed() => if changed.is_ok() { has_events = true } else { return },
         }
+
         let mut subjects = Subjects::default();
-        // Frequent changes of the registry must not hide the others.
+        // The select takes one branch. Frequent changes of the registry must not hide the others.
         if has_members || members.has_changed().unwrap_or(false) {
             members.mark_unchanged();
             subjects.add(Subject::Members);
@@ -126,6 +129,9 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             fired.mark_unchanged();
             subjects.add(Subject::Events);
         }
+
+        // The states before and after a restore cannot be compared, so clients read everything
+        // again.
         let now = cluster.registry();
         let mut rows = Vec::new();
         let mut removed_checks = Vec::new();
@@ -143,6 +149,7 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             ));
         }
         seen = now;
+
         let leads = leadership
             .borrow_and_update()
             .leader
@@ -150,17 +157,10 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             .and_then(|peer| cluster.name_of(peer));
         if leads != leader {
             subjects.add(Subject::Leader);
-            let (action, node) = match &leads {
-                Some(node) => (Change::Elected, Some(node)),
-                None => (Change::Lost, leader.as_ref()),
-            };
-            let row = ChangeRow::new(seen.index(), RowKind::Leader, action);
-            rows.push(ChangeRow {
-                node: node.cloned().unwrap_or_else(NodeName::none),
-                ..row
-            });
+            rows.push(leader_row(seen.index(), leader.as_ref(), leads.as_ref()));
             leader = leads;
         }
+
         if !records_rows {
             rows.clear();
         }
@@ -168,16 +168,30 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
         for (node, check) in &removed_checks {
             log.shared.journal.lock().check_removed(node, check);
         }
+
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(GATHER) => {}
+            () = tokio::time::sleep(BATCH_DELAY) => {}
         }
+    }
+}
+
+/// The row of an election, or of the loss of the `former` leader.
+fn leader_row(index: Index, former: Option<&NodeName>, present: Option<&NodeName>) -> ChangeRow {
+    let action = if present.is_some() {
+        Change::Elected
+    } else {
+        Change::Lost
+    };
+    ChangeRow {
+        node: present.or(former).cloned().unwrap_or_else(NodeName::none),
+        ..ChangeRow::new(index, RowKind::Leader, action)
     }
 }
 
 /// Waits until this node has every write that was acknowledged before its start.
 async fn until_current(cluster: &Cluster) {
     while cluster.query(Consistency::Leader).await.is_err() {
-        tokio::time::sleep(GATHER).await;
+        tokio::time::sleep(BATCH_DELAY).await;
     }
 }

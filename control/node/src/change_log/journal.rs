@@ -73,6 +73,7 @@ impl Journal {
             .rev()
             .map(|(_, row)| row)
             .filter(|row| filter.selects(row));
+
         let most = if filter.check.is_empty() {
             ROWS_MAX
         } else {
@@ -101,6 +102,7 @@ impl CheckRows {
             row.output = row.output[..row.output.floor_char_boundary(OUTPUT_MAX)].into();
         }
         self.bytes += row.output.len();
+
         let ids = self
             .of_check
             .entry((row.node.folded(), row.check.clone()))
@@ -115,6 +117,7 @@ impl CheckRows {
         if let Some(id) = surplus {
             self.remove(id);
         }
+
         while self.by_id.len() > CHECKS_MAX || self.bytes > OUTPUTS_MAX {
             let Some(oldest) = self.by_id.keys().next().copied() else {
                 break;
@@ -123,7 +126,8 @@ impl CheckRows {
         }
     }
 
-    /// A check with a newer row has returned, and keeps its history.
+    /// Removes the rows of the check that was deregistered first. If it has a newer row, it was
+    /// registered again, and keeps its history.
     fn forget_oldest_removed(&mut self) {
         let Some((key, last)) = self.removed.pop_front() else {
             return;

@@ -127,6 +127,7 @@ impl Subjects {
         if self.set.contains(&Subject::All) {
             return;
         }
+
         let (every, count) = match &subject {
             Subject::Service(_) => (Subject::Service(None), &mut self.services),
             Subject::Node(_) => (Subject::Node(None), &mut self.nodes),
@@ -140,6 +141,8 @@ impl Subjects {
                 return;
             }
         };
+
+        // The subject without a name covers all names, and replaces them when they become too many.
         if *count > NAMES_MAX || self.set.contains(&every) || !self.set.insert(subject.clone()) {
             return;
         }

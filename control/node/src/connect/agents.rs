@@ -11,7 +11,7 @@ use callboard_cluster::{Agent, AgentCertificate, CertificateIssuer, CertificateR
 use callboard_proto::NodeName;
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::acl::{Level, Resource};
-use callboard_registry::{Command, ConnectCommand, Outcome, Registry};
+use callboard_registry::Registry;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use rcgen::{DnType, SanType, SubjectPublicKeyInfo};
 use rustls::RootCertStore;
@@ -47,6 +47,8 @@ impl AgentIssuer {
         )
     }
 
+    /// Checks that an agent may have the certificate of its node: its token may write the node, and
+    /// gossip knows it as a client agent.
     fn permit(&self, agent: Agent) -> Result<NodeName, Refusal> {
         let cluster = &self.authority.shared.cluster;
         let node = NodeName::parse(&agent.name)?;
@@ -65,6 +67,8 @@ impl AgentIssuer {
         Ok(node)
     }
 
+    /// Signs the key of an agent. Returns none if the agent has a certificate of the active root
+    /// and asked only for a newer one.
     async fn sign(
         &self,
         agent: Agent,
@@ -76,53 +80,16 @@ impl AgentIssuer {
         if request.unless_root.as_deref() == Some(&*root.id) {
             return Ok(None);
         }
-        let key = SubjectPublicKeyInfo::from_pem(&request.public_key)?;
-        let uri = format!(
-            "{}{}",
-            self.uri_prefix(&registry),
-            utf8_percent_encode(node.as_str(), sign::PATH)
-        );
-        let mut names = vec![
-            SanType::URI(uri.try_into()?),
-            SanType::DnsName("localhost".try_into()?),
-        ];
-        for name in request
-            .names
-            .iter()
-            .map(|name| name.trim_end_matches('.').to_ascii_lowercase())
-        {
-            if name.starts_with("server.") || name.ends_with(&sign::domain(registry.trust_domain()))
-            {
-                warn!(
-                    %node,
-                    name,
-                    "auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
-                     out"
-                );
-            } else {
-                names.push(SanType::DnsName(name.try_into()?));
-            }
-        }
-        let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-        names.extend(
-            loopback
-                .into_iter()
-                .chain(request.addresses)
-                .map(SanType::IpAddress),
-        );
-        let outcome = self
-            .authority
-            .shared
-            .cluster
-            .propose(Command::Connect(ConnectCommand::NextSerial))
-            .await?;
-        let Outcome::Serial { number, .. } = outcome else {
-            return Err(Error::Busy.into());
-        };
+
+// The request is checked before a serial number is spent on it.
+let key = SubjectPublicKeyInfo::from_pem(&request.public_key)?;
+let names = self.names(&registry, &node, request)?;
+let (serial, _) = self.authority.next_serial().await?;
+
         let now = now();
         let mut params = sign::leaf_params(
             root,
-            number,
+serial,
             CaOptions::from_body(&registry.ca_settings().body).leaf_ttl,
             now,
         );
@@ -130,6 +97,7 @@ impl AgentIssuer {
             .distinguished_name
             .push(DnType::CommonName, "client agent");
         params.subject_alt_names = names;
+
         let validity = Certificate {
             not_before: params.not_before.unix_timestamp(),
             not_after: params.not_after.unix_timestamp(),
@@ -140,15 +108,47 @@ impl AgentIssuer {
             chain: sign::chain(root, &params, &key)?,
             root: root.id.to_string(),
             renew_after,
-        }))
+}
+
+/// The names in the certificate of an agent. The SPIFFE id is the first, where `node_of` reads
+/// it.
+fn names(&self, registry: &Registry, node: &NodeName, request: CertificateRequest) -> Result<Vec<SanType>, Refusal> {
+let escaped = utf8_percent_encode(node.as_str(), sign::PATH);
+let uri = format!("{}{escaped}", self.uri_prefix(registry));
+let mut names = vec![
+SanType::URI(uri.try_into()?),
+SanType::DnsName("localhost".try_into()?),
+];
+
+// An agent must not be able to pass for a server, or for a service of the mesh.
+let mesh_domain = sign::domain(registry.trust_domain());
+for name in &request.names {
+let name = name.trim_end_matches('.').to_ascii_lowercase();
+if name.starts_with("server.") || name.ends_with(&mesh_domain) {
+warn!(
+%node,
+name,
+"auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
+                     out"
+);
+} else {
+names.push(SanType::DnsName(name.try_into()?));
+}
+}
+
+let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+let addresses = loopback.into_iter().chain(request.addresses);
+names.extend(addresses.map(SanType::IpAddress));
+Ok(names)
+}
     }
 }
 
 /// An agent renews its certificate before it is due, so that only a renewal that fails is listed as
 /// a problem.
-fn renew_after(certificate: &Certificate, now: i64, roll: f64) -> Duration {
+fn renew_after(certificate: &Certificate, now: i64, random: f64) -> Duration {
     let until_due = u64::try_from(certificate.due() - now).unwrap_or(0);
-    renewal(Duration::from_secs(until_due), roll)
+    renewal(Duration::from_secs(until_due), random)
 }
 
 impl CertificateIssuer for AgentIssuer {

@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::Cluster;
+use callboard_proto::Index;
 use callboard_proto::config_entry::Action;
 use callboard_proto::text::Text;
 use callboard_registry::{CaRoot, CaSettings, Command, ConnectCommand, Outcome, Registry};
+use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::clock::{now, seconds};
 use super::error::Error;
 use super::leaf::Leaves;
-use super::settings::CaOptions;
+use super::settings::{CaOptions, RequestedSettings};
 use super::{settings, sign};
 
 /// How often old roots are checked for removal.
@@ -83,9 +85,13 @@ impl Authority {
         if registry.ca_active().is_some() {
             return Ok(registry);
         }
+
+        // All datacenters share the roots of the primary.
         if !self.is_primary(&registry) {
             return Err(Error::NotReplicated);
         }
+
+        // The settings of the configuration file are validated like a body of the API.
         let mut first = shared.options.first.clone();
         let trust_domain = match first.remove(settings::TRUST_DOMAIN) {
             Some(serde_json::Value::String(id)) => id,
@@ -98,6 +104,7 @@ impl Authority {
             Some(own) => sign::provided_root(own, &trust_domain, 1, options.root_ttl, now())?,
             None => sign::root(&trust_domain, 1, &options.key, options.root_ttl, now())?,
         };
+
         let begin = ConnectCommand::Begin {
             trust_domain: trust_domain.into(),
             root: Box::new(root),
@@ -125,81 +132,45 @@ impl Authority {
     /// Names what is invalid. Nothing was changed.
     pub async fn configure(&self, body: &[u8]) -> Result<(), Error> {
         let requested = settings::parse(body)?;
-        for _ in 0..TRIES {
-            let registry = self.started().await?;
-            let active = registry.ca_active().ok_or(Error::Busy)?;
-            let before = CaOptions::from_body(&registry.ca_settings().body);
-            let now = now();
-            let serial = registry.ca_serial() + 1;
-            let mut root = match &requested.own {
-                Some(own) => {
-                    let root = sign::provided_root(
-                        own,
-                        registry.trust_domain(),
-                        serial,
-                        requested.options.root_ttl,
-                        now,
-                    )?;
-                    (root.id != active.id).then_some(root)
-                }
-                None if requested
-                    .options
-                    .key
-                    .matches(&active.key_type, active.key_bits) =>
-                {
-                    None
-                }
-                None => {
-                    let domain = registry.trust_domain();
-                    Some(sign::root(
-                        domain,
-                        serial,
-                        &requested.options.key,
-                        requested.options.root_ttl,
-                        now,
-                    )?)
-                }
-            };
-            if let Some(root) = root
-                .as_mut()
-                .filter(|_| !requested.force_without_cross_signing)
-            {
-                let crossed = sign::cross(
-                    root,
-                    active,
-                    serial,
-                    requested.options.intermediate_ttl,
-                    now,
-                )?;
-                root.cross_signed = vec![crossed.into()];
-            }
-            let rotates = root.is_some();
-            let command = ConnectCommand::Configure {
-                settings: CaSettings {
-                    body: requested.options.body().into(),
-                    force_without_cross_signing: requested.force_without_cross_signing,
-                    ..CaSettings::default()
-                },
-                root: root.map(Box::new),
-                kept_until: now.unix_timestamp() + seconds(before.leaf_ttl + PRUNE_SLACK),
-                seen: registry.ca_index(),
-            };
-            match self
-                .shared
-                .cluster
-                .propose(Command::Connect(command))
-                .await?
-            {
-                Outcome::Conflict => {}
-                _ => {
-                    if rotates {
-                        info!("rotated the root certificate of the service mesh");
-                    }
-                    return Ok(());
-                }
-            }
-        }
-        Err(Error::Busy)
+
+// The write applies only to the state of the CA that it was made for.
+for _ in 0..TRIES {
+let registry = self.started().await?;
+let now = now();
+let root = successor(&requested, &registry, now)?;
+let rotates = root.is_some();
+
+// The old root stays until the last certificate that it has signed has expired.
+let before = CaOptions::from_body(&registry.ca_settings().body);
+let command = ConnectCommand::Configure {
+settings: CaSettings {
+body: requested.options.body().into(),
+force_without_cross_signing: requested.force_without_cross_signing,
+..CaSettings::default()
+},
+root: root.map(Box::new),
+kept_until: now.unix_timestamp() + seconds(before.leaf_ttl + PRUNE_SLACK),
+seen: registry.ca_index(),
+};
+
+let outcome = self.shared.cluster.propose(Command::Connect(command)).await?;
+if outcome != Outcome::Conflict {
+if rotates {
+info!("rotated the root certificate of the service mesh");
+}
+return Ok(());
+}
+}
+Err(Error::Busy)
+}
+
+/// Takes the next serial number. Returns it with the index of that write.
+pub(super) async fn next_serial(&self) -> Result<(u64, Index), Error> {
+let command = Command::Connect(ConnectCommand::NextSerial);
+match self.shared.cluster.propose(command).await? {
+Outcome::Serial { number, index } => Ok((number, index)),
+_ => Err(Error::Busy),
+}
     }
 
     fn is_primary(&self, registry: &Registry) -> bool {
@@ -232,6 +203,30 @@ impl Authority {
             );
         }
     }
+}
+
+/// The root that replaces the active one under the requested settings; none if that one suits them.
+fn successor(requested: &RequestedSettings, registry: &Registry, now: OffsetDateTime) -> Result<Option<CaRoot>, Error> {
+let active = registry.ca_active().ok_or(Error::Busy)?;
+let options = &requested.options;
+let domain = registry.trust_domain();
+let serial = registry.ca_serial() + 1;
+
+let mut root = match &requested.own {
+Some(own) => sign::provided_root(own, domain, serial, options.root_ttl, now)?,
+None if options.key.matches(&active.key_type, active.key_bits) => return Ok(None),
+None => sign::root(domain, serial, &options.key, options.root_ttl, now)?,
+};
+if root.id == active.id {
+return Ok(None);
+}
+
+// With the old root's signature, peers that trust only that one accept the new certificates.
+if !requested.force_without_cross_signing {
+let crossed = sign::cross(&root, active, serial, options.intermediate_ttl, now)?;
+root.cross_signed = vec![crossed.into()];
+}
+Ok(Some(root))
 }
 
 /// Removes old roots while this node leads, until `stop` is cancelled.

@@ -57,6 +57,8 @@ impl Leaves {
         if let Some(slot) = slots.get(service) {
             return Ok(slot.clone());
         }
+
+        // Only when the table is full, expired certificates that no request holds make room.
         if slots.len() >= LEAVES_MAX {
             let over = |slot: &Slot| match slot.try_lock() {
                 Ok(leaf) => leaf.as_ref().is_none_or(|leaf| leaf.valid_before <= now),
@@ -71,10 +73,10 @@ impl Leaves {
     }
 }
 
-/// How long after its issue a certificate is replaced. `roll` is a random number from 0 to 1.
-pub(crate) fn renewal(lifetime: Duration, roll: f64) -> Duration {
+/// How long after its issue a certificate is replaced. `random` is a random number from 0 to 1.
+pub(crate) fn renewal(lifetime: Duration, random: f64) -> Duration {
     lifetime
-        .mul_f64(0.6 + 0.3 * roll.clamp(0.0, 1.0))
+        .mul_f64(0.6 + 0.3 * random.clamp(0.0, 1.0))
         .max(RENEW_MIN)
 }
 
@@ -86,9 +88,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn certificates_are_renewed_at_60_to_90_percent_of_their_lifetime(hours in 1u64..100_000, roll in 0.0f64..=1.0) {
+        fn certificates_are_renewed_at_60_to_90_percent_of_their_lifetime(hours in 1u64..100_000, random in 0.0f64..=1.0) {
             let life = Duration::from_secs(hours * 3600);
-            let due = renewal(life, roll);
+            let due = renewal(life, random);
             prop_assert!(due >= life.mul_f64(0.599) && due <= life.mul_f64(0.901));
         }
     }

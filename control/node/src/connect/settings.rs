@@ -227,6 +227,7 @@ pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
             "Provider {provider:?} is not supported; accepted: \"consul\""
         ));
     }
+
     let options = validated(StoredSettings {
         csr_max_concurrent: number("CSRMaxConcurrent", config.csr_max_concurrent)?,
         csr_max_per_second: number("CSRMaxPerSecond", config.csr_max_per_second)?,
@@ -241,6 +242,7 @@ pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
         root_cert_ttl: duration("RootCertTTL", config.root_cert_ttl, ROOT_TTL)?,
         rotation_period: duration("RotationPeriod", config.rotation_period, ROTATION_PERIOD)?,
     })?;
+
     let own = match (config.private_key.is_empty(), config.root_cert.is_empty()) {
         (true, true) => None,
         (true, false) => return invalid("RootCert needs its PrivateKey, PKCS #8 in PEM"),
@@ -277,28 +279,33 @@ fn duration(field: &str, value: Value, default: &str) -> Result<String, Settings
     }
 }
 
+/// Parses a duration, which must be at least `min` and at most [`TTL_MAX`].
+fn lifetime(field: &str, text: &str, min: Duration) -> Result<Duration, SettingsError> {
+let Ok(duration) = GoDuration::parse(text) else {
+let text: String = text.chars().take(64).collect();
+return invalid(format!(
+"{field}: {text:?} is not a duration; expected for example \"72h\""
+));
+};
+
+let duration = duration.to_std();
+if duration < min || duration > TTL_MAX {
+let min = min.as_secs() / 3600;
+let max = TTL_MAX.as_secs() / 3600;
+return invalid(format!("{field} is {text}; accepted: {min}h to {max}h"));
+}
+Ok(duration)
+}
+
 /// Validates the settings, also against each other.
 fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
-    let read = |field: &str, text: &str, min: Duration| {
-        let parsed = GoDuration::parse(text);
-        let Ok(duration) = parsed else {
-            let text: String = text.chars().take(64).collect();
-            return invalid(format!(
-                "{field}: {text:?} is not a duration; expected for example \"72h\""
-            ));
-        };
-        let duration = duration.to_std();
-        if duration < min || duration > TTL_MAX {
-            let min = min.as_secs() / 3600;
-            let max = TTL_MAX.as_secs() / 3600;
-            return invalid(format!("{field} is {text}; accepted: {min}h to {max}h"));
-        }
-        Ok(duration)
-    };
-    let leaf_ttl = read("LeafCertTTL", &shown.leaf_cert_ttl, HOUR)?;
-    let intermediate_ttl = read("IntermediateCertTTL", &shown.intermediate_cert_ttl, HOUR)?;
-    let root_ttl = read("RootCertTTL", &shown.root_cert_ttl, HOUR)?;
-    read("RotationPeriod", &shown.rotation_period, Duration::ZERO)?;
+let leaf_ttl = lifetime("LeafCertTTL", &shown.leaf_cert_ttl, HOUR)?;
+let intermediate_ttl = lifetime("IntermediateCertTTL", &shown.intermediate_cert_ttl, HOUR)?;
+let root_ttl = lifetime("RootCertTTL", &shown.root_cert_ttl, HOUR)?;
+// The period is stored and shown, but has no effect.
+lifetime("RotationPeriod", &shown.rotation_period, Duration::ZERO)?;
+
+// A certificate must not outlive those that vouch for it.
     if intermediate_ttl < 3 * leaf_ttl {
         return invalid(format!(
             "IntermediateCertTTL must be at least three times LeafCertTTL; they are {} and {}",
@@ -308,6 +315,7 @@ fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
     if root_ttl < intermediate_ttl {
         return invalid("RootCertTTL must not be shorter than IntermediateCertTTL");
     }
+
     let key = match (shown.private_key_type.as_str(), shown.private_key_bits) {
         ("" | "ec", None | Some(256)) => KeyKind::P256,
         ("" | "ec", Some(384)) => KeyKind::P384,
@@ -325,6 +333,7 @@ fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
             return invalid(format!("PrivateKeyType is {other:?}; accepted: \"ec\""));
         }
     };
+
     Ok(CaOptions {
         leaf_ttl,
         intermediate_ttl,

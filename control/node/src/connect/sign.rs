@@ -197,10 +197,13 @@ pub(super) fn provided_root(
     if own.certificate.is_empty() {
         return for_key(&key, trust_domain, serial, ttl, now);
     }
+
+    // A provided certificate must be a valid root of that key. No error quotes the input.
     let der = CertificateDer::from_pem_slice(own.certificate.as_bytes())
         .map_err(|_not_pem| bad("RootCert", "contains no PEM certificate"))?;
     let (_, parsed) = X509Certificate::from_der(&der)
         .map_err(|_not_x509| bad("RootCert", "is not an X.509 certificate"))?;
+
     if !parsed.is_ca() {
         return Err(bad(
             "RootCert",
@@ -239,6 +242,7 @@ fn row(der: &CertificateDer<'_>, key: &KeyPair, serial: u64) -> Result<CaRoot, S
     } else {
         ("rsa", modulus_bits(&parsed))
     };
+
     let validity = parsed.validity();
     Ok(CaRoot {
         id: colons(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
@@ -291,6 +295,8 @@ fn subject(certificate: &X509Certificate<'_>) -> Result<DistinguishedName, SignE
                  to skip cross-signing"
             .to_owned(),
     };
+
+    // The library can write a name only with one attribute in each part, and each kind once.
     let mut name = DistinguishedName::new();
     let mut seen = BTreeSet::new();
     for part in certificate.subject().iter_rdn() {
@@ -302,6 +308,8 @@ fn subject(certificate: &X509Certificate<'_>) -> Result<DistinguishedName, SignE
         if !seen.insert(oid.clone()) {
             return Err(unusual());
         }
+
+        // The numbers are the ASN.1 tags of the three string types.
         let value = attribute.attr_value();
         let text = value.as_str().map_err(|_not_text| unusual())?.to_owned();
         let value = match value.header.tag().0 {
@@ -331,12 +339,16 @@ pub(super) fn cross(
     let der = CertificateDer::from_pem_slice(new.certificate.as_bytes())
         .map_err(|_not_pem| rcgen::Error::CouldNotParseCertificate)?;
     let (_, parsed) = X509Certificate::from_der(&der).map_err(unreadable)?;
+
+    // With the subject and the key id of the new root, this certificate can stand in for it in a
+    // chain.
     let mut params = root_params(&key, "", serial, ttl, now);
     params.distinguished_name = subject(&parsed)?;
     params.key_identifier_method =
         KeyIdMethod::PreSpecified(subject_key_id(&parsed).unwrap_or_else(|| key_id(&key)));
     params.not_after = earlier(now + ttl, old.not_after.min(new.not_after));
     params.use_authority_key_identifier_extension = true;
+
     let issuer = Issuer::from_ca_cert_pem(
         &old.certificate,
         KeyPair::from_pem(old.private_key.reveal())?,
@@ -399,6 +411,7 @@ pub(super) fn service(
     let uri = service_uri(trust_domain, datacenter, service);
     let mut params = leaf_params(root, serial, ttl, now);
     params.subject_alt_names = vec![SanType::URI(uri.clone().try_into()?)];
+
     let mut name = DistinguishedName::new();
     // A service name that is not a valid DNS label gets only the URI.
     if is_label(service) {
@@ -409,6 +422,7 @@ pub(super) fn service(
         name.push(DnType::CommonName, service);
     }
     params.distinguished_name = name;
+
     Ok(Signed {
         chain: chain(root, &params, &key)?,
         key: Hidden::new(&key.serialize_pem()),

@@ -32,7 +32,7 @@ pub struct CopyState {
     /// Why the stream has ended.
     pub error: Option<String>,
     /// When the origin last confirmed the content.
-    pub(super) heard: SystemTime,
+    pub(super) confirmed_at: SystemTime,
 }
 
 pub(super) struct Content {
@@ -68,7 +68,7 @@ impl CopyState {
         if self.is_live {
             Duration::ZERO
         } else {
-            self.heard.elapsed().unwrap_or_default()
+            self.confirmed_at.elapsed().unwrap_or_default()
         }
     }
 
@@ -88,7 +88,7 @@ impl ServiceCopy {
             content: None,
             is_live: false,
             error: None,
-            heard: now,
+            confirmed_at: now,
         });
         ServiceCopy {
             datacenter: datacenter.to_owned(),
@@ -106,9 +106,9 @@ impl ServiceCopy {
     }
 
     /// Waits until there are rows, or the first attempt to get them has failed.
-    pub async fn settled(&self, patience: Duration) {
+    pub async fn settled(&self, timeout: Duration) {
         let is_settled = |state: &CopyState| state.content.is_some() || state.error.is_some();
         // After the timeout, the copy has no content.
-        let _ = tokio::time::timeout(patience, self.subscribe().wait_for(is_settled)).await;
+        let _ = tokio::time::timeout(timeout, self.subscribe().wait_for(is_settled)).await;
     }
 }

@@ -48,6 +48,8 @@ impl Copies {
         let Ok(service) = ServiceName::parse(&wanted.service) else {
             return last;
         };
+
+        // All datacenters are read at once, and judged in the order of the query.
         let order = failover_order(wanted, &self.datacenters());
         let mut views: FuturesOrdered<_> = order
             .iter()

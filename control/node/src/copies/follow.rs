@@ -16,21 +16,19 @@ use super::copy::{Content, ServiceCopy};
 use super::update::{HEARTBEAT, PATH, PROOF, Update};
 
 /// The pause before a stream is opened again, unless a link changes.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
+/// Opens the stream of a copy, and opens it again whenever it ends. The rows stay meanwhile.
 pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
     loop {
         let mut changes = links.subscribe();
         let Err(error) = stream(copy, links).await;
         let error = Some(error.to_string());
         copy.state.send_if_modified(|state| {
-            let is_news = state.error.is_none();
-            // A link that is down has a line of its own.
-            if is_news
-                && links
-                    .status(&copy.datacenter)
-                    .is_some_and(|link| link.connected.is_some())
-            {
+            let is_new_failure = state.error.is_none();
+            // A link that is down is logged as such, and not for each copy.
+            let link = || links.status(&copy.datacenter);
+            if is_new_failure && link().is_some_and(|link| link.connected.is_some()) {
                 warn!(
                     datacenter = copy.datacenter,
                     service = %copy.service,
@@ -40,18 +38,20 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
             }
             state.is_live = false;
             state.error = error;
-            is_news
+            is_new_failure
         });
+
         // The next try follows a change, or else the timeout.
-        let _ = timeout(RETRY, changes.changed()).await;
+        let _ = timeout(RETRY_PAUSE, changes.changed()).await;
     }
 }
 
+/// Applies the updates of one stream, and returns why it has ended.
 async fn stream(
     copy: &ServiceCopy,
     links: &Links,
 ) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
-    let patience = 3 * HEARTBEAT;
+    let stall_timeout = 3 * HEARTBEAT;
     let stalled = |_| "the stream has stalled";
     let proof = links
         .primary_row()
@@ -60,13 +60,17 @@ async fn stream(
     let request = Request::get(format!("{PATH}{}", escape(copy.service.as_str())))
         .header(PROOF, &*proof)
         .body(whole_body(""))?;
-    let (head, mut body) = timeout(patience, links.send(&copy.datacenter, request))
+    let (head, mut body) = timeout(stall_timeout, links.send(&copy.datacenter, request))
         .await
         .map_err(stalled)??
         .into_parts();
+
     let mut buffer = BytesMut::new();
     let mut is_first = true;
-    while let Some(frame) = timeout(patience, body.frame()).await.map_err(stalled)? {
+    while let Some(frame) = timeout(stall_timeout, body.frame())
+        .await
+        .map_err(stalled)?
+    {
         buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
         if !head.status.is_success() {
             return Err(String::from_utf8_lossy(&buffer).into());
@@ -87,11 +91,12 @@ fn apply(
     }: Update,
     is_first: bool,
 ) {
+    // The first update of a stream has all rows, and replaces the earlier ones.
     let known = copy.state.borrow().content.clone().filter(|_| !is_first);
-    let is_news = known.as_ref().is_none_or(|known| known.head != head)
+    let has_changed = known.as_ref().is_none_or(|known| known.head != head)
         || !changed.is_empty()
         || !removed.is_empty();
-    let content = is_news.then(|| {
+    let content = has_changed.then(|| {
         let mut rows = known
             .as_ref()
             .map_or_else(BTreeMap::new, |known| known.rows.clone());
@@ -101,11 +106,13 @@ fn apply(
         rows.extend(changed.into_iter().map(|row| (row.key(), row)));
         Content::new(head, rows)
     });
+
+    // An update without a change only confirms the copy, and wakes no reader.
     copy.state.send_if_modified(|state| {
         state.content = content.or(known);
         state.is_live = true;
         state.error = None;
-        state.heard = SystemTime::now();
-        is_news
+        state.confirmed_at = SystemTime::now();
+        has_changed
     });
 }

@@ -179,17 +179,15 @@ impl Copies {
         }
     }
 
-    /// Empty copies go first, so that lookups of invented names displace no service.
+    /// Discards copies that no reader holds until one more fits; false if that is not possible.
+    /// Empty copies go first, so that lookups of invented names displace no service, and then those
+    /// that were read longest ago.
     fn make_room(&self, entries: &mut Entries) -> bool {
         let bytes = |entry: &Entry| {
-            entry
-                .copy
-                .state
-                .borrow()
-                .content
-                .as_ref()
-                .map_or(0, |content| content.bytes)
+            let state = entry.copy.state.borrow();
+            state.content.as_ref().map_or(0, |content| content.bytes)
         };
+
         let mut total: usize = entries.values().map(bytes).sum();
         while entries.len() >= COPIES_MAX || total >= BYTES_MAX {
             let unused = entries.iter().filter(|(_, entry)| !entry.is_held());
@@ -211,12 +209,14 @@ impl Copies {
         true
     }
 
+    /// Lists a copy, and starts the task that updates and saves it until its entry is dropped.
     fn start(&self, entries: &mut Entries, copy: ServiceCopy) -> Arc<ServiceCopy> {
         let copy = Arc::new(copy);
         let end = self.0.stop.child_token();
         let own = copy.clone();
         let links = self.0.links.clone();
         let folder = self.0.folder.clone();
+
         self.0.cluster.tasks().job(
             "copy of a service",
             end.clone().run_until_cancelled_owned(async move {
@@ -228,6 +228,7 @@ impl Copies {
                 tokio::join!(follow(&own, &links), saving);
             }),
         );
+
         entries.insert(
             (copy.datacenter.clone(), copy.service.clone()),
             Entry {
@@ -302,7 +303,8 @@ impl Copies {
         Duration::from_millis(500) + 3 * round_trip.unwrap_or_default().min(Duration::from_secs(1))
     }
 
-    /// Local tokens of this datacenter mean nothing to the origin, and its own are unknown here.
+    /// The permissions that a token has at the origin; none if only the origin can tell. Local
+    /// tokens of this datacenter mean nothing there, and its own are unknown here.
     fn access(&self, datacenter: &str, rules: AccessRules, token: &Secret) -> Option<Access> {
         let new = || Arc::new(Acl::of_datacenter(datacenter, rules));
         let acl = self
@@ -313,6 +315,7 @@ impl Copies {
             .or_insert_with(new)
             .clone();
         let access = acl.access(&self.0.cluster.registry(), Some(token)).ok()?;
+
         // A copy from the time before access control was turned on is not shown.
         (rules.enabled == self.0.acl.is_enabled()
             && access.token().is_none_or(|token| !token.local))

@@ -21,7 +21,7 @@ use super::update::{HEARTBEAT, Head, PATH, PROOF, Update};
 use crate::telemetry::{GaugeGuard, Telemetry};
 
 /// How long changes are collected for one update.
-const GATHER: Duration = Duration::from_millis(20);
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// Serves the streams of copies.
 #[derive(Clone)]
@@ -59,7 +59,10 @@ impl LinkHandler for Origin {
 }
 
 impl Origin {
+    /// Checks the request of another datacenter, and returns the source of its updates.
     async fn open(&self, datacenter: &str, request: &Request<Incoming>) -> Result<Feed, String> {
+        // The other side checks each reader's permissions itself. That is sound only if it has the
+        // same tokens and policies, which the proof shows.
         let proof = self
             .cluster
             .registry()
@@ -74,25 +77,28 @@ impl Origin {
                     .to_owned(),
             );
         }
+
         let name = &request.uri().path()[PATH.len()..];
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
         let service = ServiceName::parse(&name)
             .map_err(|error| error.to_string())?
             .folded();
+
         // A server that lags, or has lost its data, must not set a copy back.
         self.cluster
             .query(Consistency::Leader)
             .await
             .map_err(|error| error.to_string())?;
+
         let origin = self.clone();
-        let _waits = self.telemetry.waiter();
+        let _waiter = self.telemetry.waiter();
         Ok(Feed {
             origin,
             service,
             sent: BTreeMap::new(),
             version: None,
             due: Instant::now(),
-            _waits,
+            _waiter,
         })
     }
 }
@@ -108,10 +114,12 @@ struct Feed {
     version: Option<Version>,
     /// When an update is sent even without a change.
     due: Instant,
-    _waits: GaugeGuard,
+    _waiter: GaugeGuard,
 }
 
 impl Feed {
+    /// Waits for a change or for the time of a heartbeat. None ends the stream, because this server
+    /// cannot vouch for its registry.
     async fn next(&mut self) -> Option<Update> {
         let cluster = self.origin.cluster.clone();
         loop {
@@ -122,6 +130,7 @@ impl Feed {
                 .chain([Topic::Services])
                 .collect();
             let mut subscription = cluster.hub().subscribe(&topics);
+
             if cluster.is_cut_off() || cluster.is_diverged() {
                 return None;
             }
@@ -129,15 +138,17 @@ impl Feed {
                 self.due = Instant::now() + HEARTBEAT;
                 return Some(update);
             }
+
             if tokio::time::timeout_at(self.due, subscription.changed())
                 .await
                 .is_ok()
             {
-                tokio::time::sleep(GATHER).await;
+                tokio::time::sleep(BATCH_DELAY).await;
             }
         }
     }
 
+    /// What has changed since the last update; none if nothing has, and no heartbeat is due.
     fn update(&mut self, registry: &Registry) -> Option<Update> {
         let index = registry.service_index(&self.service);
         let mesh_index = registry.mesh_index(&self.service);
@@ -151,6 +162,8 @@ impl Feed {
             changed: Vec::new(),
             removed: Vec::new(),
         };
+
+        // The rows are compared only if an index shows that they may differ.
         let names = registry
             .mesh_service(&self.service)
             .map(|(_, proxy)| &proxy.service)
@@ -176,6 +189,7 @@ impl Feed {
             self.sent = rows;
             self.version = version;
         }
+
         (!update.changed.is_empty() || !update.removed.is_empty() || Instant::now() >= self.due)
             .then_some(update)
     }

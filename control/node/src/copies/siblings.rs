@@ -16,11 +16,11 @@ const PATH: &str = "/link/wanted";
 /// The largest list, in bytes.
 const LIST_MAX: usize = 4 << 20;
 /// The shortest and the longest pause between two lists.
-const GATHER: Duration = Duration::from_millis(500);
+const BATCH_DELAY: Duration = Duration::from_millis(500);
 const REPEAT: Duration = Duration::from_secs(20);
 
 /// The datacenter, the service and the last read of each copy.
-type Wanted = Vec<(String, ServiceName, SystemTime)>;
+type CopiesInUse = Vec<(String, ServiceName, SystemTime)>;
 
 impl Copies {
     pub(super) async fn inform_siblings(&self) {
@@ -37,7 +37,7 @@ impl Copies {
             )
         };
         loop {
-            let wanted: Wanted = self.0.entries.lock().values().map(row).collect();
+            let wanted: CopiesInUse = self.0.entries.lock().values().map(row).collect();
             if wanted.is_empty() {
                 self.0.begun.notified().await;
                 continue;
@@ -45,7 +45,7 @@ impl Copies {
             let list =
                 postcard::to_allocvec(&wanted).expect("names and times since 1970 always encode");
             self.links().tell_siblings(PATH, list.into()).await;
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(BATCH_DELAY).await;
             // The list is sent again when a copy begins, or else after the timeout.
             _ = tokio::time::timeout(REPEAT, self.0.begun.notified()).await;
         }
@@ -64,7 +64,7 @@ impl LinkHandler for Copies {
                 .await
                 .ok();
             let wanted =
-                body.and_then(|body| postcard::from_bytes::<Wanted>(&body.to_bytes()).ok());
+                body.and_then(|body| postcard::from_bytes::<CopiesInUse>(&body.to_bytes()).ok());
             let mut response = Response::new(whole_body(""));
             match wanted.filter(|_| datacenter == self.links().own()) {
                 Some(wanted) => wanted

@@ -23,11 +23,11 @@ const PAUSE: Duration = Duration::from_secs(2);
 const RENEWAL: Duration = Duration::from_mins(10);
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct CopyFile {
     datacenter: String,
     service: ServiceName,
     last_read: SystemTime,
-    heard: SystemTime,
+    confirmed_at: SystemTime,
     head: Head,
     rows: Vec<CopiedRow>,
 }
@@ -64,11 +64,11 @@ fn read(file: &Path) -> io::Result<ServiceCopy> {
         .split_first_chunk()
         .filter(|(sum, rest)| **sum == XxHash3_64::oneshot(rest).to_be_bytes());
     let (_, bytes) = whole.ok_or_else(|| io::Error::other("the file is damaged"))?;
-    let Stored {
+    let CopyFile {
         datacenter,
         service,
         last_read,
-        heard,
+        confirmed_at,
         head,
         rows,
     } = postcard::from_bytes(bytes).map_err(io::Error::other)?;
@@ -81,7 +81,7 @@ fn read(file: &Path) -> io::Result<ServiceCopy> {
         content,
         is_live: false,
         error: None,
-        heard,
+        confirmed_at,
     });
     *copy.last_read.lock() = last_read;
     Ok(copy)
@@ -122,11 +122,11 @@ fn write(folder: &Path, copy: &ServiceCopy, state: &CopyState) -> io::Result<()>
     let Some(content) = &state.content else {
         return Ok(());
     };
-    let stored = Stored {
+    let stored = CopyFile {
         datacenter: copy.datacenter.clone(),
         service: copy.service.clone(),
         last_read: *copy.last_read.lock(),
-        heard: state.heard,
+        confirmed_at: state.confirmed_at,
         head: content.head,
         rows: content.rows.values().cloned().collect(),
     };

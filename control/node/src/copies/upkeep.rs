@@ -1,5 +1,5 @@
 //! Follows the services that rules name before any call needs them, and drops the copies that
-//! nobody reads.
+//! are not read.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const RETENTION: Duration = Duration::from_hours(72);
 /// The same for a service without instances.
 const EMPTY_RETENTION: Duration = Duration::from_mins(10);
 /// How often unread copies are looked for.
-const SWEEP: Duration = Duration::from_mins(1);
+const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
 
 impl Copies {
     /// Runs until the node stops.
@@ -29,6 +29,7 @@ impl Copies {
         })
     }
 
+    /// Keeps the set of copies in line with the rules and the links.
     async fn keep(&self) {
         let mut rules = self
             .0
@@ -37,6 +38,7 @@ impl Copies {
             .subscribe(&[Topic::Queries, Topic::Config(EntryKind::ServiceResolver)]);
         let mut links = self.links().subscribe();
         loop {
+            // The copies that rules name are held until the next round, and so never expire.
             let known = self.datacenters();
             let named = named(&self.0.cluster.registry(), self.links().own(), &known).into_iter();
             let _held: Vec<_> = named
@@ -44,34 +46,43 @@ impl Copies {
                     self.follow(&datacenter, &ServiceName::parse(&service).ok()?)
                 })
                 .collect();
-            let is_over = |_: &_, entry: &mut Entry| {
-                let retention = if entry.copy.state.borrow().instances() > 0 {
-                    RETENTION
-                } else {
-                    EMPTY_RETENTION
-                };
-                let is_unread = !entry.is_held()
-                    && entry
-                        .copy
-                        .last_read
-                        .lock()
-                        .elapsed()
-                        .is_ok_and(|time| time > retention);
-                is_unread || self.links().status(&entry.copy.datacenter).is_none()
-            };
-            self.0
-                .entries
-                .lock()
-                .extract_if(.., is_over)
-                .for_each(|(_, entry)| self.discard(&entry));
+
+            self.discard_expired();
+
             tokio::select! {
                 () = self.0.stop.cancelled() => return,
                 _ = links.changed() => {}
                 () = rules.changed(), if !known.is_empty() => {}
-                () = tokio::time::sleep(SWEEP), if !known.is_empty() => {}
+                () = tokio::time::sleep(SWEEP_INTERVAL), if !known.is_empty() => {}
             }
         }
     }
+
+    /// Discards the copies that have long not been read, and those of unknown datacenters.
+    fn discard_expired(&self) {
+        let is_over = |_: &_, entry: &mut Entry| {
+            is_unread(entry) || self.links().status(&entry.copy.datacenter).is_none()
+        };
+        for (_, entry) in self.0.entries.lock().extract_if(.., is_over) {
+            self.discard(&entry);
+        }
+    }
+}
+
+fn is_unread(entry: &Entry) -> bool {
+    let has_instances = entry.copy.state.borrow().instances() > 0;
+    let retention = if has_instances {
+        RETENTION
+    } else {
+        EMPTY_RETENTION
+    };
+    !entry.is_held()
+        && entry
+            .copy
+            .last_read
+            .lock()
+            .elapsed()
+            .is_ok_and(|time| time > retention)
 }
 
 /// The datacenters and services that resolvers and prepared queries can lead to.
@@ -89,6 +100,7 @@ fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, Strin
                 .map(|datacenter| (datacenter, wanted.service.clone())),
         );
     }
+
     for row in registry.configs(EntryKind::ServiceResolver) {
         if let ConfigEntry::Resolver(resolver) = &*row.entry {
             let or_own = |service: String| {

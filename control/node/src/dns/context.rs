@@ -12,12 +12,12 @@ use super::remote::Remote;
 use super::view::RegistryView;
 
 /// Returns the present registry and the permissions of DNS queries in it.
-pub(crate) type Source = Arc<dyn Fn() -> RegistryView + Send + Sync>;
+pub(crate) type ViewSource = Arc<dyn Fn() -> RegistryView + Send + Sync>;
 
 /// State shared by all sockets.
 #[derive(Clone)]
 pub(crate) struct Shared {
-    pub(super) source: Source,
+    pub(super) source: ViewSource,
     /// Finds the rows that this node's registry lacks.
     pub(super) remote: Option<Arc<Remote>>,
     pub(super) options: Arc<DnsOptions>,

@@ -77,7 +77,7 @@ impl HealthyInstance {
 
 /// A cache of healthy instances in one state of the registry.
 pub(super) struct InstanceCache {
-    seen: RegistryView,
+    view: RegistryView,
     only_passing: bool,
     sets: Cache<CacheKey, Arc<[HealthyInstance]>, ByRows>,
 }
@@ -112,27 +112,27 @@ enum CacheKey {
 impl InstanceCache {
     /// Starts with a state of the registry. `only_passing` also leaves out instances with status
     /// `warning`.
-    pub(super) fn new(seen: RegistryView, only_passing: bool) -> InstanceCache {
+    pub(super) fn new(view: RegistryView, only_passing: bool) -> InstanceCache {
         InstanceCache {
-            seen,
+            view,
             only_passing,
             sets: Cache::with_weighter(SETS_MAX, ROWS_MAX as u64, ByRows),
         }
     }
 
     /// Switches to another state; keeps the cache if it is the same.
-    pub(super) fn update(&mut self, seen: RegistryView) {
-        if !Arc::ptr_eq(&self.seen.registry, &seen.registry)
-            || !self.seen.access.is_same(&seen.access)
+    pub(super) fn update(&mut self, view: RegistryView) {
+        if !Arc::ptr_eq(&self.view.registry, &view.registry)
+            || !self.view.access.is_same(&view.access)
         {
-            self.seen = seen;
+            self.view = view;
             self.sets.clear();
         }
     }
 
     /// The present state.
-    pub(super) fn seen(&self) -> &RegistryView {
-        &self.seen
+    pub(super) fn view(&self) -> &RegistryView {
+        &self.view
     }
 
     /// The healthy instances for a lookup.
@@ -157,24 +157,28 @@ impl InstanceCache {
             },
             _ => return Arc::default(),
         };
+
         if let Some(rows) = self.sets.get(&wanted) {
             return rows.clone();
         }
-        let rows = find(&self.seen, &wanted, self.only_passing);
+        let rows = find(&self.view, &wanted, self.only_passing);
         self.sets.insert(wanted, rows.clone());
         rows
     }
 }
 
-fn find(seen: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[HealthyInstance]> {
+/// The healthy instances that a key stands for, as far as the DNS token may see them.
+fn find(view: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[HealthyInstance]> {
     let (service, tag) = match wanted {
         CacheKey::Service { service, tag } => (service, tag.as_deref()),
         CacheKey::Connect { service } | CacheKey::Ingress { service } => (service, None),
-        CacheKey::Query { query } => return find_query(seen, query),
+        CacheKey::Query { query } => return find_query(view, query),
     };
+
     let RegistryView {
         registry, access, ..
-    } = seen;
+    } = view;
+    // A name may select one of the service's ports. Instances without that port are left out.
     let (service, port) = ports::split(service);
     let Ok(name) = ServiceName::parse(service) else {
         return Arc::default();
@@ -191,31 +195,19 @@ fn find(seen: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[Heal
             weight,
         })
     };
-    match wanted {
-        CacheKey::Connect { .. } => {
-            return registry.mesh_service(&name).filter_map(healthy).collect();
-        }
-        CacheKey::Ingress { .. } => {
-            return ingress(registry, service)
-                .into_iter()
-                .filter_map(healthy)
-                .collect();
-        }
-        CacheKey::Service { .. } | CacheKey::Query { .. } => {}
-    }
-    let tagged = |instance: &Instance| {
-        tag.is_none_or(|wanted| {
-            instance
-                .tags
-                .iter()
-                .any(|tag| tag.eq_ignore_ascii_case(wanted))
-        })
-    };
-    registry
-        .service(&name)
-        .filter(|(_, instance)| tagged(instance))
-        .filter_map(healthy)
-        .collect()
+let has_tag = |instance: &Instance| {
+tag.is_none_or(|wanted| instance.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted)))
+};
+
+match wanted {
+CacheKey::Connect { .. } => registry.mesh_service(&name).filter_map(healthy).collect(),
+CacheKey::Ingress { .. } => ingress(registry, service).into_iter().filter_map(healthy).collect(),
+CacheKey::Service { .. } | CacheKey::Query { .. } => registry
+.service(&name)
+.filter(|(_, instance)| has_tag(instance))
+.filter_map(healthy)
+.collect(),
+}
 }
 
 /// The instances of a prepared query, which has its own rule for warnings and may have its own
@@ -232,6 +224,7 @@ fn find_query(
     let Ok(Some(Resolved { query, .. })) = registry.resolve_query(query) else {
         return Arc::default();
     };
+
     let captured = match acl {
         Some(acl) if !query.token.0.is_empty() => {
             match acl.access(registry, Some(&Secret::new(&query.token.0))) {
@@ -243,6 +236,7 @@ fn find_query(
         _ => None,
     };
     let access = captured.as_ref().unwrap_or(access);
+
     let found = matching_instances(registry, &query.service)
         .into_iter()
         .filter(|fit| may_see(access, fit.node, fit.instance));
@@ -291,7 +285,7 @@ pub(super) fn find_rows<'a>(
     record_type: RecordType,
     healthy: &'a [HealthyInstance],
     asker: Asker<'_>,
-    dice: &mut fastrand::Rng,
+    rng: &mut fastrand::Rng,
 ) -> LookupResult<'a> {
     // An address that is tagged with the requested family takes the place of the main one.
     let tag = match record_type {
@@ -300,6 +294,7 @@ pub(super) fn find_rows<'a>(
         _ => None,
     };
     let instance_row = |row| instance_row(row, tag);
+
     match lookup {
         Lookup::Apex | Lookup::NameServers => LookupResult::Servers(servers(healthy, tag)),
         Lookup::Node { name } => {
@@ -320,13 +315,15 @@ pub(super) fn find_rows<'a>(
         },
         Lookup::Query { query } => match registry.resolve_query(query) {
             Ok(Some(Resolved { query, .. })) => {
-                let mut rows: Vec<&HealthyInstance> = healthy.iter().collect();
-                let near = asker.near(registry, &query.service.near);
-                if let Some(near) = &near {
-                    // Instances at equal distance share the load.
-                    dice.shuffle(&mut rows);
-                    sort_near(registry, near, &mut rows, |row| &row.node.name);
-                }
+// A query with `Near` is sorted by distance. The rows are shuffled first, so that
+// instances at equal distance share the load.
+let mut rows: Vec<&HealthyInstance> = healthy.iter().collect();
+let near = asker.near(registry, &query.service.near);
+if let Some(near) = &near {
+rng.shuffle(&mut rows);
+sort_near(registry, near, &mut rows, |row| &row.node.name);
+}
+
                 LookupResult::Instances {
                     rows: rows.into_iter().map(instance_row).collect(),
                     order: if near.is_some() {
@@ -355,10 +352,10 @@ pub(super) fn find_rows<'a>(
 /// The virtual address of a service in the mesh, if the query may see the service.
 fn virtual_address(registry: &Registry, access: &Access, service: &str) -> Option<IpAddr> {
     let name = ServiceName::parse(service).ok()?;
-    let seen = access.allows(Resource::Service, name.as_str(), Level::Read);
+    let is_visible = access.allows(Resource::Service, name.as_str(), Level::Read);
     registry
         .virtual_address(&name)
-        .filter(|_| seen)
+        .filter(|_| is_visible)
         .map(IpAddr::from)
 }
 
@@ -391,12 +388,14 @@ fn servers<'a>(healthy: &'a [HealthyInstance], tag: Option<&str>) -> Vec<NodeRow
         .collect()
 }
 
+/// The answer to a reverse lookup: the nodes at an address or, if there are none, the services.
 fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> LookupResult<'a> {
     let is_at = |text: &str| text.parse() == Ok(address);
     let nodes = registry
         .nodes()
         .filter(|node| is_at(&node.address) && may_see_node(access, node));
     let nodes: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+
     let mut services = Vec::new();
     if nodes.is_empty() {
         let at_address = |row: &&_| {

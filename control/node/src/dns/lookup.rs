@@ -21,7 +21,7 @@ use hyper::body::Incoming;
 use tracing::debug;
 
 use super::find::{HealthyInstance, InstanceCache, find_rows, node_row};
-use super::message::{Foreign, FoundIn, FoundRows, Question, RowsByType, appended};
+use super::message::{ForeignLookup, FoundIn, FoundRows, Question, RowsByType, appended};
 use super::view::RegistryView;
 use crate::copies::{ALL, Copies, CopyView, node_for_wan};
 
@@ -85,16 +85,16 @@ impl Finder {
     pub(super) async fn find(
         &self,
         question: Question,
-        foreign: Foreign,
+        foreign: ForeignLookup,
         token: &Secret,
         agent: Option<&NodeName>,
     ) -> RowsByType {
-        let Foreign {
+        let ForeignLookup {
             lookup,
             translates_addresses,
         } = foreign;
         let home = self.copies.links().own();
-        let mut search = Search {
+let search = Search {
             finder: self,
             question,
             token,
@@ -102,24 +102,9 @@ impl Finder {
             translates_addresses,
             home,
         };
-        let found = async {
-            match lookup.map(|lookup| std::mem::replace(&mut search.question.lookup, lookup)) {
-                Some(Lookup::ForeignDatacenter { datacenter }) if datacenter == ALL => {
-                    search.everywhere().await
-                }
-                Some(Lookup::ForeignDatacenter { datacenter }) => {
-                    search.elsewhere(&datacenter).await
-                }
-                _ => match (self.acl.is_informed(), search.here().await) {
-                    (is_informed, rows) if is_informed || !rows.is_empty() => rows,
-                    _ if self.acl.until_informed().await => search.here().await,
-                    _ => nothing(FoundIn::Unreachable),
-                },
-            }
-        };
-        tokio::time::timeout(WAIT_MAX, found)
-            .await
-            .unwrap_or_else(|_| nothing(FoundIn::Unreachable))
+tokio::time::timeout(WAIT_MAX, search.anywhere(lookup))
+.await
+.unwrap_or_else(|_elapsed| nothing(FoundIn::Unreachable))
     }
 }
 
@@ -130,29 +115,23 @@ impl LinkHandler for Finder {
 
     fn answer_link(&self, home: String, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
-            let body = Limited::new(request.into_body(), QUESTION_MAX)
-                .collect()
-                .await
-                .ok()
-                .map(http_body_util::Collected::to_bytes);
-            let found = match body
-                .and_then(|body| postcard::from_bytes::<(Question, String, bool)>(&body).ok())
-            {
-                Some((question, token, translates_addresses)) => {
-                    let token = &Secret::new(&token);
-                    Search {
-                        finder: self,
-                        question,
-                        token,
-                        agent: None,
-                        translates_addresses,
-                        home: &home,
-                    }
-                    .here()
-                    .await
-                }
-                None => nothing(FoundIn::Unreachable),
-            };
+let body = Limited::new(request.into_body(), QUESTION_MAX).collect().await.ok();
+let asked = body.and_then(|body| postcard::from_bytes::<(Question, String, bool)>(&body.to_bytes()).ok());
+
+// Another datacenter has asked for this one's rows, so the lookup is not passed on.
+let found = if let Some((question, token, translates_addresses)) = asked {
+let search = Search {
+finder: self,
+question,
+token: &Secret::new(&token),
+agent: None,
+translates_addresses,
+home: &home,
+};
+search.here().await
+} else {
+nothing(FoundIn::Unreachable)
+};
             Response::new(whole_body(
                 postcard::to_allocvec(&found).expect("rows are plain data and always encode"),
             ))
@@ -161,6 +140,33 @@ impl LinkHandler for Finder {
 }
 
 impl Search<'_> {
+    /// Searches where the question leads. If it names another datacenter, `there` is what it means
+    /// in that one.
+    async fn anywhere(mut self, there: Option<Lookup>) -> RowsByType {
+    if let Some(there) = there
+    && let Lookup::ForeignDatacenter { datacenter } = std::mem::replace(&mut self.question.lookup, there)
+    {
+    return if datacenter == ALL {
+    self.everywhere().await
+    } else {
+    self.elsewhere(&datacenter).await
+    };
+    }
+
+    // Until this server has heard from a leader, a name that it does not find may still exist.
+    let acl = &self.finder.acl;
+    let is_informed = acl.is_informed();
+    let rows = self.here().await;
+    if is_informed || !rows.is_empty() {
+    rows
+    } else if acl.until_informed().await {
+    self.here().await
+    } else {
+    nothing(FoundIn::Unreachable)
+    }
+    }
+
+    /// The rows of this datacenter, or those to which a prepared query fails over.
     async fn here(&self) -> RowsByType {
         let Finder {
             cluster,
@@ -168,52 +174,43 @@ impl Search<'_> {
             copies,
         } = self.finder;
         let registry = cluster.registry();
-        let seen = || {
+        let view = || {
             RegistryView::new(
                 registry.clone(),
                 acl.access_or_none(&registry, self.token),
                 acl,
             )
         };
-        let found = self.rows(seen(), copies.links().own(), None);
-        let Lookup::Query { query } = &self.question.lookup else {
-            return found;
-        };
-        let Some(resolved) = registry
-            .resolve_query(query)
-            .ok()
-            .flatten()
-            .filter(|_| found.is_empty())
-        else {
-            return found;
-        };
-        let wanted = &resolved.query.service;
-        let captured = &resolved.query.token.0;
-        let token = if captured.is_empty() {
-            self.token
-        } else {
-            &Secret::new(captured)
-        };
-        let Some(copy) = copies.fail_over(wanted, token).await.view else {
-            return found;
-        };
-        self.rows(
-            seen(),
-            &copy.datacenter,
-            Some(
-                copy.matching(wanted)
-                    .into_iter()
-                    .map(HealthyInstance::from)
-                    .collect(),
-            ),
-        )
+        let found = self.rows(view(), copies.links().own(), None);
+
+// Only a prepared query without a local instance goes on.
+let Lookup::Query { query } = &self.question.lookup else {
+return found;
+};
+let resolved = registry.resolve_query(query).ok().flatten();
+let Some(resolved) = resolved.filter(|_| found.is_empty()) else {
+return found;
+};
+
+// A token that was stored with the query replaces that of the client.
+let wanted = &resolved.query.service;
+let captured = &resolved.query.token.0;
+let token = if captured.is_empty() { self.token } else { &Secret::new(captured) };
+let Some(copy) = copies.fail_over(wanted, token).await.view else {
+return found;
+};
+
+let instances = copy.matching(wanted).into_iter().map(HealthyInstance::from);
+self.rows(view(), &copy.datacenter, Some(instances.collect()))
     }
 
+    /// The rows of another datacenter: from a copy if there is one, or else from its servers.
     async fn elsewhere(&self, datacenter: &str) -> RowsByType {
         let copies = &self.finder.copies;
         if copies.links().status(datacenter).is_none() {
             return nothing(FoundIn::Here);
         }
+
         let copy = match &self.question.lookup {
             Lookup::Address(_) => return nothing(FoundIn::Datacenter(datacenter.to_owned())),
             // The targets of SRV records have to resolve during an outage too.
@@ -228,6 +225,7 @@ impl Search<'_> {
             }),
             _ => self.copy(datacenter).await,
         };
+
         match copy {
             Some(copy) => self.rows_of_copy(copy),
             None => self
@@ -242,6 +240,7 @@ impl Search<'_> {
         if self.service().is_none() {
             return nothing(FoundIn::Here);
         }
+
         let copies = join_all(
             self.finder
                 .copies
@@ -252,6 +251,7 @@ impl Search<'_> {
         .await;
         let (live, stale): (Vec<_>, Vec<_>) =
             copies.into_iter().flatten().partition(|copy| copy.is_live);
+
         let mut parts = vec![self.here().await];
         parts.extend(live.into_iter().map(|copy| self.rows_of_copy(copy)));
         if parts.iter().all(RowsByType::is_empty) {
@@ -312,10 +312,11 @@ impl Search<'_> {
         )
     }
 
-    /// The rows in a registry, or with `instead` those instances.
+/// The rows that the registry of a `datacenter` has for the question. `instead` replaces its
+/// healthy instances.
     fn rows(
         &self,
-        seen: RegistryView,
+        view: RegistryView,
         datacenter: &str,
         instead: Option<Arc<[HealthyInstance]>>,
     ) -> RowsByType {
@@ -329,31 +330,35 @@ impl Search<'_> {
             service_ttl: service_ttl.clone(),
             ..Settings::default()
         };
-        let mut rows = InstanceCache::new(seen, *only_passing);
+
+        let mut rows = InstanceCache::new(view, *only_passing);
         let mut healthy = instead.unwrap_or_else(|| rows.healthy(lookup));
         let translates = self.translates_addresses && datacenter != self.home;
         if translates {
             healthy = healthy.iter().map(HealthyInstance::for_wan).collect();
         }
+
+        // Each record type gets the same random numbers, so that equal rows compare as equal, and
+        // are sent once.
         let asker = Asker {
             agent: self.agent,
             address: Some(*client),
         };
-        let dice = fastrand::Rng::new();
+        let rng = fastrand::Rng::new();
         let found = RowsByType::new(|kind| {
             match find_rows(
-                rows.seen(),
+                rows.view(),
                 &settings,
                 lookup,
                 kind,
                 &healthy,
                 asker,
-                &mut dice.clone(),
+                &mut rng.clone(),
             ) {
                 LookupResult::Node(row) if translates => {
                     let node = NodeName::parse(row.name)
                         .ok()
-                        .and_then(|name| rows.seen().registry.node(&name));
+                        .and_then(|name| rows.view().registry.node(&name));
                     node.map_or(FoundRows::Nothing, |node| {
                         LookupResult::Node(node_row(&node_for_wan(node), None)).into()
                     })
@@ -361,6 +366,7 @@ impl Search<'_> {
                 found => found.into(),
             }
         });
+
         found.found_in(FoundIn::Datacenter(datacenter.to_owned()))
     }
 }

@@ -22,7 +22,7 @@ pub struct Question {
 
 /// Follows a [`Question`]. Earlier releases neither write nor read it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Foreign {
+pub(super) struct ForeignLookup {
     /// What is looked up in the other datacenter that the question names.
     pub(super) lookup: Option<Lookup>,
     pub(super) translates_addresses: bool,
@@ -125,6 +125,7 @@ impl RowsByType {
                     common_ttl = *ttl;
                 }
             }
+            // Without the address of its node, a record cannot refer to the node by name.
             for row in &mut all {
                 let of_node = std::mem::take(&mut row.node.address);
                 if row.address.is_empty() {
@@ -180,6 +181,7 @@ impl FoundRows {
         else {
             return FoundRows::Nothing;
         };
+
         let own: HashSet<_> = rows
             .iter()
             .map(|row| (&row.node.name, &row.address, row.port))

@@ -40,12 +40,14 @@ async fn exchange(host: &str, port: u16, name: &str) -> Result<Reply, String> {
         .map_err(|error| error.to_string())?
         .next();
     let server = found.ok_or_else(|| format!("{host} has no address"))?;
+
     let mut question = Message::query();
     question.add_query(Query::query(
         Name::from_ascii(name).map_err(|error| error.to_string())?,
         RecordType::A,
     ));
     let bytes = question.to_vec().map_err(|error| error.to_string())?;
+
     let reply = send(server, &bytes)
         .await
         .map_err(|error| error.to_string())?;

@@ -48,6 +48,8 @@ pub(super) async fn finish(
     let Read::Request(request) = read(message) else {
         return None;
     };
+
+    // The rows of a server come first: they may in turn need the recursors.
     let step = match (step, &shared.remote) {
         (Step::Ask(client), Some(remote)) => {
             match remote.find(&shared.options, &request.name, client).await {
@@ -60,11 +62,13 @@ pub(super) async fn finish(
         }
         (step, _) => step,
     };
+
     match step {
         Step::Ignore | Step::Ask(_) => return None,
         Step::Send => {}
         Step::Forward => {
             add(&shared.counters.forwarded);
+            // A response that is too long for the client is not cut, but makes it ask over TCP.
             match ask(shared, message, &request, carrier).await {
                 Some(reply) if reply.len() <= transport(&request, carrier).size_max() => {
                     shared
@@ -83,6 +87,7 @@ pub(super) async fn finish(
             } else {
                 RECORDS_MAX
             };
+
             for host in hosts {
                 let mut records = resolve(shared, responder, &host, request.record_type).await;
                 records.truncate(records_max);
@@ -107,6 +112,8 @@ async fn resolve(
     } else {
         RecordType::A
     };
+
+    // A name of the zone may be an alias of another one. The chain ends outside the zone.
     let mut found = Vec::new();
     let mut host = Text::from(host);
     for _ in 0..DEPTH_MAX {
@@ -126,6 +133,7 @@ async fn resolve(
             }
             None => responder.own_records(&host, asked),
         };
+
         if reply.code != ResponseCode::NoError {
             break;
         }
@@ -140,6 +148,7 @@ async fn resolve(
 
 /// Asks the recursors for the addresses of a host.
 async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> {
+    // The query is read back, because `ask` matches responses by its parsed form.
     let Ok(name) = Name::from_ascii(host) else {
         return Vec::new();
     };
@@ -153,6 +162,7 @@ async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> 
     let Read::Request(request) = read(&message) else {
         return Vec::new();
     };
+
     add(&shared.counters.forwarded);
     let Some(reply) = ask(shared, &message, &request, Carrier::Udp).await else {
         return Vec::new();
@@ -160,6 +170,7 @@ async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> 
     let Ok(reply) = Message::from_vec(&reply) else {
         return Vec::new();
     };
+
     let usable = |record: hickory_proto::rr::Record| {
         let data = match record.data {
             RData::A(address) if asked == RecordType::A => RecordData::A(Ipv4Addr::from(address)),
@@ -196,12 +207,14 @@ async fn ask(
     if shared.options.recursor_strategy == RecursorStrategy::Random {
         fastrand::shuffle(&mut recursors);
     }
+
     for recursor in recursors {
         // A random id and a new port for each query make forged responses harder (RFC 5452 section
         // 9.2).
         let id = random_id();
         let mut passed = message.to_vec();
         passed.get_mut(..2)?.copy_from_slice(&id.to_be_bytes());
+
         let exchange = exchange(recursor, &passed, id, request.question, carrier);
         let failure = match timeout(shared.options.recursor_timeout, exchange).await {
             Ok(Ok(mut reply)) => {
@@ -216,6 +229,7 @@ async fn ask(
             Ok(Err(error)) => error,
             Err(elapsed) => elapsed.into(),
         };
+
         debug!(
             %recursor,
             error = &failure as &dyn std::error::Error,
@@ -225,6 +239,7 @@ async fn ask(
     None
 }
 
+/// Sends a query to one recursor, and waits for the response with its `id` and `question`.
 async fn exchange(
     recursor: SocketAddr,
     message: &[u8],
@@ -243,6 +258,7 @@ async fn exchange(
             let socket = UdpSocket::bind((any, 0)).await?;
             socket.connect(recursor).await?;
             socket.send(message).await?;
+
             reply.resize(REPLY_BYTES_MAX, 0);
             loop {
                 let length = socket.recv(&mut reply).await?;
@@ -258,6 +274,7 @@ async fn exchange(
             let mut framed = Vec::new();
             frame(message, &mut framed);
             stream.write_all(&framed).await?;
+
             if read_frame(&mut stream, &mut reply).await? && is_answer_to(&reply, id, question) {
                 return Ok(reply);
             }

@@ -13,7 +13,7 @@ use quick_cache::unsync::Cache;
 use tracing::debug;
 
 use super::lookup::Finder;
-use super::message::{Foreign, FoundIn, Question, RowsByType};
+use super::message::{ForeignLookup, FoundIn, Question, RowsByType};
 use super::options::DnsOptions;
 
 /// The maximum number of names whose last rows are remembered.
@@ -31,13 +31,13 @@ pub(crate) struct Remote {
 type Name = (Lookup, Option<Lookup>);
 
 /// The DNS token, and the fingerprint of its permissions.
-type Rights = (SecretHash, Option<String>);
+type Permissions = (SecretHash, Option<String>);
 
 /// The last response for a name.
 struct LastRows {
     rows: Arc<RowsByType>,
     asked: Instant,
-    rights: Rights,
+    permissions: Permissions,
 }
 
 impl Remote {
@@ -49,7 +49,7 @@ impl Remote {
     }
 
     /// Whether this node's registry lacks the rows for a name.
-    pub(super) fn knows_more(&self, lookup: &Lookup) -> bool {
+    pub(super) fn has_missing_rows(&self, lookup: &Lookup) -> bool {
         match lookup {
             Lookup::Address(_) | Lookup::Unknown | Lookup::OutsideDomain => false,
             Lookup::ForeignDatacenter { .. } => true,
@@ -68,6 +68,7 @@ impl Remote {
         name: &str,
         client: IpAddr,
     ) -> Option<Arc<RowsByType>> {
+        // A name of another datacenter is parsed a second time, as that one would parse it.
         let lookup = options.zone.lookup(name).lookup;
         let there = match &lookup {
             Lookup::ForeignDatacenter { datacenter } => {
@@ -75,7 +76,7 @@ impl Remote {
             }
             _ => None,
         };
-        let foreign = Foreign {
+        let foreign = ForeignLookup {
             lookup: there.clone(),
             translates_addresses: options.translates_addresses,
         };
@@ -86,6 +87,8 @@ impl Remote {
             client,
         };
         let token = self.finder.acl.dns_token();
+
+        // A server finds the rows itself, and has its copies for an outage.
         if self.finder.cluster.is_server() {
             let rows = self
                 .finder
@@ -93,11 +96,15 @@ impl Remote {
                 .await;
             return (rows.place != FoundIn::Unreachable).then(|| Arc::new(rows));
         }
+
         let question = postcard::to_allocvec(&(question, foreign)).ok()?;
         let lookup = &(lookup, there);
+
         for _ in 0..TRIES {
+            // The permissions are noted before the request: the rows may be those of a token that
+            // has changed since.
             let asked = Instant::now();
-            let rights = self.rights();
+            let permissions = self.permissions();
             let rows = self.finder.cluster.look_up(&token, &question).await;
             let rows = rows.map_err(|error| error.to_string());
             match rows.and_then(|rows| RowsByType::decode(&rows).map_err(|error| error.to_string()))
@@ -105,17 +112,7 @@ impl Remote {
                 Ok(rows) if rows.place == FoundIn::Unreachable => break,
                 Ok(rows) => {
                     let rows = Arc::new(rows);
-                    let mut last = self.last.lock();
-                    if last.get(lookup).is_none_or(|last| last.asked <= asked) {
-                        last.insert(
-                            lookup.clone(),
-                            LastRows {
-                                rows: rows.clone(),
-                                asked,
-                                rights,
-                            },
-                        );
-                    }
+self.remember(lookup, LastRows { rows: rows.clone(), asked, permissions });
                     return Some(rows);
                 }
                 Err(reason) => debug!(reason, "a server did not look up a name"),
@@ -124,12 +121,21 @@ impl Remote {
         self.remembered(lookup)
     }
 
+    /// Keeps the rows for a name, unless a later request has had its response already.
+    fn remember(&self, lookup: &Name, new: LastRows) {
+    let mut all = self.last.lock();
+    if all.get(lookup).is_none_or(|last| last.asked <= new.asked) {
+    all.insert(lookup.clone(), new);
+    }
+    }
+
     /// The last rows for a name. Those for a tag leave out the instances that the whole service has
     /// lost since.
     fn remembered(&self, lookup: &Name) -> Option<Arc<RowsByType>> {
-        let rights = self.rights();
+        let permissions = self.permissions();
         let all = self.last.lock();
-        let last = all.get(lookup).filter(|last| last.rights == rights)?;
+        let last = all.get(lookup).filter(|last| last.permissions == permissions)?;
+
         if let Lookup::Service {
             service,
             tag: Some(_),
@@ -148,7 +154,7 @@ impl Remote {
         Some(last.rows.clone())
     }
 
-    fn rights(&self) -> Rights {
+    fn permissions(&self) -> Permissions {
         let token = self.finder.acl.dns_token();
         (
             token.hash(),

@@ -12,7 +12,7 @@ use callboard_proto::dns::{
 };
 use callboard_registry::prepared_query::{Asker, has_failover};
 
-use super::context::{Shared, Source};
+use super::context::{Shared, ViewSource};
 use super::counters::{DnsCounters, add};
 use super::find::{InstanceCache, find_rows};
 use super::message::{FoundIn, RowsByType};
@@ -48,7 +48,7 @@ pub(super) enum Step {
 
 /// Responds to queries from the registry.
 pub(super) struct Responder {
-    source: Source,
+    source: ViewSource,
     options: Arc<DnsOptions>,
     counters: Arc<DnsCounters>,
     rows: InstanceCache,
@@ -114,6 +114,7 @@ impl Responder {
         )
     }
 
+    /// Responds to a valid query from this node's registry, unless other servers are needed.
     fn answer(&mut self, request: &Request<'_>, carrier: Carrier, from: IpAddr) -> Step {
         let options = self.options.clone();
         let asked = options.zone.lookup(&request.name);
@@ -123,10 +124,12 @@ impl Responder {
         if self
             .remote
             .as_ref()
-            .is_some_and(|remote| remote.knows_more(&asked.lookup))
+            .is_some_and(|remote| remote.has_missing_rows(&asked.lookup))
         {
             return Step::Ask(from);
         }
+
+        // A registry that differs from the leader's must not be served.
         let view = (self.source)();
         if view.diverged {
             self.fail(request);
@@ -134,44 +137,36 @@ impl Responder {
         }
         self.rows.update(view);
         let healthy = self.rows.healthy(&asked.lookup);
+
+        // A prepared query without a local instance may find some in another datacenter.
         if let Lookup::Query { query } = &asked.lookup
             && healthy.is_empty()
             && self.remote.is_some()
-            && let Ok(Some(resolved)) = self.rows.seen().registry.resolve_query(query)
+            && let Ok(Some(resolved)) = self.rows.view().registry.resolve_query(query)
             && has_failover(&resolved.query.service)
         {
             return Step::Ask(from);
         }
+
         let asker = Asker {
             agent: options.node.as_ref(),
             address: Some(from),
         };
-        let seen = self.rows.seen();
-        let dice = &mut self.random;
+        let view = self.rows.view();
+        let rng = &mut self.random;
         let found = find_rows(
-            seen,
+            view,
             &options.settings,
             &asked.lookup,
             request.record_type,
             &healthy,
             asker,
-            dice,
+            rng,
         );
-        match compose(
-            &options,
-            &options.zone,
-            request,
-            carrier,
-            &asked,
-            found,
-            self.random.u64(..),
-        ) {
-            Ok(reply) => {
-                self.send(request, carrier, reply);
-                Step::Send
-            }
-            Err(step) => step,
-        }
+
+let random = self.random.u64(..);
+let composed = compose(&options, &options.zone, request, carrier, &asked, found, random);
+self.send_if_complete(request, carrier, composed)
     }
 
     /// Responds to a message from rows that a server found.
@@ -183,21 +178,21 @@ impl Responder {
     ) -> Step {
         let options = self.options.clone();
         let (asked, zone) = asked_for(&options.zone, &request.name, rows);
-        match compose(
-            &options,
-            &zone,
-            request,
-            carrier,
-            &asked,
-            rows.of(request.record_type),
-            self.random.u64(..),
-        ) {
-            Ok(reply) => {
-                self.send(request, carrier, reply);
-                Step::Send
-            }
-            Err(step) => step,
-        }
+let found = rows.of(request.record_type);
+let random = self.random.u64(..);
+let composed = compose(&options, &zone, request, carrier, &asked, found, random);
+self.send_if_complete(request, carrier, composed)
+}
+
+/// Writes the result of [`compose`], or passes on the step that it still needs.
+fn send_if_complete(&mut self, request: &Request<'_>, carrier: Carrier, composed: Result<Reply, Step>) -> Step {
+match composed {
+Ok(reply) => {
+self.send(request, carrier, reply);
+Step::Send
+}
+Err(step) => step,
+}
     }
 
     /// The records of a host name within the zone, and the host names that they refer to.
@@ -206,21 +201,23 @@ impl Responder {
         let asked = options.zone.lookup(host);
         self.rows.update((self.source)());
         let healthy = self.rows.healthy(&asked.lookup);
+
         let asker = Asker {
             agent: options.node.as_ref(),
             address: None,
         };
-        let seen = self.rows.seen();
-        let dice = &mut self.random;
+        let view = self.rows.view();
+        let rng = &mut self.random;
         let found = find_rows(
-            seen,
+            view,
             &options.settings,
             &asked.lookup,
             record_type,
             &healthy,
             asker,
-            dice,
+            rng,
         );
+
         let random = self.random.u64(..);
         let query = Query {
             name: host,
@@ -266,20 +263,24 @@ impl Responder {
         if reply.authoritative {
             head.flags |= flag::AUTHORITATIVE;
         }
-        let whole = reply.view().answers().len();
-        let mut measured = 0;
-        let flags = |truncated| if truncated { flag::TRUNCATED } else { 0 };
-        let writer = &mut self.writer;
-        let head = Head {
-            flags: head.flags | flags(reply.truncated),
-            ..head
-        };
-        let mut length = 0;
+
+// Records are dropped until the response fits. Its length depends on the compression of
+// names, so it is measured by writing it.
+let all_answers = reply.view().answers().len();
+let flags = |truncated| if truncated { flag::TRUNCATED } else { 0 };
+let writer = &mut self.writer;
+let head = Head {
+flags: head.flags | flags(reply.truncated),
+..head
+};
+let mut measured = 0;
+let mut length = 0;
         reply.trim(size_max, |view| {
             measured += 1;
             length = writer.reply(&head, view);
             length
         });
+
         // If the first attempt fitted, it is already written.
         if measured > 1 || length > size_max {
             let head = Head {
@@ -295,7 +296,8 @@ impl Responder {
                 ..head
             });
         }
-        if reply.truncated || reply.view().answers().len() < whole || length > size_max {
+
+if reply.truncated || reply.view().answers().len() < all_answers || length > size_max {
             add(&self.counters.truncated);
         }
         self.counters.count(Some(request.record_type), head.code);
@@ -381,6 +383,7 @@ fn compose(
     found: LookupResult<'_>,
     random: u64,
 ) -> Result<Reply, Step> {
+    // A reverse lookup of an address that the registry does not have is left to the recursors.
     let recurses = !options.recursors.is_empty();
     if recurses
         && matches!(
@@ -390,6 +393,7 @@ fn compose(
     {
         return Err(Step::Forward);
     }
+
     let query = Query {
         name: &request.name,
         record_type: request.record_type,
@@ -398,6 +402,9 @@ fn compose(
         serial: serial(),
     };
     let reply = answer(zone, &options.settings, &query, asked, found);
+
+    // An instance may be registered with a host name. A client that asks for more than the alias
+    // gets the addresses of that host too.
     if request.record_type != RecordType::Cname
         && reply.hosts().iter().any(|host| options.can_resolve(host))
     {

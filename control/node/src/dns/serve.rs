@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-use super::context::{Shared, Source};
+use super::context::{Shared, ViewSource};
 use super::counters::DnsCounters;
 use super::lookup::Finder;
 use super::options::DnsOptions;
@@ -52,7 +52,7 @@ pub fn serve(
 
 /// Like [`serve`], with any source of registry states.
 pub(super) async fn serve_from(
-    source: Source,
+    source: ViewSource,
     remote: Option<Arc<Remote>>,
     options: DnsOptions,
     counters: Arc<DnsCounters>,
@@ -69,6 +69,7 @@ pub(super) async fn serve_from(
         tasks: TaskTracker::new(),
         stop: stop.clone(),
     };
+
     let readers = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(READERS_MAX);
@@ -84,6 +85,7 @@ pub(super) async fn serve_from(
             ports.restarting("DNS over UDP", read);
         }
     }
+
     let slots = Arc::new(Semaphore::new(shared.options.connections_max));
     for listener in tcp {
         let shared = shared.clone();
@@ -92,6 +94,8 @@ pub(super) async fn serve_from(
         let accept = move || tcp::accept(shared.clone(), listener.clone(), slots.clone());
         ports.restarting("DNS over TCP", accept);
     }
+
+    // The sockets end first, so that no query begins while the open ones are awaited.
     stop.cancelled().await;
     ports.ended().await;
     shared.tasks.close();

@@ -42,6 +42,7 @@ pub(super) async fn accept(shared: Shared, listener: Arc<TcpListener>, slots: Ar
                 continue;
             }
         };
+
         let (Ok(slot), Ok(descriptor)) = (
             slots.clone().try_acquire_owned(),
             Descriptor::take(Purpose::Client),
@@ -50,10 +51,11 @@ pub(super) async fn accept(shared: Shared, listener: Arc<TcpListener>, slots: Ar
             add(&shared.counters.connections_refused);
             continue;
         };
+
         let connection = shared.clone();
         shared.tasks.spawn(async move {
             let ended = tokio::select! {
-                ended = connect(&connection, stream) => ended,
+                ended = serve_connection(&connection, stream) => ended,
                 () = connection.stop.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
@@ -68,7 +70,7 @@ pub(super) async fn accept(shared: Shared, listener: Arc<TcpListener>, slots: Ar
 }
 
 /// Responds to the queries of one connection until the client closes it.
-async fn connect(shared: &Shared, stream: TcpStream) -> io::Result<()> {
+async fn serve_connection(shared: &Shared, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let peer = stream.peer_addr()?.ip();
     let idle_max = shared.options.connection_idle_max;
@@ -76,6 +78,7 @@ async fn connect(shared: &Shared, stream: TcpStream) -> io::Result<()> {
     let mut responder = Responder::new(shared);
     let mut question = Vec::new();
     let mut framed = Vec::new();
+
     loop {
         if !timeout(idle_max, read_frame(&mut stream, &mut question)).await?? {
             return Ok(());

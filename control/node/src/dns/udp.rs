@@ -34,6 +34,7 @@ pub(super) async fn read(shared: Shared, socket: Arc<UdpSocket>) {
             // The runtime is shutting down.
             return;
         }
+
         for _ in 0..BATCH_MAX {
             match socket.try_recv_from(&mut buffer) {
                 Ok((length, peer)) => {
@@ -46,6 +47,7 @@ pub(super) async fn read(shared: Shared, socket: Arc<UdpSocket>) {
                 ),
             }
         }
+
         tokio::task::yield_now().await;
     }
 }
@@ -61,6 +63,7 @@ async fn answer(
         Step::Send => send(socket, responder.bytes(), peer).await,
         Step::Ignore => {}
         step @ (Step::Ask(_) | Step::Forward | Step::Resolve(_)) => {
+            // A flood of such queries must not start tasks without bound.
             let Ok(permit) = shared.waiting.clone().try_acquire_owned() else {
                 add(&shared.counters.overloaded);
                 if let Read::Request(request) = read_message(message) {
@@ -69,6 +72,7 @@ async fn answer(
                 }
                 return;
             };
+
             let shared = shared.clone();
             let socket = socket.clone();
             let message = message.to_vec();

@@ -90,10 +90,11 @@ impl Table {
         now: Instant,
         host_of: impl Fn(&Dependent) -> Option<Text>,
     ) -> Loss {
-        self.lost
-            .values_mut()
-            .filter(|end| **end + STALL < now)
-            .for_each(|end| *end = now + GRACE);
+        // After a stall of this leader, the grace period begins again.
+        for end in self.lost.values_mut().filter(|end| **end + STALL < now) {
+            *end = now + GRACE;
+        }
+
         let due: Vec<PresenceId> = self
             .lost
             .iter()
@@ -103,7 +104,9 @@ impl Table {
         if due.is_empty() {
             return Loss::Ended(HashSet::new());
         }
-        // A process is on one host, whatever addresses it registers.
+
+        // All lost presences count, also those that still have time. A process is on one host,
+        // whatever addresses it registers.
         let host = |presence| {
             self.dependents
                 .get(presence)?
@@ -123,6 +126,7 @@ impl Table {
             }
             return Loss::Widespread(hosts);
         }
+
         Loss::Ended(
             due.into_iter()
                 .flat_map(|presence| self.remove(presence))

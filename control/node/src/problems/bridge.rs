@@ -5,12 +5,13 @@ use super::read_result::ReadResult;
 use super::report::Report;
 use crate::bridge::BridgeReport;
 
-pub(super) fn judge(report: &mut Report, seen: &ReadResult<BridgeReport>) {
-    // A token that lacks the permission is told so for the servers, and few clusters have a move.
-    if !matches!(seen, ReadResult::Denied(_)) {
-        report.note_optional("the move from Consul", seen);
+pub(super) fn judge(report: &mut Report, result: &ReadResult<BridgeReport>) {
+    // A denial is not mentioned: the report already names the missing permission for the servers,
+    // and few clusters have a move.
+    if !matches!(result, ReadResult::Denied(_)) {
+        report.note_optional("the move from Consul", result);
     }
-    let Some(bridge) = seen.value().filter(|bridge| bridge.moving) else {
+    let Some(bridge) = result.value().filter(|bridge| bridge.moving) else {
         return;
     };
 
@@ -44,5 +45,6 @@ pub(super) fn judge(report: &mut Report, seen: &ReadResult<BridgeReport>) {
     } else {
         return;
     };
+
     report.add((severity, Kind::Bridge), "bridge", text, remedy);
 }

@@ -17,12 +17,12 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const OUTDATED_AFTER: Duration = Duration::from_secs(150);
 
 /// Problems, and when they were found.
-type Found = (Instant, Arc<[Problem]>);
+type TimedProblems = (Instant, Arc<[Problem]>);
 
 /// The last result.
 #[derive(Default)]
 pub struct ProblemCache {
-    last: Arc<Mutex<Option<Found>>>,
+    last: Arc<Mutex<Option<TimedProblems>>>,
     /// When the judge last finished. Locked while it runs.
     judged: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
@@ -43,6 +43,8 @@ impl ProblemCache {
                 *judged = Some(Instant::now());
             });
         }
+
+        // The lock is free again once the judge has finished, whichever call has started it.
         drop(tokio::time::timeout(WAIT_MAX, self.judged.lock()).await);
         let (at, problems) = self.last.lock().clone()?;
         (at.elapsed() < OUTDATED_AFTER).then_some(problems)

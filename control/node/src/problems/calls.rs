@@ -21,15 +21,19 @@ pub(super) async fn read<S: Source>(
     api: &S,
     requests: usize,
 ) -> Result<Option<ReadResult<TrafficReport>>, S::Error> {
-    let mut seen: Option<ReadResult<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
-    // A leader of an earlier release has the metrics, but no verdict.
-    let Some(traffic) = seen
+    let mut result: Option<ReadResult<TrafficReport>> =
+        api.look_if_known(Target::new(ROUTE)).await?;
+
+    // A leader of an earlier release has the figures, but does not judge them. They are judged
+    // here then, from the details of each service with failures or ejections.
+    let Some(traffic) = result
         .as_mut()
         .and_then(ReadResult::value_mut)
         .filter(|traffic| traffic.problems.is_none())
     else {
-        return Ok(seen);
+        return Ok(result);
     };
+
     let suspects = traffic
         .services
         .iter()
@@ -40,6 +44,7 @@ pub(super) async fn read<S: Source>(
     let details = stream::iter(targets)
         .map(|target| api.look::<TrafficReport>(target))
         .buffered(requests);
+
     let mut problems = Vec::new();
     for detail in details.try_collect::<Vec<_>>().await? {
         let Some(detail) = detail.value() else {
@@ -48,13 +53,16 @@ pub(super) async fn read<S: Source>(
         problems.extend(detail.estimated_problem());
     }
     traffic.problems = Some(problems);
-    Ok(seen)
+    Ok(result)
 }
 
 /// Adds the success rate, and a problem for each service whose calls need attention.
-pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
-    report.note_optional("calls", seen);
-    let Some(traffic) = seen.value() else { return };
+pub(super) fn judge(report: &mut Report, result: &ReadResult<TrafficReport>) {
+    report.note_optional("calls", result);
+    let Some(traffic) = result.value() else {
+        return;
+    };
+
     let (rate, error_share) = traffic.total();
     let waiting = traffic.services.iter().filter(|row| row.waiting);
     report.calls = Some(Calls {
@@ -65,6 +73,7 @@ pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
         waiting: waiting.map(|row| row.service.clone()).collect(),
         is_waiting: traffic.is_waiting(),
     });
+
     for refused in &traffic.refused {
         let name = &refused.reporter;
         report
@@ -79,6 +88,7 @@ pub(super) fn judge(report: &mut Report, seen: &ReadResult<TrafficReport>) {
             )
             .of_service(name);
     }
+
     for problem in traffic.problems.iter().flatten() {
         let severity = if problem.critical {
             Severity::Critical
@@ -106,10 +116,13 @@ fn worst_caller<'a>(traffic: &'a TrafficReport, service: &str) -> &'a str {
         .map_or("CALLER", |edge| &edge.caller)
 }
 
+/// What to do first: by the most frequent cause if that has a known remedy, or else by where the
+/// calls fail.
 fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
     let service = &problem.service;
     let caller = worst_caller(traffic, service);
     let cause = problem.causes.first().map_or("", |row| &row.cause);
+
     let first = match problem.instances.first() {
         _ if cause == FailureCount::DENIED => format!(
             "if {caller} may call it: callboard intention create -allow {caller} {service}; \
@@ -142,6 +155,7 @@ fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
             format!("callboard resolve {service} -explain says whether an instance can be called")
         }
     };
+
     format!(
         "{first}; callboard top {service} shows callers, routes and instances; callboard calls {service} lists requests"
     )

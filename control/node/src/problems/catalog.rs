@@ -10,11 +10,11 @@ use callboard_proto::instance::STARTED_META;
 use callboard_proto::{Check, CheckStatus, InstanceId, NodeName, ServiceName};
 use callboard_registry::Registry;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::Value;
 
 use super::instance_state::{CheckFacts, InstanceState};
-use super::read_result::{REQUESTS, ReadResult, Source};
+use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
 use crate::api_target::Target;
 use crate::catalog::instance_checks;
 use crate::catalog::visible::{can_read_check, can_read_instance};
@@ -54,12 +54,40 @@ impl InstanceHealth {
     }
 }
 
+/// The part of a response of `/v1/resolve/` that tells whether calls find an instance.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Resolution {
+    /// Those that are called come first.
+    instances: Vec<ResolvedInstance>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ResolvedInstance {
+    share: Option<f64>,
+}
+
+/// The part of a response of `/v1/catalog/node/` that names the services of the node.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeServices {
+    /// By the ID of the instance.
+    services: Option<BTreeMap<String, NodeService>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeService {
+    service: String,
+}
+
 impl CatalogHealth {
     /// Reads a state of the registry with the permissions of a caller.
     #[must_use]
     pub fn of(registry: &Registry, access: &Access) -> CatalogHealth {
         let with_status = |status| {
-            seen(access, |access| {
+            read_as(access, |access| {
                 let checks = registry.checks().filter(|check| check.status == status);
                 let readable = checks.filter(|check| can_read_check(access, check));
                 readable.map(|check| HealthCheck::of(check)).collect()
@@ -67,7 +95,7 @@ impl CatalogHealth {
         };
         let checks = [CheckStatus::Critical, CheckStatus::Warning].map(with_status);
 
-        let services = seen(access, |access| {
+        let services = read_as(access, |access| {
             let names = registry.services().map(|row| row.name.as_str());
             names
                 .filter(|name| access.allows(Resource::Service, name, Level::Read))
@@ -75,7 +103,7 @@ impl CatalogHealth {
         });
 
         let suspects = suspects(registry, access).into_iter().map(|name| {
-            let instances = seen(access, |access| instances(registry, access, name));
+            let instances = read_as(access, |access| instances(registry, access, name));
             (name.to_string(), instances)
         });
         CatalogHealth {
@@ -108,7 +136,7 @@ impl CatalogHealth {
         Ok(CatalogHealth {
             checks,
             services: services.map(|names| names.len()),
-            suspects: suspects.buffered(REQUESTS).try_collect().await?,
+            suspects: suspects.buffered(CONCURRENT_REQUESTS).try_collect().await?,
         })
     }
 
@@ -126,20 +154,20 @@ impl CatalogHealth {
 
         let served = stream::iter(names).map(|name| async move {
             let target = Target::of("/v1/resolve/", &name);
-            let explanation = api.look::<Value>(target).await?;
-            // The instances that are called come first.
-            let share = explanation
+            let resolution = api.look::<Resolution>(target).await?;
+            let share = resolution
                 .value()
-                .and_then(|explanation| explanation["Instances"][0]["Share"].as_f64());
+                .and_then(|resolution| resolution.instances.first()?.share);
             Ok(share.is_some_and(|share| share > 0.0).then_some(name))
         });
-        let served: Vec<Option<String>> = served.buffered(REQUESTS).try_collect().await?;
+        let served: Vec<Option<String>> =
+            served.buffered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(served.into_iter().flatten().collect())
     }
 }
 
 /// The result of a read, which tells whether the permissions left out rows of this read.
-fn seen<T>(access: &Access, read: impl FnOnce(&Access) -> T) -> ReadResult<T> {
+fn read_as<T>(access: &Access, read: impl FnOnce(&Access) -> T) -> ReadResult<T> {
     let access = access.anew();
     let value = read(&access);
     ReadResult::Seen {
@@ -203,7 +231,7 @@ async fn fetch_suspects<S: Source>(
     }
 
     // In an outage, looking at every service takes fewer requests than asking what runs where.
-    if let Some(all) = all.filter(|all| nodes.len() > all.len().max(REQUESTS)) {
+    if let Some(all) = all.filter(|all| nodes.len() > all.len().max(CONCURRENT_REQUESTS)) {
         names.extend(all.iter().cloned());
         return Ok(names);
     }
@@ -213,13 +241,15 @@ async fn fetch_suspects<S: Source>(
         .map(|node| Target::of("/v1/catalog/node/", node))
         .collect();
     let on_nodes = stream::iter(targets)
-        .map(|target| api.look::<Value>(target))
-        .buffered(REQUESTS);
+        .map(|target| api.look::<Option<NodeServices>>(target))
+        .buffered(CONCURRENT_REQUESTS);
     for node in on_nodes.try_collect::<Vec<_>>().await? {
-        let instances = node.value().and_then(|node| node["Services"].as_object());
-        let instances = instances.into_iter().flat_map(|by_id| by_id.values());
-        let services = instances.filter_map(|instance| instance["Service"].as_str());
-        names.extend(services.map(str::to_owned));
+        // The response is null for a node that has left meanwhile.
+        let instances = node
+            .value()
+            .and_then(|node| node.as_ref()?.services.as_ref());
+        let instances = instances.into_iter().flat_map(BTreeMap::values);
+        names.extend(instances.map(|instance| instance.service.clone()));
     }
     Ok(names)
 }

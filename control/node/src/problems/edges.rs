@@ -12,7 +12,7 @@ use super::upkeep;
 
 const RENEW: &str = "renew it in the edge's --cert-dir, or remove it there; the edge needs no \
                      restart";
-const MEND: &str = "correct it; until then the edge serves what it had before";
+const CORRECT: &str = "correct it; until then the edge serves what it had before";
 
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
     let traffic = facts.traffic.as_ref().and_then(ReadResult::value);
@@ -41,7 +41,7 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
 
         for fault in &edge.state.faults {
             let kind = (Severity::Warning, Kind::Edge);
-            let problem = report.add(kind, name.as_str(), fault.as_str(), MEND);
+            let problem = report.add(kind, name.as_str(), fault.as_str(), CORRECT);
             problem.of_service(&edge.caller);
         }
     }

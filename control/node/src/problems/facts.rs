@@ -7,10 +7,10 @@ use callboard_cluster::tls::Certificate;
 use callboard_proto::api::connect::CaRoots;
 use callboard_proto::api::operator::AutopilotHealth;
 use serde::Deserialize;
-use serde_json::Value;
+use serde::de::IgnoredAny;
 
 use super::catalog::CatalogHealth;
-use super::read_result::{REQUESTS, ReadResult, Source};
+use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
 use super::{calls, datacenters, releases};
 use crate::api_target::Target;
 use crate::bridge::BridgeReport;
@@ -28,8 +28,8 @@ const ELECTION_POLL: Duration = Duration::from_millis(400);
 pub struct Facts {
     /// The time, in seconds since 1970.
     pub(super) now: i64,
-    /// The settings and statistics of the contacted node.
-    pub(super) node: ReadResult<Value>,
+    /// The settings of the contacted node.
+    pub(super) node: ReadResult<NodeSettings>,
     /// The leader's address; empty if there is none.
     pub(super) leader: ReadResult<String>,
     /// The addresses of the voters.
@@ -60,8 +60,39 @@ pub struct Facts {
     pub certificates: Vec<(String, Result<Certificate, String>)>,
 }
 
+/// The part of `/v1/agent/self` that the judge needs. A node may lack any of it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NodeSettings {
+    pub(super) config: NodeNames,
+    pub(super) debug_config: Option<DebugConfig>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NodeNames {
+    pub(super) node_name: String,
+    pub(super) datacenter: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct DebugConfig {
+    /// Only whether it is set matters.
+    pub(super) snapshot_directory: Option<IgnoredAny>,
+}
+
+impl NodeSettings {
+    pub(super) fn has_snapshot_directory(&self) -> bool {
+        let config = self.debug_config.as_ref();
+        config.is_some_and(|config| config.snapshot_directory.is_some())
+    }
+}
+
 /// Gossip's statuses of a member.
 pub(super) const ALIVE: u8 = 1;
+const LEAVING: u8 = 2;
+const LEFT: u8 = 3;
 pub(super) const FAILED: u8 = 4;
 
 /// A member of the cluster, as gossip knows it.
@@ -88,8 +119,8 @@ impl Member {
     pub fn status_word(&self) -> &'static str {
         match self.status {
             ALIVE => "alive",
-            2 => "leaving",
-            3 => "left",
+            LEAVING => "leaving",
+            LEFT => "left",
             FAILED => "failed",
             _ => "unknown",
         }
@@ -130,7 +161,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
             None => CatalogHealth::fetch(api).await,
         }
     };
-    // Without a leader, a node waits for seconds before it says so.
+    // These are skipped without a leader, because a node waits for seconds before it says so.
     let of_leader = async {
         if !has_leader {
             return Ok((no_leader(), no_leader(), None, None, None));
@@ -138,7 +169,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         tokio::try_join!(
             api.look(Target::new("/v1/operator/autopilot/health")),
             api.look(Target::new("/v1/connect/ca/roots")),
-            calls::read(api, REQUESTS),
+            calls::read(api, CONCURRENT_REQUESTS),
             api.look_if_known(Target::new("/v1/operator/snapshots")),
             api.look_if_known(Target::new("/v1/operator/bridge")),
         )
@@ -146,6 +177,8 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
     let (node, voters, members, rejections, datacenters) = of_node;
     let (servers, roots, traffic, snapshots, bridge) = of_leader;
+
+    // The remaining reads depend on the results of those above.
     let releases = if has_leader {
         releases::read(api, datacenters.as_ref()).await?
     } else {

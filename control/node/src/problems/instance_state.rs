@@ -8,7 +8,7 @@ use callboard_proto::instance::STARTED_META;
 use callboard_proto::{Check, CheckStatus};
 
 /// How long a process of the SDK or the sidecar may take to become usable, in seconds.
-const START_PATIENCE_S: u64 = 120;
+const START_GRACE_S: u64 = 120;
 
 /// Whether an instance gets calls, or why not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,7 +88,7 @@ impl InstanceState {
         now: i64,
     ) -> Self {
         let started = started.and_then(|text| text.parse().ok());
-        let is_young = started.is_some_and(|started| now.abs_diff(started) < START_PATIENCE_S);
+        let is_young = started.is_some_and(|started| now.abs_diff(started) < START_GRACE_S);
         let states = checks.map(|check| check.state(is_young));
         states.max().unwrap_or(Self::Passing)
     }

@@ -5,7 +5,7 @@
 
 use callboard_proto::api::operator::ServerHealth;
 
-use super::cut_off::Servers;
+use super::cut_off::{CutOff, Servers};
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
@@ -16,30 +16,34 @@ use super::{bridge, calls, clocks, datacenters, edges, releases, services, upkee
 pub fn judge(facts: &Facts) -> Report {
     let mut report = Report::default();
     if let Some(node) = facts.node.value() {
-        let text = |name: &str| node["Config"][name].as_str().unwrap_or_default().to_owned();
-        report.node = text("NodeName");
-        report.datacenter = text("Datacenter");
+        report.node.clone_from(&node.config.node_name);
+        report.datacenter.clone_from(&node.config.datacenter);
     }
     report.note("the contacted node", &facts.node);
+
+    // Upkeep needs the servers and the leader that these two put into the report.
     members(&mut report, facts);
     leader(&mut report, facts);
-    if let Some(seen) = &facts.datacenters {
-        datacenters::judge(&mut report, seen);
+    if let Some(result) = &facts.datacenters {
+        datacenters::judge(&mut report, result);
     }
-    if let Some(seen) = &facts.bridge {
-        bridge::judge(&mut report, seen);
+    if let Some(result) = &facts.bridge {
+        bridge::judge(&mut report, result);
     }
     upkeep::judge(&mut report, facts);
     clocks::judge(&mut report, facts);
     edges::judge(&mut report, facts);
+
     services::judge(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);
     }
     services::judge_checks(&mut report, facts);
-    if let Some(seen) = &facts.releases {
-        releases::judge(&mut report, seen);
+    if let Some(result) = &facts.releases {
+        releases::judge(&mut report, result);
     }
+
+    // The sort is stable, so problems of one severity stay in the order above.
     report.problems.sort_by_key(|problem| problem.severity);
     report
 }
@@ -52,6 +56,8 @@ fn leader(report: &mut Report, facts: &Facts) {
             .iter()
             .find(|member| member.server_address().as_deref() == Some(address))
     };
+
+    // If the token may not see all members, a voter that is missing may well be alive.
     let voters = facts.voters.value().map(Vec::as_slice).unwrap_or_default();
     let servers = Servers::of(facts);
     let can_vote = |member: &Member| member.status == ALIVE && servers.cut_off(member).is_none();
@@ -59,20 +65,20 @@ fn leader(report: &mut Report, facts: &Facts) {
         .iter()
         .filter(|voter| at(voter).is_some_and(can_vote))
         .count();
-    let alive = matches!(
+    let sees_all = matches!(
         facts.members,
         ReadResult::Seen {
             is_filtered: false,
             ..
         }
-    )
-    .then_some(alive);
+    );
+    let alive = sees_all.then_some(alive);
     report.voters = Voters {
         known: voters.len(),
         alive,
         quorum: voters.len() / 2 + 1,
     };
-    let Voters { known, quorum, .. } = report.voters;
+
     match &facts.leader {
         ReadResult::Seen { value, .. } if !value.is_empty() => {
             report.leader =
@@ -84,9 +90,11 @@ fn leader(report: &mut Report, facts: &Facts) {
         }
         ReadResult::Denied(_) | ReadResult::Failed(_) => report.note("the leader", &facts.leader),
     }
-    if let Some(alive) =
-        alive.filter(|alive| report.leader.is_some() && known > 2 && *alive == quorum)
-    {
+
+    // One or two servers never tolerate a failure, so there is nothing to warn of.
+    let Voters { known, quorum, .. } = report.voters;
+    if report.leader.is_some() && known > 2 && alive == Some(quorum) {
+        let alive = quorum;
         let text = format!("no further server may fail: {alive} of {known} voters are alive");
         report.add(
             (Severity::Warning, Kind::Quorum),
@@ -111,6 +119,7 @@ fn no_leader(voters: &Voters) -> (String, &'static str) {
             "start the servers; retry_join must name them, and bootstrap_expect their number",
         );
     }
+
     if let Some(alive) = alive.filter(|alive| alive < quorum) {
         return (
             format!(
@@ -121,6 +130,7 @@ fn no_leader(voters: &Voters) -> (String, &'static str) {
              cluster.md",
         );
     }
+
     let text = "there is none at the moment: writes fail until one is elected";
     (
         text.to_owned(),
@@ -128,6 +138,7 @@ fn no_leader(voters: &Voters) -> (String, &'static str) {
     )
 }
 
+/// Lists the servers, counts the client agents, and adds the problems of both.
 fn members(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
     let health = facts
@@ -135,77 +146,28 @@ fn members(report: &mut Report, facts: &Facts) {
         .value()
         .map(|health| health.servers.as_slice())
         .unwrap_or_default();
-    let last = health
+    let leader_index = health
         .iter()
         .find(|server| server.leader)
         .map(|leader| leader.last_index);
     let servers = Servers::of(facts);
+
     for member in members {
-        let kind = if member.is_server() { "server" } else { "node" };
         let cut_off = servers.cut_off(member);
-        if let Some(cut_off) = &cut_off {
-            let subject = format!("{kind} {}", member.name);
-            // Other servers take over from a server, but the programs of a host have only its agent.
-            let severity = if member.is_server() {
-                Severity::Warning
-            } else {
-                Severity::Critical
-            };
-            report
-                .add(
-                    (severity, Kind::CutOff),
-                    subject,
-                    cut_off.text,
-                    cut_off.remedy,
-                )
-                .on_node(&member.name);
-        }
-        let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
-        if is_diverged {
-            report
-                .add(
-                    (Severity::Critical, Kind::Diverged),
-                    format!("{kind} {}", member.name),
-                    "not serving: its registry differs from the leader's",
-                    "it takes the leader's copy by itself; if this lasts, read the leader's log",
-                )
-                .on_node(&member.name);
-        }
-        if member.status == FAILED {
-            report
-                .add(
-                    (Severity::Warning, Kind::NodeDown),
-                    format!("{kind} {}", member.name),
-                    format!("down, no response at {}:{}", member.addr, member.port),
-                    format!(
-                        "start it, and open its port {} (TCP and UDP); if it is gone: callboard \
-                         force-leave {}",
-                        member.port, member.name
-                    ),
-                )
-                .on_node(&member.name);
-        }
+        let has_problem = judge_member(report, member, cut_off.as_ref());
+
         if member.is_server() {
+            // A server that has a problem already is not also called slow.
             let known = health.iter().find(|server| *server.name == *member.name);
-            let is_reported = member.status != ALIVE || is_diverged || cut_off.is_some();
-            if let Some(server) = known.filter(|server| !server.healthy && !is_reported) {
-                let text = match last.map(|last| last.saturating_sub(server.last_index)) {
-                    Some(behind) if behind > 0 => {
-                        format!("too slow: {behind} log entries behind the leader")
-                    }
-                    _ => "not healthy yet, or too slow to respond to the leader".to_owned(),
-                };
-                report
-                    .add(
-                        (Severity::Warning, Kind::ServerBehind),
-                        format!("server {}", member.name),
-                        text,
-                        "wait a minute after a start; otherwise check its disk, its load and port \
-                         8300 (TCP)",
-                    )
-                    .on_node(&member.name);
+            if let Some(server) = known
+                && !server.healthy
+                && member.status == ALIVE
+                && !has_problem
+            {
+                add_slow_server(report, server, leader_index);
             }
-            let mut row = server(member, known, last);
+
+            let mut row = server(member, known, leader_index);
             if cut_off.is_some() {
                 row.status = "cut off";
             }
@@ -218,14 +180,88 @@ fn members(report: &mut Report, facts: &Facts) {
         }
     }
     report.servers.sort_by(|a, b| a.name.cmp(&b.name));
+
     report.note("members", &facts.members);
     match &facts.servers {
         // Only the leader knows this, and a missing leader is reported separately.
         ReadResult::Failed(_) => {}
-        seen => report.note("how far the servers are behind", seen),
+        result => report.note("how far the servers are behind", result),
     }
 }
 
+/// Adds a problem if a member is cut off, has diverged or has failed. Returns whether it has one.
+fn judge_member(report: &mut Report, member: &Member, cut_off: Option<&CutOff>) -> bool {
+    let Member {
+        name, addr, port, ..
+    } = member;
+    let role = if member.is_server() { "server" } else { "node" };
+    let subject = || format!("{role} {name}");
+
+    if let Some(cut_off) = cut_off {
+        // Other servers take over from a server, but the programs of a host have only its agent.
+        let severity = if member.is_server() {
+            Severity::Warning
+        } else {
+            Severity::Critical
+        };
+        report
+            .add(
+                (severity, Kind::CutOff),
+                subject(),
+                cut_off.text,
+                cut_off.remedy,
+            )
+            .on_node(name);
+    }
+
+    let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
+    if is_diverged {
+        let text = "not serving: its registry differs from the leader's";
+        let remedy = "it takes the leader's copy by itself; if this lasts, read the leader's log";
+        report
+            .add(
+                (Severity::Critical, Kind::Diverged),
+                subject(),
+                text,
+                remedy,
+            )
+            .on_node(name);
+    }
+
+    let has_failed = member.status == FAILED;
+    if has_failed {
+        let text = format!("down, no response at {addr}:{port}");
+        let remedy = format!(
+            "start it, and open its port {port} (TCP and UDP); if it is gone: callboard \
+             force-leave {name}"
+        );
+        report
+            .add((Severity::Warning, Kind::NodeDown), subject(), text, remedy)
+            .on_node(name);
+    }
+    cut_off.is_some() || is_diverged || has_failed
+}
+
+/// Adds the problem of a live server that the leader does not count as healthy.
+fn add_slow_server(report: &mut Report, server: &ServerHealth, leader_index: Option<u64>) {
+    let text = match leader_index.map(|last| last.saturating_sub(server.last_index)) {
+        Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
+        _ => "not healthy yet, or too slow to respond to the leader".to_owned(),
+    };
+    let remedy = "wait a minute after a start; otherwise check its disk, its load and port \
+                  8300 (TCP)";
+    let subject = format!("server {}", server.name);
+    report
+        .add(
+            (Severity::Warning, Kind::ServerBehind),
+            subject,
+            text,
+            remedy,
+        )
+        .on_node(&server.name);
+}
+
+/// The row of a server. `last` is the index of the leader's last log entry.
 fn server(member: &Member, health: Option<&ServerHealth>, last: Option<u64>) -> Server {
     Server {
         name: member.name.clone(),
@@ -263,7 +299,7 @@ mod tests {
     use crate::problems::CatalogHealth;
     use crate::problems::catalog::InstanceHealth;
 
-    fn seen<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
+    fn result<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
         ReadResult::Seen {
             value: serde_json::from_value(value).unwrap(),
             is_filtered: false,
@@ -278,14 +314,14 @@ mod tests {
         };
         Facts {
             now: 0,
-            node: seen(json!({"Config": {"NodeName": "n0", "Datacenter": "dc1"}})),
-            leader: seen(json!(leader)),
-            voters: seen(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"])),
-            members: seen(statuses.into_iter().enumerate().map(member).collect()),
+            node: result(json!({"Config": {"NodeName": "n0", "Datacenter": "dc1"}})),
+            leader: result(json!(leader)),
+            voters: result(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"])),
+            members: result(statuses.into_iter().enumerate().map(member).collect()),
             servers: ReadResult::Failed("no leader".into()),
             catalog: CatalogHealth {
-                checks: [seen(json!([])), seen(json!([]))],
-                services: seen(json!(2)),
+                checks: [result(json!([])), result(json!([]))],
+                services: result(json!(2)),
                 suspects: [].into(),
             },
             served_elsewhere: [].into(),
@@ -342,13 +378,13 @@ mod tests {
         let mut facts = facts([1, 1, 1], "10.0.0.1:0");
         let check = json!({"Node": "n1", "CheckID": "c", "Name": "http", "Status": "critical",
             "ServiceID": "web-1", "ServiceName": "web", "Output": "\n refused \nmore"});
-        facts.catalog.checks[0] = seen(json!([check]));
+        facts.catalog.checks[0] = result(json!([check]));
         let entry = json!({
             "Node": {"Node": "n1", "Address": "a"},
             "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""},
             "Checks": [check],
         });
-        let statuses = seen::<ServiceEntry>(entry).map(|entry| vec![InstanceHealth::of(&entry)]);
+        let statuses = result::<ServiceEntry>(entry).map(|entry| vec![InstanceHealth::of(&entry)]);
         facts.catalog.suspects.insert("web".into(), statuses);
         let report = judge(&facts);
         assert_eq!(

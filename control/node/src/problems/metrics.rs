@@ -14,6 +14,7 @@ pub fn series(problems: Option<&[Problem]>, expiry: Option<i64>) -> Series {
     let mut series = Series::with_prefix("callboard");
     if let Some(problems) = problems {
         let counts = Family::<[(&str, String); 2], Gauge>::default();
+        // Every pair gets a series, also at zero. Its labels are the names that the JSON has.
         let name = |value: Value| value.as_str().unwrap_or_default().to_owned();
         for (kind, severity) in Kind::ALL
             .into_iter()
@@ -36,6 +37,7 @@ pub fn series(problems: Option<&[Problem]>, expiry: Option<i64>) -> Series {
             counts,
         );
     }
+
     if let Some(expiry) = expiry {
         let help = "When a certificate of this node or its CA expires, in seconds since 1970";
         series.register(

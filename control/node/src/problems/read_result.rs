@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::api_target::Target;
 
 /// How many requests run at the same time.
-pub(super) const REQUESTS: usize = 8;
+pub(super) const CONCURRENT_REQUESTS: usize = 8;
 
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq)]
@@ -101,14 +101,14 @@ fn decode<T: DeserializeOwned>(response: Result<Response<Bytes>, String>) -> Rea
         .headers
         .get(FILTERED_BY_ACLS)
         .is_some_and(|value| value == "true");
-    let seen =
+    let result =
         || serde_json::from_slice(&body).map(|value| ReadResult::Seen { value, is_filtered });
     match head.status {
         status if status.is_success() => {
-            seen().unwrap_or_else(|error| ReadResult::Failed(error.to_string()))
+            result().unwrap_or_else(|error| ReadResult::Failed(error.to_string()))
         }
         // The server health route responds with 429 if a server is unhealthy.
-        StatusCode::TOO_MANY_REQUESTS => seen().unwrap_or_else(|_| ReadResult::Failed(text())),
+        StatusCode::TOO_MANY_REQUESTS => result().unwrap_or_else(|_| ReadResult::Failed(text())),
         StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => ReadResult::Denied(text()),
         _ => ReadResult::Failed(text()),
     }

@@ -58,7 +58,7 @@ pub(super) async fn read<S: Source>(
 ) -> Result<Option<ReadResult<Vec<Release>>>, S::Error> {
     let is_own_primary =
         |rows: &Vec<DatacenterReport>| !rows.iter().any(|row| row.primary && !row.local);
-    if datacenters.is_some_and(|seen| !seen.value().is_some_and(is_own_primary)) {
+    if datacenters.is_some_and(|result| !result.value().is_some_and(is_own_primary)) {
         return Ok(None);
     }
     api.look_if_known(Target::new("/v1/release/")).await

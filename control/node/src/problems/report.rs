@@ -176,28 +176,24 @@ impl Report {
         text: impl Into<String>,
         remedy: impl Into<String>,
     ) -> &mut Problem {
-        let subject = subject.into();
-        let text = text.into();
-        let remedy = remedy.into();
-        let area = kind.area();
-        let (service, node) = Default::default();
-        let place = self.problems.len();
+        let position = self.problems.len();
         self.problems.push(Problem {
             severity,
             kind,
-            area,
-            subject,
-            text,
-            remedy,
-            service,
-            node,
+            area: kind.area(),
+            subject: subject.into(),
+            text: text.into(),
+            remedy: remedy.into(),
+            service: String::new(),
+            node: String::new(),
         });
-        &mut self.problems[place]
+        &mut self.problems[position]
     }
 
-    /// Notes what a response leaves out.
-    pub(super) fn note<T>(&mut self, what: &'static str, seen: &ReadResult<T>) {
-        match seen {
+    /// Notes what is missing from a read: as hidden if the token lacks a permission, or as a
+    /// critical problem if the read failed.
+    pub(super) fn note<T>(&mut self, what: &'static str, result: &ReadResult<T>) {
+        match result {
             ReadResult::Seen {
                 is_filtered: false, ..
             } => {}
@@ -212,10 +208,10 @@ impl Report {
     }
 
     /// As [`Self::note`], for a part without which the cluster works.
-    pub(super) fn note_optional<T>(&mut self, what: &'static str, seen: &ReadResult<T>) {
-        match seen {
+    pub(super) fn note_optional<T>(&mut self, what: &'static str, result: &ReadResult<T>) {
+        match result {
             ReadResult::Failed(reason) => self.unreadable(Severity::Warning, what, reason),
-            _ => self.note(what, seen),
+            _ => self.note(what, result),
         }
     }
 

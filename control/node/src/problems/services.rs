@@ -18,9 +18,9 @@ use crate::catalog::explain::first_line;
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
     // The check of the bridge's watchdog is critical while all is well.
     let suspects = facts.catalog.suspects.iter();
-    for (name, seen) in suspects.filter(|(name, _)| *name != BRIDGE) {
-        report.note("services", seen);
-        let ReadResult::Seen { value, is_filtered } = seen else {
+    for (name, result) in suspects.filter(|(name, _)| *name != BRIDGE) {
+        report.note("services", result);
+        let ReadResult::Seen { value, is_filtered } = result else {
             continue;
         };
         count(&mut report.services, name, value);
@@ -109,17 +109,17 @@ pub(super) fn judge_checks(report: &mut Report, facts: &Facts) {
         .map(|instance| (instance.node.as_str(), instance.id.as_str()))
         .collect();
 
-    for seen in &facts.catalog.checks {
-        report.note("checks", seen);
-        for check in seen.value().into_iter().flatten() {
+    for result in &facts.catalog.checks {
+        report.note("checks", result);
+        for check in result.value().into_iter().flatten() {
             let node = check.node.as_str();
-            let is_news = match check.instance.as_str() {
+            let is_worth_reporting = match check.instance.as_str() {
                 // The failed member is already reported.
                 "" => check.id.as_str() != SERF_HEALTH || !down.contains(node),
                 BRIDGE => false,
                 instance => !check.is_hold() && troubled.contains(&(node, instance)),
             };
-            if is_news {
+            if is_worth_reporting {
                 judge_check(report, check);
             }
         }
@@ -149,6 +149,7 @@ fn judge_check(report: &mut Report, check: &HealthCheck) {
         let text = format!("{}: {}", check.name, first_line(&check.output));
         (Kind::Check, text, remedy)
     };
+
     report
         .add((Severity::Warning, kind), subject, text, remedy)
         .of_service(check.service.as_str())

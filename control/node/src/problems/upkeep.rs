@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use callboard_cluster::tls::{Certificate, Validity};
 
-use super::facts::{ALIVE, FAILED, Facts, Member};
+use super::facts::{ALIVE, FAILED, Facts, Member, NodeSettings};
 use super::problem::{Area, Kind, Problem, Severity};
 use super::read_result::ReadResult;
 use super::report::Report;
@@ -24,6 +24,8 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
     rejections(report, facts);
 }
 
+/// Judges the CA of the mesh, the certificates that members state in their tags, and those that
+/// the contacted node presents.
 fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
     // A node without a service mesh has no roots.
     let roots = facts
@@ -43,6 +45,7 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
             problem.area = Area::Mesh;
         }
     }
+
     let mut stated = BTreeSet::new();
     for member in members
         .iter()
@@ -53,6 +56,7 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
             continue;
         };
         stated.insert(not_after);
+
         let own = Certificate {
             not_before,
             not_after,
@@ -68,6 +72,8 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
             problem.on_node(&member.name);
         }
     }
+
+    // A presented certificate that expires with a stated one is taken for the same.
     for (address, presented) in &facts.certificates {
         let subject = format!("certificate of {address}");
         match presented {
@@ -138,31 +144,33 @@ fn quota(report: &mut Report, members: &[Member]) {
     report.add((severity, Kind::Quota), "registry", text, remedy);
 }
 
+/// Describes the leader's scheduled snapshots, and adds a problem if they are not saved.
 fn snapshots(report: &mut Report, facts: &Facts) {
-    let Some(seen) = &facts.snapshots else { return };
-    report.note_optional("scheduled snapshots", seen);
-    let Some(state) = seen.value() else { return };
+    let Some(result) = &facts.snapshots else {
+        return;
+    };
+    report.note_optional("scheduled snapshots", result);
+    let Some(state) = result.value() else { return };
     let leader = &state.node;
     let warning = (Severity::Warning, Kind::Snapshots);
+
+    // Only the leader saves them, so the setting of this node alone has no effect.
     let Some(interval) = state.interval_seconds else {
         if facts
             .node
             .value()
-            .is_some_and(|node| !node["DebugConfig"]["SnapshotDirectory"].is_null())
+            .is_some_and(NodeSettings::has_snapshot_directory)
         {
             let text = format!(
                 "this node has snapshots.directory, but the leader {leader} does not, so none are \
                  saved"
             );
-            report.add(
-                warning,
-                "snapshots",
-                text,
-                "set it on every server, and restart them",
-            );
+            let remedy = "set it on every server, and restart them";
+            report.add(warning, "snapshots", text, remedy);
         }
         return;
     };
+
     let last = report.snapshots.insert(match state.age_seconds {
         Some(seconds) => format!(
             "the last snapshot on {leader} is {} old",
@@ -170,15 +178,14 @@ fn snapshots(report: &mut Report, facts: &Facts) {
         ),
         None => format!("{leader} has no snapshot"),
     });
+
+    // A second interval leaves time to write the next one.
+    let is_recent = state
+        .age_seconds
+        .is_some_and(|seconds| seconds / 2 <= interval);
     let text = match &state.error {
         Some(error) => format!("{last}; saving one failed: {error}"),
-        // A second interval leaves time to write the next one.
-        None if state
-            .age_seconds
-            .is_some_and(|seconds| seconds / 2 <= interval) =>
-        {
-            return;
-        }
+        None if is_recent => return,
         None => format!("{last}; one is due every {}", age(interval as f64)),
     };
     let remedy =
@@ -206,13 +213,15 @@ fn releases(report: &mut Report) {
     }
 }
 
+/// Adds a problem for each configuration that an xDS client has rejected.
 fn rejections(report: &mut Report, facts: &Facts) {
-    let Some(ReadResult::Seen { value, is_filtered }) = &facts.rejections else {
-        return facts
-            .rejections
-            .iter()
-            .for_each(|seen| report.note_optional("xDS clients", seen));
+    let Some(result) = &facts.rejections else {
+        return;
     };
+    let ReadResult::Seen { value, is_filtered } = result else {
+        return report.note_optional("xDS clients", result);
+    };
+
     let critical = (Severity::Critical, Kind::XdsRejected);
     for Rejection {
         node,
@@ -231,6 +240,8 @@ fn rejections(report: &mut Report, facts: &Facts) {
             .of_service(service)
             .on_node(node);
     }
+
+    // Rows that the token may not read are rejections too.
     if *is_filtered {
         let remedy = "use a token with operator:read to see the reasons";
         report.add(
@@ -240,6 +251,7 @@ fn rejections(report: &mut Report, facts: &Facts) {
             remedy,
         );
     }
+
     for (server, reason) in &value.unknown {
         report.unreadable(
             Severity::Warning,

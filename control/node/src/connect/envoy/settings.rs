@@ -101,9 +101,11 @@ impl ProxySettings {
     pub fn read(proxy: &ProxyRequest, entries: &Entries, datacenter: &str) -> ProxySettings {
         let mut merged = json!(proxy);
         central::merge(&mut merged, Some(&entries.proxies), Some(&entries.service));
+
         let mut settings = ProxySettings::default();
         settings.read_config(&merged["Config"]);
         settings.read_exposed(&merged["Expose"]);
+
         for (number, upstream) in proxy.upstreams.iter().enumerate() {
             if let Err(reason) =
                 settings.read_upstream(upstream, &merged["Upstreams"][number]["Config"], datacenter)
@@ -114,16 +116,18 @@ impl ProxySettings {
                 ));
             }
         }
+
         // Not the merged list, in which a proxy's own extensions hide those of the entries.
         let lists = [
             &proxy.envoy_extensions,
             &entries.proxies["EnvoyExtensions"],
             &entries.service["EnvoyExtensions"],
         ];
-        lists
-            .into_iter()
-            .flat_map(elements)
-            .for_each(|extension| settings.read_extension(extension));
+for extension in lists.into_iter().flat_map(elements) {
+settings.read_extension(extension);
+}
+
+// TLS limits that cannot be read cannot be enforced, so both directions close.
         settings.incoming_http = IncomingHttp::stored(entries.mesh.get("HTTP"));
         match MeshTls::read(&entries.mesh["TLS"]) {
             Ok(tls) => settings.tls = tls,
@@ -132,6 +136,7 @@ impl ProxySettings {
                 settings.close_upstreams(&reason);
             }
         }
+
         settings.note_others(&merged, entries);
         settings
     }
@@ -166,11 +171,14 @@ impl ProxySettings {
         self.connect_timeout = time("local_connect_timeout_ms").filter(|time| !time.is_zero());
         self.request_timeout = time("local_request_timeout_ms").unwrap_or_default();
         self.idle_timeout = time("local_idle_timeout_ms");
+
         self.protocol = protocol(&mut config);
         self.bind_address = config.take_if("bind_address", |value| ip(value.as_str()?));
         self.bind_port = config.parsed("bind_port");
         self.connections_max = config.parsed("max_inbound_connections");
         self.prometheus = config.parsed("envoy_prometheus_bind_addr");
+
+        // These replace Envoy's configuration, and may be what protects the service.
         for name in ["envoy_public_listener_json", "envoy_local_cluster_json"] {
             if is_set(&config.take(name)) {
                 self.deny_callers(&format!("Config.{name} is not supported"));
@@ -201,6 +209,7 @@ impl ProxySettings {
         if upstream.destination_type == "prepared_query" {
             return Err("prepared queries are not supported".to_owned());
         }
+
         let mut own = Fields::of(&upstream.config);
         let mut merged = Fields::of(merged);
         for name in ["envoy_listener_json", "envoy_cluster_json"] {
@@ -208,6 +217,9 @@ impl ProxySettings {
                 return Err(format!("Config.{name} is not supported"));
             }
         }
+
+        // Only the registration's own limits are read here. Those of the merged form, in whatever
+        // spelling, are taken only so that they are not reported as ignored.
         let mut limits = json!({});
         for name in ["connect_timeout_ms", "limits", "passive_health_check"] {
             limits[name] = own.take(name);
@@ -219,6 +231,7 @@ impl ProxySettings {
             protocol: protocol(&mut merged),
             ..limits
         };
+
         let service = if upstream.datacenter.is_empty()
             || upstream.datacenter.eq_ignore_ascii_case(datacenter)
         {
@@ -230,6 +243,7 @@ impl ProxySettings {
         if self.upstreams.iter().any(|other| other.socket == socket) {
             return Err("another upstream has its address".to_owned());
         }
+
         let place = format!("upstream {service:?}: ");
         // Listeners for the same service share its clusters.
         if let Some(first) = self
@@ -243,6 +257,7 @@ impl ProxySettings {
                 ["a Config that differs from the first one for this service"],
             );
         }
+
         self.ignore(&format!("{place}Config."), merged.rest());
         self.ignore(
             &place,
@@ -256,12 +271,15 @@ impl ProxySettings {
         Ok(())
     }
 
+    /// No extension is supported. One that may protect traffic closes the direction that it names,
+    /// or both if it names none.
     fn read_extension(&mut self, extension: &Value) {
         let mut extension = Fields::of(extension);
         let name: String = extension.parsed("Name").unwrap_or_default();
         if name == LOGGING && !is_set(&extension.take("Required")) {
             return self.ignore("EnvoyExtensions: ", [name]);
         }
+
         let mut arguments = Fields::of(&extension.take("Arguments"));
         let side: Option<String> = arguments
             .parsed("ListenerType")
@@ -269,6 +287,7 @@ impl ProxySettings {
         let side = side
             .as_deref()
             .or((name == "builtin/ext-authz").then_some("inbound"));
+
         let reason = format!("EnvoyExtensions: {name} is not supported");
         if side != Some("outbound") {
             self.deny_callers(&reason);
@@ -310,6 +329,8 @@ impl ProxySettings {
         for (place, object, names) in unused {
             self.ignore(place, names.iter().filter(|name| is_set(&object[**name])));
         }
+
+        // Of each of these, one value is what the proxy does anyway.
         for (name, supported) in [("Mode", "direct"), ("MutualTLSMode", "strict")] {
             self.ignore(
                 "",

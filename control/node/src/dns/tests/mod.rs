@@ -26,7 +26,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::context::Source;
+use super::context::ViewSource;
 use super::serve::serve_from;
 use super::view::RegistryView;
 use super::*;
@@ -57,7 +57,7 @@ async fn start(registry: Registry, options: DnsOptions) -> Running {
         registry: registry.clone(),
         _stop: stop.clone().drop_guard(),
     };
-    let source: Source = Arc::new(move || RegistryView {
+    let source: ViewSource = Arc::new(move || RegistryView {
         registry: registry.load_full(),
         access: Access::unrestricted(),
         acl: None,

@@ -145,6 +145,8 @@ pub(in crate::dns) fn read(bytes: &[u8]) -> Read<'_> {
     if flags & flag::RESPONSE != 0 {
         return Read::Ignored;
     }
+
+    // A rejection repeats as much of the query as could be read, so it is filled in step by step.
     let mut rejected = Rejected {
         id,
         flags,
@@ -153,6 +155,7 @@ pub(in crate::dns) fn read(bytes: &[u8]) -> Read<'_> {
         edns: None,
         code: Code::FORM_ERR,
     };
+    // Opcode 0 is the standard query.
     if flags & flag::OPCODE != 0 {
         rejected.code = Code::NOT_IMP;
         return Read::Rejected(rejected);
@@ -160,17 +163,21 @@ pub(in crate::dns) fn read(bytes: &[u8]) -> Read<'_> {
     if questions != 1 {
         return Read::Rejected(rejected);
     }
+
     let Some((name, kind, class)) = question(&mut cursor) else {
         return Read::Rejected(rejected);
     };
     rejected.question = &bytes[HEADER_BYTES..cursor.at];
     let record_type = RecordType::from_code(kind);
     rejected.record_type = Some(record_type);
+
     let records = usize::from(answers) + usize::from(authority) + usize::from(additional);
     let Some(edns) = edns(&mut cursor, records) else {
         return Read::Rejected(rejected);
     };
     rejected.edns = edns;
+
+    // The message is well-formed, but may ask for a later EDNS, another class or a zone transfer.
     rejected.code = if edns.is_some_and(|edns| edns.version != 0) {
         Code::BAD_VERSION
     } else if class != CLASS_IN {
@@ -237,6 +244,9 @@ fn edns<'a>(cursor: &mut Cursor<'a>, records: usize) -> Option<Option<Edns<'a>>>
     for _ in 0..records {
         let is_root = cursor.bytes.get(cursor.at) == Some(&0);
         cursor.skip_name()?;
+
+        // In an OPT record, the class is the size of datagrams, and the TTL has the version and
+        // flags.
         let kind = cursor.word()?;
         let size = cursor.word()?;
         let [_, version, flags, _] = *cursor.take(4)? else {
@@ -244,6 +254,7 @@ fn edns<'a>(cursor: &mut Cursor<'a>, records: usize) -> Option<Option<Edns<'a>>>
         };
         let length = cursor.word()?;
         let data = cursor.take(usize::from(length))?;
+
         if kind == TYPE_OPT {
             if found.is_some() || !is_root {
                 return None;

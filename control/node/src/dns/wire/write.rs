@@ -18,6 +18,8 @@ use super::read::Edns;
 
 /// The largest offset that a compression pointer can hold: 14 bits.
 const POINTER_MAX: usize = 0x3fff;
+/// The two bits that mark a word as a compression pointer.
+const POINTER: u16 = 0xc000;
 const LABEL_BYTES_MAX: usize = 63;
 const CLASS_IN: [u8; 2] = [0, 1];
 const TYPE_OPT: u16 = 41;
@@ -147,11 +149,13 @@ impl Writer {
         // The number of records is filled in at the end.
         self.bytes.resize(HEADER_BYTES, 0);
         self.bytes.extend_from_slice(head.question);
+
+        // Later names may refer to any suffix of the name in the question.
         if !head.question.is_empty() {
             self.find_suffix(head.name);
             let mut at = HEADER_BYTES;
-            for place in (0..self.labels.len()).rev() {
-                self.record_offset(self.labels[place].1, at);
+            for position in (0..self.labels.len()).rev() {
+                self.record_offset(self.labels[position].1, at);
                 at += 1 + self.bytes.get(at).map_or(0, |length| usize::from(*length));
             }
         }
@@ -195,13 +199,15 @@ impl Writer {
                 .strip_suffix('.')
                 .is_some_and(|name| name == asked);
         if is_asked && !asked.is_empty() {
-            self.word(0xc000 | HEADER_BYTES as u16);
+self.word(POINTER | HEADER_BYTES as u16);
         } else {
             self.name(&record.name, self.compress);
         }
         self.word(kind(&record.data));
         self.bytes.extend_from_slice(&CLASS_IN);
         self.bytes.extend_from_slice(&record.ttl.to_be_bytes());
+
+        // The length of the data is known only once it is written.
         let at = self.bytes.len();
         self.word(0);
         self.data(&record.data);
@@ -209,6 +215,7 @@ impl Writer {
         self.bytes[at..at + 2].copy_from_slice(&length.to_be_bytes());
     }
 
+    /// Writes the data of a record, without its length.
     fn data(&mut self, data: &RecordData) {
         match data {
             RecordData::A(address) => self.bytes.extend_from_slice(&address.octets()),
@@ -256,16 +263,17 @@ impl Writer {
         self.find_suffix(name);
         let name = name.strip_suffix('.').unwrap_or(name);
         let mut end = 0;
-        for place in (0..self.labels.len()).rev() {
-            let (begin, hash) = self.labels[place];
+        for position in (0..self.labels.len()).rev() {
+            let (begin, hash) = self.labels[position];
             if compress
                 && let Some(at) = self.offsets.get(&hash).copied()
                 && self.matches_at(usize::from(at), &name[begin..])
             {
-                return self.word(0xc000 | at);
+return self.word(POINTER | at);
             }
+
             self.record_offset(hash, self.bytes.len());
-            end = place
+            end = position
                 .checked_sub(1)
                 .map_or(name.len(), |next| self.labels[next].0 - 1);
             let label = &name.as_bytes()[begin..end];
