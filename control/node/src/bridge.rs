@@ -21,22 +21,18 @@ pub fn client(connection: &Connection) -> Result<Client, callboard::Error> {
         .partition(|url| is_loopback(url));
     let mut builder = ClientBuilder::default().watch_thread(false);
     builder = builder.servers(if others.is_empty() { local } else { others });
+
     if connection
         .addresses
         .iter()
         .any(|url| url.starts_with("https://"))
     {
-        let Connection {
-            ca,
-            identity,
-            server_name,
-            ..
-        } = connection;
-        builder = builder.dialer(Dialer::Tls(Tls::from_pem(
-            ca.as_deref(),
-            identity.as_deref(),
-            server_name.as_deref(),
-        )?));
+        let tls = Tls::from_pem(
+            connection.ca.as_deref(),
+            connection.identity.as_deref(),
+            connection.server_name.as_deref(),
+        )?;
+        builder = builder.dialer(Dialer::Tls(tls));
     }
     if let Some(token) = &connection.token {
         builder = builder.token(token);

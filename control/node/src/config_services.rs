@@ -48,6 +48,19 @@ struct OwnedIds {
 }
 
 impl OwnedIds {
+    /// Reads the list in a file; an empty one if there is no file.
+    fn read(path: &Path) -> Result<OwnedIds, DefinitionError> {
+        let read = match std::fs::read(path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(OwnedIds::default()),
+            Err(error) => Err(error),
+        };
+        read.map_err(|source| DefinitionError::List {
+            path: path.to_owned(),
+            source,
+        })
+    }
+
     fn of(rows: &[Definition]) -> OwnedIds {
         let services = rows
             .iter()
@@ -145,24 +158,11 @@ impl ConfigServices {
         sidecar_ports: (u16, u16),
         list: Option<PathBuf>,
     ) -> Result<ConfigServices, DefinitionError> {
-        let owned = match &list {
-            None => OwnedIds::default(),
-            Some(path) => match std::fs::read(path) {
-                Ok(bytes) => {
-                    serde_json::from_slice(&bytes).map_err(|error| DefinitionError::List {
-                        path: path.clone(),
-                        source: error.into(),
-                    })?
-                }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => OwnedIds::default(),
-                Err(source) => {
-                    return Err(DefinitionError::List {
-                        path: path.clone(),
-                        source,
-                    });
-                }
-            },
-        };
+        let owned = list
+            .as_deref()
+            .map(OwnedIds::read)
+            .transpose()?
+            .unwrap_or_default();
         Ok(ConfigServices {
             local,
             checks,
@@ -191,6 +191,7 @@ impl ConfigServices {
         }
     }
 
+    /// Makes the definitions of this node equal to `rows`.
     async fn replace(&self, rows: Vec<Definition>, wait: Wait) -> Result<(), DefinitionError> {
         let mut owned = self.owned.lock().await;
         let rows = self.with_sidecars(rows)?;
@@ -199,6 +200,7 @@ impl ConfigServices {
                 .flat_map(|row| &row.checks)
                 .map(|new| &new.check),
         );
+
         let wanted = OwnedIds::of(&rows);
         // Saved before the write: after a crash in between, the ids are still known and can be
         // deregistered.
@@ -207,38 +209,16 @@ impl ConfigServices {
             self.save_ids(&all)?;
         }
         *owned = all.clone();
+
         for row in &rows {
             // Writing it again would reset the status of its checks.
             if !self.local.holds(row.instance.as_ref(), &row.checks) {
                 self.register(row, wait).await?;
             }
         }
-        let node = &self.identity.node_name;
-        for id in all.services.difference(&wanted.services) {
-            if let Ok(instance) = InstanceId::parse(id) {
-                let node = node.clone();
-                let missing = Missing::Ignore;
-                let command = Command::DeregisterInstance {
-                    node,
-                    id: instance,
-                    prune: Prune::Keep,
-                    missing,
-                };
-                self.write(id, self.local.writer_of_definition(None), command, wait)
-                    .await?;
-            }
-        }
-        for id in all.checks.difference(&wanted.checks) {
-            if let Ok(check) = CheckId::parse(id) {
-                let command = Command::DeregisterCheck {
-                    node: node.clone(),
-                    id: check,
-                    missing: Missing::Ignore,
-                };
-                self.write(id, self.local.writer_of_definition(None), command, wait)
-                    .await?;
-            }
-        }
+        self.deregister_unwanted(&all, &wanted, wait).await?;
+
+        // Only once they are deregistered may the ids leave the list.
         if wanted != all
             && let Err(error) = self.save_ids(&wanted)
         {
@@ -253,6 +233,41 @@ impl ConfigServices {
         Ok(())
     }
 
+    /// Deregisters the services and checks among `all` that are not `wanted`.
+    async fn deregister_unwanted(
+        &self,
+        all: &OwnedIds,
+        wanted: &OwnedIds,
+        wait: Wait,
+    ) -> Result<(), DefinitionError> {
+        let node = &self.identity.node_name;
+        let writer = || self.local.writer_of_definition(None);
+
+        for id in all.services.difference(&wanted.services) {
+            if let Ok(instance) = InstanceId::parse(id) {
+                let command = Command::DeregisterInstance {
+                    node: node.clone(),
+                    id: instance,
+                    prune: Prune::Keep,
+                    missing: Missing::Ignore,
+                };
+                self.write(id, writer(), command, wait).await?;
+            }
+        }
+
+        for id in all.checks.difference(&wanted.checks) {
+            if let Ok(check) = CheckId::parse(id) {
+                let command = Command::DeregisterCheck {
+                    node: node.clone(),
+                    id: check,
+                    missing: Missing::Ignore,
+                };
+                self.write(id, writer(), command, wait).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds a row for each proxy, with its present or a free port.
     fn with_sidecars(&self, rows: Vec<Definition>) -> Result<Vec<Definition>, DefinitionError> {
         let registry = self.local.view();
@@ -261,12 +276,15 @@ impl ConfigServices {
             .instances_on(node)
             .map(|instance| instance.port)
             .collect();
+
         let mut all = Vec::with_capacity(rows.len());
         for mut row in rows {
             let sidecar = row.sidecar.take();
             let token = row.token.clone();
             all.push(row);
             let Some(sidecar) = sidecar else { continue };
+
+            // A proxy that is registered already keeps its port, so that a reload does not move it.
             let id = sidecar.id().to_owned();
             let known = registry.instance(node, &id).map(|instance| instance.port);
             let invalid = |source| DefinitionError::Sidecar {
@@ -283,6 +301,8 @@ impl ConfigServices {
                     )))
                 })?;
             used.insert(port);
+
+            // It is registered after its service, and with the same token.
             let (instance, checks) = sidecar.at(port).validate(node).map_err(invalid)?;
             all.push(Definition {
                 instance: Some(instance),
@@ -300,6 +320,7 @@ impl ConfigServices {
             (None, Some(new)) => new.check.id.to_string(),
             (None, None) => return Ok(()),
         };
+
         let registration = Registration {
             node: self.identity.node(),
             node_update: NodeUpdate::Ensure,
@@ -308,15 +329,13 @@ impl ConfigServices {
             checks_replace: false,
         };
         let writer = self.local.writer_of_definition(row.token.as_ref());
-        if self
-            .write(&id, writer, Command::Register(Box::new(registration)), wait)
-            .await?
-            == Written::Registry
-        {
-            let beaten: Vec<CheckId> = row.checks.iter().map(|new| new.check.id.clone()).collect();
-            self.checks
-                .registered(&self.identity.node_name, beaten)
-                .await;
+        let command = Command::Register(Box::new(registration));
+        let written = self.write(&id, writer, command, wait).await?;
+
+        // TTL timers can be restarted only for checks that the registry has.
+        if written == Written::Registry {
+            let ids = row.checks.iter().map(|new| new.check.id.clone()).collect();
+            self.checks.registered(&self.identity.node_name, ids).await;
         }
         Ok(())
     }

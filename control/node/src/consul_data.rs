@@ -14,7 +14,7 @@ use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::{CheckId, Instance, InstanceId, Node};
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
+use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tracing::{error, info};
@@ -22,7 +22,7 @@ use tracing::{error, info};
 use crate::check::Checks;
 use crate::local_state::{LocalState, Writer};
 
-/// The file with [`Adopted`].
+/// The file with [`AdoptionRecord`].
 const RECORD: &str = "adopted-from-consul.json";
 
 type Invalid = Box<dyn Error + Send + Sync>;
@@ -30,11 +30,20 @@ type Invalid = Box<dyn Error + Send + Sync>;
 /// What was adopted last.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Adopted {
+struct AdoptionRecord {
     /// Of the contents of Consul's files.
     digest: String,
     services: BTreeSet<String>,
     checks: BTreeSet<String>,
+}
+
+impl AdoptionRecord {
+    fn add(&mut self, instance: Option<&Instance>, checks: &[NewCheck]) {
+        self.services
+            .extend(instance.map(|instance| instance.id.to_string()));
+        self.checks
+            .extend(checks.iter().map(|new| new.check.id.to_string()));
+    }
 }
 
 /// Whether the directory has the log of a Consul server, and none of Callboard.
@@ -56,6 +65,8 @@ impl ConsulData {
     /// # Errors
     /// If the directory cannot be written.
     pub fn find(folder: &Path) -> io::Result<Option<Self>> {
+        // The record is created at the first start only: later, the files of this node would make
+        // the directory look like one that an earlier release has used.
         let is_first = !has_any(folder, &[RECORD, "local-state", "log.redb"]);
         if is_first && has_any(folder, &["node-id", "services", "checks"]) {
             private_files::replace(&folder.join(RECORD), b"{}")?;
@@ -80,18 +91,21 @@ impl ConsulData {
     /// # Errors
     /// If a file cannot be read, or the local state cannot be written.
     pub async fn adopt(&self, local: &LocalState, runner: &Checks, node: &Node) -> io::Result<()> {
-        let before: Adopted = serde_json::from_slice(&fs::read(self.folder.join(RECORD))?)?;
+        let before: AdoptionRecord = serde_json::from_slice(&fs::read(self.folder.join(RECORD))?)?;
         let services = self.files("services")?;
         let checks = self.files("checks")?;
         let states = self.files("checks/state")?;
-        let mut adopted = Adopted {
+
+        // Unchanged files must not bring back what was deregistered here since.
+        let mut adopted = AdoptionRecord {
             digest: digest(&(&services, &checks, &states)).to_string(),
-            ..Adopted::default()
+            ..AdoptionRecord::default()
         };
         if adopted.digest == before.digest {
             return Ok(());
         }
-        for Found { file, id, rows } in convert(&services, &checks, &states, runner, node) {
+
+        for Converted { file, id, rows } in convert(&services, &checks, &states, runner, node) {
             let (instance, checks) = match rows {
                 Ok(rows) => rows,
                 Err(error) => {
@@ -103,14 +117,9 @@ impl ConsulData {
                     continue;
                 }
             };
-            let is_orphan = |new: &NewCheck| {
-                let service = &new.check.instance;
-                !service.is_none()
-                    && local
-                        .view()
-                        .instance(&node.name, service.as_str())
-                        .is_none()
-            };
+
+            // The services come first, so one that is missing now will not be adopted.
+            let is_orphan = |new: &NewCheck| lacks_service(new, &local.view(), node);
             if instance.is_none() && checks.iter().any(is_orphan) {
                 error!(
                     %id,
@@ -118,39 +127,34 @@ impl ConsulData {
                 );
                 continue;
             }
-            adopted
-                .services
-                .extend(instance.iter().map(|instance| instance.id.to_string()));
-            adopted
-                .checks
-                .extend(checks.iter().map(|new| new.check.id.to_string()));
-            let token = file["Token"].as_str().filter(|token| !token.is_empty());
-            let writer = token.map_or(Writer::Client, |token| Writer::Token(token.into()));
-            let node = node.clone();
-            let node_update = NodeUpdate::Ensure;
+
+            adopted.add(instance.as_ref(), &checks);
             let registration = Registration {
-                node,
-                node_update,
+                node: node.clone(),
+                node_update: NodeUpdate::Ensure,
                 instance,
                 checks,
                 checks_replace: false,
             };
+            let command = Command::Register(Box::new(registration));
             local
-                .keep(writer, Command::Register(Box::new(registration)))
+                .keep(writer_of(file), command)
                 .await
                 .map_err(io::Error::other)?;
         }
+
         for command in removals(&before, &adopted, node) {
             local
                 .keep(Writer::Node, command)
                 .await
                 .map_err(io::Error::other)?;
         }
-        let services = adopted.services.len();
-        let checks = adopted.checks.len();
+
+        // The record comes last, so that an interrupted adoption is repeated.
         info!(
-            services,
-            checks, "adopted the registrations of Consul; its files are unchanged"
+            services = adopted.services.len(),
+            checks = adopted.checks.len(),
+            "adopted the registrations of Consul; its files are unchanged"
         );
         private_files::replace(&self.folder.join(RECORD), &serde_json::to_vec(&adopted)?)
     }
@@ -163,6 +167,7 @@ impl ConsulData {
                 .map(|entry| Ok(entry?.path()))
                 .collect::<io::Result<_>>()?,
         };
+
         let mut files = Vec::new();
         // A file with an extension is an unfinished write.
         for path in paths
@@ -188,8 +193,20 @@ fn has_any(folder: &Path, names: &[&str]) -> bool {
     names.iter().any(|name| folder.join(name).exists())
 }
 
+/// Whether a check belongs to a service that is not registered on the node.
+fn lacks_service(new: &NewCheck, registry: &Registry, node: &Node) -> bool {
+    let service = &new.check.instance;
+    !service.is_none() && registry.instance(&node.name, service.as_str()).is_none()
+}
+
+/// The permissions that the service or check in a file of Consul was registered with.
+fn writer_of(file: &Value) -> Writer {
+    let token = file["Token"].as_str().filter(|token| !token.is_empty());
+    token.map_or(Writer::Client, |token| Writer::Token(token.into()))
+}
+
 /// Removes what was deregistered while the host was back with Consul.
-fn removals(before: &Adopted, now: &Adopted, node: &Node) -> Vec<Command> {
+fn removals(before: &AdoptionRecord, now: &AdoptionRecord, node: &Node) -> Vec<Command> {
     let node = || node.name.clone();
     let missing = Missing::Ignore;
     let checks = before
@@ -217,7 +234,7 @@ fn removals(before: &Adopted, now: &Adopted, node: &Node) -> Vec<Command> {
 }
 
 /// A service of Consul with its checks, or a check that belongs to none of its services.
-struct Found<'a> {
+struct Converted<'a> {
     file: &'a Value,
     id: &'a Value,
     rows: Result<(Option<Instance>, Vec<NewCheck>), Invalid>,
@@ -230,7 +247,7 @@ fn convert<'a>(
     states: &[Value],
     runner: &Checks,
     node: &Node,
-) -> Vec<Found<'a>> {
+) -> Vec<Converted<'a>> {
     let allowed_check = |file: &Value| -> Result<NewCheck, Invalid> {
         let new = check(file, states, node)?;
         runner.allows(&new.check)?;
@@ -249,14 +266,14 @@ fn convert<'a>(
             ))
         });
         let id = &file["Service"]["ID"];
-        found.push(Found { file, id, rows });
+        found.push(Converted { file, id, rows });
     }
 
     for file in checks {
         if !services.iter().any(|service| belongs(file, service)) {
             let rows = allowed_check(file).map(|new| (None, vec![new]));
             let id = &file["Check"]["CheckID"];
-            found.push(Found { file, id, rows });
+            found.push(Converted { file, id, rows });
         }
     }
     found
@@ -266,6 +283,8 @@ fn belongs(check: &Value, service: &Value) -> bool {
     check["Check"]["ServiceID"] == service["Service"]["ID"]
 }
 
+/// Converts the file of a service. It has the form of a response, which differs from that of a
+/// registration in the key of the name, and in an empty `Proxy` for plain services.
 fn instance(file: &Value) -> Result<Instance, Invalid> {
     let mut service = file["Service"]
         .as_object()
@@ -282,6 +301,7 @@ fn instance(file: &Value) -> Result<Instance, Invalid> {
     )
 }
 
+/// Converts the file of a check. `states` are the files in which Consul keeps the last heartbeats.
 fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invalid> {
     let row = &file["Check"];
     // Maintenance mode has no definition. It is validated as a TTL check.
@@ -294,6 +314,8 @@ fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invali
     for field in ["CheckID", "Name", "Notes", "Status"] {
         request[field] = row[field].clone();
     }
+
+    // A heartbeat that has not expired is newer than the status in the check's file.
     let is_current = |state: &&Value| state["Expires"].as_u64() > Some(now().as_secs());
     if let Some(state) = states
         .iter()
@@ -302,6 +324,7 @@ fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invali
     {
         request["Status"] = state["Status"].clone();
     }
+
     let instance = match row["ServiceID"].as_str().unwrap_or_default() {
         "" => InstanceId::none(),
         id => InstanceId::parse(id)?,

@@ -115,6 +115,8 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
         ..DatacenterReport::default()
     }];
     all.extend(links.all().into_iter().map(|link| linked(link, copies)));
+
+    // Expelled datacenters have no link, and neither has a primary that was never reached.
     let expelled = replication
         .members()
         .into_iter()
@@ -138,6 +140,7 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
             ..DatacenterReport::default()
         });
     }
+
     for row in &mut all {
         row.primary = *row.name == *primary;
         row.following.take_if(|_| row.primary);
@@ -154,6 +157,7 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
         None if status.error.is_some() => LinkState::Down,
         None => LinkState::Connecting,
     };
+
     let mut copied = CopiesReport::default();
     for copy in copies.of_datacenter(&status.datacenter) {
         let copy = copy.subscribe().borrow().clone();
@@ -161,6 +165,7 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
         copied.stale += u32::from(!copy.is_live);
         copied.age_seconds = copied.age_seconds.max(copy.age().as_secs_f64());
     }
+
     let link = LinkReport {
         state,
         round_trip_seconds: status.round_trip.as_ref().map(Duration::as_secs_f64),

@@ -1,7 +1,7 @@
 //! Fetches the keys of auth methods with a `JWKSURL`, and keeps them for a while.
 //!
 //! Only a login causes a fetch: when the keys are old, or none of them has signed its token.
-//! Anybody may try to log in, so the fetches of one URL are spaced, and waiting logins share one.
+//! A login needs no token, so the fetches of one URL are spaced, and waiting logins share one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Default for KeySets {
 struct KeySet {
     last: Mutex<Option<Arc<Fetched>>>,
     /// When the next fetch may begin. It is locked during a fetch.
-    turn: tokio::sync::Mutex<Option<Instant>>,
+    next_fetch: tokio::sync::Mutex<Option<Instant>>,
 }
 
 /// The result of a fetch.
@@ -93,7 +93,7 @@ impl KeySet {
 
     /// Returns the result of a fetch that is not older than the arrival of a login.
     async fn refresh(&self, source: &JwksUrl, arrived: Instant) -> Arc<Fetched> {
-        let mut next = self.turn.lock().await;
+        let mut next = self.next_fetch.lock().await;
         let last = self.last();
         if let Some(last) = last.as_ref().filter(|last| last.as_of >= arrived) {
             return last.clone();

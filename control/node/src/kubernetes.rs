@@ -168,6 +168,7 @@ impl Kubernetes {
             uri.port_u16().unwrap_or(443),
             uri.path()
         );
+
         let builder = ClientBuilder::default()
             .watch_thread(false)
             .server(url)
@@ -209,11 +210,13 @@ impl Kubernetes {
                 question.to_string(),
             )
             .await?;
+
         let (namespace, name) = match self.reviewed_account(&review["status"]) {
             Ok(account) => account,
             Err(reason) => return Ok(Err(reason)),
         };
 
+        // The account itself is read for the annotation that may replace its name.
         let path = format!(
             "/api/v1/namespaces/{}/serviceaccounts/{}",
             escape(namespace),

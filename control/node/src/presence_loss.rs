@@ -46,12 +46,14 @@ fn expire(registry: &Registry, checks: &Checks, sessions: &Sessions) {
         .lock()
         .due(Instant::now(), host_of);
     match loss {
-        Loss::Ended(dependents) => dependents
-            .into_iter()
-            .for_each(|dependent| match dependent {
-                Dependent::Check(key) => checks.process_ended(key),
-                Dependent::Session(id) => sessions.process_ended(&id),
-            }),
+        Loss::Ended(dependents) => {
+            for dependent in dependents {
+                match dependent {
+                    Dependent::Check(key) => checks.process_ended(key),
+                    Dependent::Session(id) => sessions.process_ended(&id),
+                }
+            }
+        }
         Loss::Widespread(hosts) => {
             warn!(
                 hosts,

@@ -164,6 +164,7 @@ struct Series {
 impl Series {
     /// The files with an extension and their ages, newest first. Renamed copies are not among them.
     fn files(&self, extension: &str) -> io::Result<Vec<(Duration, PathBuf)>> {
+        // The name ends with a time such as `20260131T235959Z`.
         let is_time =
             |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0") == "00000000T000000Z";
         let is_own = |path: &Path| {
@@ -172,25 +173,30 @@ impl Series {
                 .and_then(|stem| stem.to_str()?.strip_prefix(&self.prefix));
             time.is_some_and(is_time) && path.extension().is_some_and(|found| found == extension)
         };
+
         let entries = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
+
         let now = SystemTime::now();
         let mut files = Vec::new();
         for entry in entries {
             let path = entry?.path();
-            match is_own(&path).then(|| path.metadata()?.modified()) {
-                // A time in the future counts by its distance, so that a wrong clock cannot stop
-                // the schedule.
-                Some(Ok(time)) => files.push((
-                    now.duration_since(time)
-                        .unwrap_or_else(|ahead| ahead.duration()),
-                    path,
-                )),
-                Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
+            if !is_own(&path) {
+                continue;
             }
+            let time = match path.metadata().and_then(|metadata| metadata.modified()) {
+                Ok(time) => time,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) => return Err(error),
+            };
+            // A time in the future counts by its distance, so that a wrong clock cannot stop the
+            // schedule.
+            let age = now
+                .duration_since(time)
+                .unwrap_or_else(|ahead| ahead.duration());
+            files.push((age, path));
         }
         files.sort();
         Ok(files)
@@ -200,7 +206,7 @@ impl Series {
         Ok(self.files(COMPLETE)?.into_iter().next())
     }
 
-    /// Old snapshots are deleted only when the new one is on disk.
+    /// Saves a snapshot. Old ones are deleted only when the new one is on disk.
     fn save(&self, registry: &Registry, retain: usize) -> io::Result<()> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -216,12 +222,17 @@ impl Series {
                 error => io::Error::other(error),
             })
         });
+
+        // Incomplete files go also after a failure: they may be what has filled the disk.
         let cleared = self
             .files(INCOMPLETE)?
             .into_iter()
             .try_for_each(|(_, file)| fs::remove_file(file));
         written.and(cleared)?;
         info!(file = %path.display(), index = %registry.index(), "saved a scheduled snapshot");
+
+        // The new snapshot is one of those that are retained; 0 retains all. The others are ordered
+        // by the time in their names.
         let Some(kept) = retain.checked_sub(1) else {
             return Ok(());
         };

@@ -48,7 +48,7 @@ struct Shared {
     /// The address of the holder of each session that has named a presence.
     hosts: Mutex<HashMap<Text, Text>>,
     /// Wakes [`watch`]: a timer fires earlier.
-    sooner: Notify,
+    timer_moved: Notify,
 }
 
 impl SessionTimers for Sessions {
@@ -65,15 +65,15 @@ impl Sessions {
     /// The sessions of a cluster; [`watch`] expires them.
     #[must_use]
     pub fn new(cluster: Cluster, settings: SessionSettings) -> Sessions {
-        let (timers, hosts, sooner) = Default::default();
+        let shared = Shared {
+            cluster,
+            settings,
+            timers: Mutex::default(),
+            hosts: Mutex::default(),
+            timer_moved: Notify::new(),
+        };
         Sessions {
-            shared: Arc::new(Shared {
-                cluster,
-                settings,
-                timers,
-                hosts,
-                sooner,
-            }),
+            shared: Arc::new(shared),
             presences: Arc::default(),
         }
     }
@@ -107,7 +107,7 @@ impl Sessions {
     pub(crate) fn process_ended(&self, id: &Text) {
         info!(session = %id, "the process of a session ended; ending the session");
         self.shared.timers.lock().expire(id, Instant::now());
-        self.shared.sooner.notify_one();
+        self.shared.timer_moved.notify_one();
     }
 
     /// The shortest TTL that a session may have.
@@ -180,30 +180,32 @@ impl Sessions {
             return;
         }
         let mut timers = self.shared.timers.lock();
-        registry
-            .sessions()
-            .for_each(|session| start(&mut timers, session));
+        for session in registry.sessions() {
+            start(&mut timers, session);
+        }
     }
 
     /// Deletes expired sessions.
     async fn delete_expired(&self, leads: bool) {
         let due = self.shared.timers.lock().due(Instant::now());
         let cluster = &self.shared.cluster;
+
         // Proposed together, so that many expiries share one log entry.
         let ends = due.chunks(EXPIRIES_MAX).map(|ids| async move {
             let commands: Vec<_> = ids
                 .iter()
                 .map(|id| Command::SessionDestroy { id: id.clone() })
                 .collect();
-            (
-                ids,
-                if leads {
-                    cluster.propose_as_leader(&commands).await
-                } else {
-                    Err(Error::NoLeader)
-                },
-            )
+            let ended = if leads {
+                cluster.propose_as_leader(&commands).await
+            } else {
+                Err(Error::NoLeader)
+            };
+            (ids, ended)
         });
+
+        // A timer fires once. A session that was not deleted needs a new one, or it would neither
+        // expire nor be renewable.
         for (ids, ended) in futures_util::future::join_all(ends).await {
             let Err(error) = ended else { continue };
             if leads {
@@ -238,7 +240,7 @@ pub async fn watch(sessions: Sessions, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => return,
             () = subscription.changed() => {}
-            () = sessions.shared.sooner.notified() => {}
+            () = sessions.shared.timer_moved.notified() => {}
             changed = cluster.leadership_change(leads) => {
                 let Some(changed) = changed else { return };
                 leads = changed;

@@ -219,8 +219,12 @@ fn changeable(name: &str) -> Checked {
 }
 
 fn hash(source: &HashPolicy) -> Checked {
-let check = if source.field == "header" { header_name } else { printable };
-at("FieldValue", check(&source.field_value))?;
+    let check = if source.field == "header" {
+        header_name
+    } else {
+        printable
+    };
+    at("FieldValue", check(&source.field_value))?;
     source
         .cookie_config
         .iter()

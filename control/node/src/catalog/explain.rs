@@ -124,13 +124,13 @@ type Shares = BTreeMap<(String, String, String), f64>;
 /// What following the rules for a call has found.
 #[derive(Default)]
 struct Trace<'a> {
-/// The rules that apply, in words.
-steps: Vec<String>,
-shares: Shares,
-/// The services that the call is led to, each with its target if there are rules.
-reached: Vec<(String, Option<&'a Target>)>,
-/// The services to which the chosen route can fail over.
-standby: BTreeSet<String>,
+    /// The rules that apply, in words.
+    steps: Vec<String>,
+    shares: Shares,
+    /// The services that the call is led to, each with its target if there are rules.
+    reached: Vec<(String, Option<&'a Target>)>,
+    /// The services to which the chosen route can fail over.
+    standby: BTreeSet<String>,
 }
 
 /// Explains a call.
@@ -151,60 +151,80 @@ pub fn explain(
     let Caller { call, zone, key } = caller;
     let key = key.map(|key| hash::key(key.as_bytes()));
 
-// The SDK's own balancers and rules decide, on a fixed catalog, so that the explanation cannot
-// differ from what a client does.
-let catalog = Catalog::default();
-for (name, entries) in &instances {
-catalog.set(name, entries.iter().map(endpoint));
-}
-let mut settings = BalancerSettings::default();
-settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
-if key.is_some() {
-settings.policy = Policy::DxHash;
-}
-let watched = catalog.clone();
-let watch = move |name: &_| Ok(watched.watch(name));
-let resolved = rules.map(|rules| ResolvedRules::build(rules, &settings, &watch)).transpose()?;
+    // The SDK's own balancers and rules decide, on a fixed catalog, so that the explanation cannot
+    // differ from what a client does.
+    let catalog = Catalog::default();
+    for (name, entries) in &instances {
+        catalog.set(name, entries.iter().map(endpoint));
+    }
+    let mut settings = BalancerSettings::default();
+    settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
+    if key.is_some() {
+        settings.policy = Policy::DxHash;
+    }
+    let watched = catalog.clone();
+    let watch = move |name: &_| Ok(watched.watch(name));
+    let resolved = rules
+        .map(|rules| ResolvedRules::build(rules, &settings, &watch))
+        .transpose()?;
 
-let mut trace = Trace::default();
-for name in &cut_off {
-trace.steps.push(format!("{name} cannot be read from its datacenter, so it is the last choice"));
-}
-if let Some(resolved) = &resolved {
-let chosen = resolved.choose(call, key, 0);
-trace.steps.extend(route_step(&routes, chosen.route, service));
-trace.follow(resolved, &chosen, key.is_some(), &cut_off);
-} else {
-trace.steps.push(format!("no rules: calls go to the instances of {service}"));
-trace.divide(service, &catalog.balancer(service, settings.clone()), key, 1.0);
-trace.reached.push((service.to_owned(), None));
-}
+    let mut trace = Trace::default();
+    for name in &cut_off {
+        trace.steps.push(format!(
+            "{name} cannot be read from its datacenter, so it is the last choice"
+        ));
+    }
+    if let Some(resolved) = &resolved {
+        let chosen = resolved.choose(call, key, 0);
+        trace
+            .steps
+            .extend(route_step(&routes, chosen.route, service));
+        trace.follow(resolved, &chosen, key.is_some(), &cut_off);
+    } else {
+        trace
+            .steps
+            .push(format!("no rules: calls go to the instances of {service}"));
+        trace.divide(
+            service,
+            &catalog.balancer(service, settings.clone()),
+            key,
+            1.0,
+        );
+        trace.reached.push((service.to_owned(), None));
+    }
 
-Ok(Explanation {
-service: service.to_owned(),
-instances: instance_rows(&instances, &trace, &settings),
-steps: trace.steps,
-})
+    Ok(Explanation {
+        service: service.to_owned(),
+        instances: instance_rows(&instances, &trace, &settings),
+        steps: trace.steps,
+    })
 }
 
 /// Says which of the `routes` was chosen; none if the service has no router.
 fn route_step(routes: &[String], chosen: usize, service: &str) -> Option<String> {
-let count = routes.len();
-match routes.get(chosen) {
-Some(route) => Some(format!("route {} of {count} matches: {route}", chosen + 1)),
-None if routes.is_empty() => None,
-None => Some(format!("none of {count} routes matches: calls go to {service}")),
-}
+    let count = routes.len();
+    match routes.get(chosen) {
+        Some(route) => Some(format!("route {} of {count} matches: {route}", chosen + 1)),
+        None if routes.is_empty() => None,
+        None => Some(format!(
+            "none of {count} routes matches: calls go to {service}"
+        )),
+    }
 }
 
 /// Returns each instance with its share of the calls, or the reason why it has none. The largest
 /// shares come first.
 fn instance_rows(
     instances: &BTreeMap<String, Vec<ServiceEntry>>,
-trace: &Trace<'_>,
-settings: &BalancerSettings,
+    trace: &Trace<'_>,
+    settings: &BalancerSettings,
 ) -> Vec<Instance> {
-let Trace { shares, reached, standby, .. } = trace;
+    let Trace {
+        shares,
+        reached,
+        standby,
+        ..
+    } = trace;
     let mut rows = Vec::new();
     for (name, entries) in instances {
         // A service can be reached by several of its subsets.
@@ -218,15 +238,15 @@ let Trace { shares, reached, standby, .. } = trace;
         for entry in entries {
             let found = endpoint(entry);
             let share = share(shares, name, &found);
-let reason = if share > 0.0 {
-String::new()
-} else if is_reached {
-why_not(entry, &found, &targets, settings)
-} else if standby.contains(name) {
-format!("{name} is a failover, which is not needed")
-} else {
-format!("the rules do not lead this call to {name}")
-};
+            let reason = if share > 0.0 {
+                String::new()
+            } else if is_reached {
+                why_not(entry, &found, &targets, settings)
+            } else if standby.contains(name) {
+                format!("{name} is a failover, which is not needed")
+            } else {
+                format!("the rules do not lead this call to {name}")
+            };
             rows.push(Instance {
                 service: name.clone(),
                 id: found.id().to_owned(),
@@ -250,96 +270,114 @@ format!("the rules do not lead this call to {name}")
 }
 
 impl<'a> Trace<'a> {
-/// Follows the splits and the failover of a route. `has_key` says whether the application
-/// chooses by a key.
-fn follow(&mut self, resolved: &'a ResolvedRules, chosen: &Chosen<'_>, has_key: bool, cut_off: &[String]) {
-let targets = resolved.rules().targets();
-for (target, _) in chosen.action.shares() {
-let failovers = targets[target].failover.iter();
-self.standby.extend(failovers.map(|other| targets[*other].service.to_string()));
-}
+    /// Follows the splits and the failover of a route. `has_key` says whether the application
+    /// chooses by a key.
+    fn follow(
+        &mut self,
+        resolved: &'a ResolvedRules,
+        chosen: &Chosen<'_>,
+        has_key: bool,
+        cut_off: &[String],
+    ) {
+        let targets = resolved.rules().targets();
+        for (target, _) in chosen.action.shares() {
+            let failovers = targets[target].failover.iter();
+            self.standby
+                .extend(failovers.map(|other| targets[*other].service.to_string()));
+        }
 
-// A call with a hash takes one branch of a split. A call with a new cookie has a random
-// hash, so such calls are divided like calls without one.
-let hash = chosen.hash.filter(|_| chosen.cookie.is_none());
-let (parts, sticky) = match hash {
-Some(_) => (vec![(chosen.target, 1.0)], ", always the same for this call's key"),
-None => (resolved.split(chosen.action), ""),
-};
+        // A call with a hash takes one branch of a split. A call with a new cookie has a random
+        // hash, so such calls are divided like calls without one.
+        let hash = chosen.hash.filter(|_| chosen.cookie.is_none());
+        let (parts, sticky) = match hash {
+            Some(_) => (
+                vec![(chosen.target, 1.0)],
+                ", always the same for this call's key",
+            ),
+            None => (resolved.split(chosen.action), ""),
+        };
 
-for (target, part) in parts {
-let label = label(&targets[target]);
-if part == 0.0 {
-self.steps.push(format!("{label} has no healthy instance: the other subsets get its share"));
-self.reached.push((targets[target].service.to_string(), Some(&targets[target])));
-continue;
-}
-self.steps.push(format!("{} go to {label}{sticky}", percent(part)));
+        for (target, part) in parts {
+            let label = label(&targets[target]);
+            if part == 0.0 {
+                self.steps.push(format!(
+                    "{label} has no healthy instance: the other subsets get its share"
+                ));
+                self.reached
+                    .push((targets[target].service.to_string(), Some(&targets[target])));
+                continue;
+            }
+            self.steps
+                .push(format!("{} go to {label}{sticky}", percent(part)));
 
-// The target may pass some or all of its part on to its failovers.
-let mut serving = resolved.shares(target, cut_off);
-self.describe_failover(targets, target, &serving);
-if let Some(hash) = hash {
-serving = vec![(ResolvedRules::pick(&serving, hash), 1.0)];
-}
+            // The target may pass some or all of its part on to its failovers.
+            let mut serving = resolved.shares(target, cut_off);
+            self.describe_failover(targets, target, &serving);
+            if let Some(hash) = hash {
+                serving = vec![(ResolvedRules::pick(&serving, hash), 1.0)];
+            }
 
-for (position, share) in serving {
-let target = &targets[position];
-let name = target.service.to_string();
-let key = hash.filter(|_| picks_by_key(target, has_key));
-self.divide(&name, resolved.balancer(position), key, part * share);
-self.reached.push((name, Some(target)));
-}
-}
-}
+            for (position, share) in serving {
+                let target = &targets[position];
+                let name = target.service.to_string();
+                let key = hash.filter(|_| picks_by_key(target, has_key));
+                self.divide(&name, resolved.balancer(position), key, part * share);
+                self.reached.push((name, Some(target)));
+            }
+        }
+    }
 
-/// Adds a step for each failover among the targets that are `serving` the calls of `target`.
-fn describe_failover(&mut self, targets: &[Target], target: usize, serving: &[(usize, f64)]) {
-let keeps_some = serving.iter().any(|(position, _)| *position == target);
-let lack = if keeps_some { "too few healthy instances" } else { "no healthy instance" };
+    /// Adds a step for each failover among the targets that are `serving` the calls of `target`.
+    fn describe_failover(&mut self, targets: &[Target], target: usize, serving: &[(usize, f64)]) {
+        let keeps_some = serving.iter().any(|(position, _)| *position == target);
+        let lack = if keeps_some {
+            "too few healthy instances"
+        } else {
+            "no healthy instance"
+        };
 
-for (failover, share) in serving.iter().filter(|(position, _)| *position != target) {
-let extent = if serving.len() > 1 {
-format!(" for {}", percent(*share))
-} else {
-String::new()
-};
-self.steps.push(format!(
-"{} has {lack}: its failover {} is used{extent}",
-label(&targets[target]),
-label(&targets[*failover])
-));
-}
-}
+        for (failover, share) in serving.iter().filter(|(position, _)| *position != target) {
+            let extent = if serving.len() > 1 {
+                format!(" for {}", percent(*share))
+            } else {
+                String::new()
+            };
+            self.steps.push(format!(
+                "{} has {lack}: its failover {} is used{extent}",
+                label(&targets[target]),
+                label(&targets[*failover])
+            ));
+        }
+    }
 
-/// Gives a `part` of the calls to the endpoint of a key, or without one divides it among all
-/// endpoints of the balancer.
-fn divide(&mut self, service: &str, balancer: &Balancer, key: Option<u64>, part: f64) {
-let Some(key) = key else {
-for (member, share) in balancer.shares() {
-self.add_share(service, member.endpoint(), part * share);
-}
-return;
-};
-if let Ok(member) = balancer.choose(&PickRequest::hash(key), Arc::clone) {
-self.add_share(service, member.endpoint(), part);
-}
-}
+    /// Gives a `part` of the calls to the endpoint of a key, or without one divides it among all
+    /// endpoints of the balancer.
+    fn divide(&mut self, service: &str, balancer: &Balancer, key: Option<u64>, part: f64) {
+        let Some(key) = key else {
+            for (member, share) in balancer.shares() {
+                self.add_share(service, member.endpoint(), part * share);
+            }
+            return;
+        };
+        if let Ok(member) = balancer.choose(&PickRequest::hash(key), Arc::clone) {
+            self.add_share(service, member.endpoint(), part);
+        }
+    }
 
-fn add_share(&mut self, service: &str, endpoint: &Endpoint, share: f64) {
-let (id, node) = endpoint.identity();
-let key = (service.to_owned(), id.to_owned(), node.to_owned());
-*self.shares.entry(key).or_default() += share;
-}
+    fn add_share(&mut self, service: &str, endpoint: &Endpoint, share: f64) {
+        let (id, node) = endpoint.identity();
+        let key = (service.to_owned(), id.to_owned(), node.to_owned());
+        *self.shares.entry(key).or_default() += share;
+    }
 }
 
 /// Whether the instances of a target are picked by the hash of the call. If the rules name no
 /// algorithm, the application's own policy counts.
 fn picks_by_key(target: &Target, has_key: bool) -> bool {
-match target.algorithm {
-Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
-None => has_key,
-}
+    match target.algorithm {
+        Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
+        None => has_key,
+    }
 }
 
 fn share(shares: &Shares, service: &str, endpoint: &Endpoint) -> f64 {
@@ -403,11 +441,16 @@ fn why_not(
         return format!("critical: {}: {}", check.name, first_line(&check.output));
     }
 
-// The instance is healthy, so the rules or the balancer pass it over.
-let subsets: Vec<_> = targets.iter().map(|target| target.subset.as_ref()).collect();
-let is_in_no_subset = !subsets.is_empty()
-&& subsets.iter().all(|subset| subset.is_some_and(|subset| !subset.holds(endpoint)));
-if is_in_no_subset {
+    // The instance is healthy, so the rules or the balancer pass it over.
+    let subsets: Vec<_> = targets
+        .iter()
+        .map(|target| target.subset.as_ref())
+        .collect();
+    let is_in_no_subset = !subsets.is_empty()
+        && subsets
+            .iter()
+            .all(|subset| subset.is_some_and(|subset| !subset.holds(endpoint)));
+    if is_in_no_subset {
         let names: Vec<&str> = subsets
             .iter()
             .flatten()

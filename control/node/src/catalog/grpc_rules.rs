@@ -35,69 +35,84 @@ pub fn ignored_by_grpc(chain: &Chain) -> Vec<String> {
 
 /// The rules of one node of a chain that gRPC clients ignore.
 fn of_node(node: &Node) -> Vec<String> {
-let service = service(node);
-let mut found = Vec::new();
+    let service = service(node);
+    let mut found = Vec::new();
 
-for (number, route) in (1..).zip(&node.routes) {
-let place = format!("route {number} of service-router {service:?}");
-found.extend(of_route(&route.definition, &place));
-}
-for split in &node.splits {
-let split = &split.definition;
-let rules = [
-(split.request_headers.is_some(), "RequestHeaders"),
-(split.response_headers.is_some(), "ResponseHeaders"),
-];
-found.extend(given(&rules, &format!("service-splitter {service:?}")));
-}
-if let Some(policy) = &node.load_balancer {
-found.extend(of_policy(policy, &format!("service-resolver {service:?}")));
-}
-found
+    for (number, route) in (1..).zip(&node.routes) {
+        let place = format!("route {number} of service-router {service:?}");
+        found.extend(of_route(&route.definition, &place));
+    }
+    for split in &node.splits {
+        let split = &split.definition;
+        let rules = [
+            (split.request_headers.is_some(), "RequestHeaders"),
+            (split.response_headers.is_some(), "ResponseHeaders"),
+        ];
+        found.extend(given(&rules, &format!("service-splitter {service:?}")));
+    }
+    if let Some(policy) = &node.load_balancer {
+        found.extend(of_policy(policy, &format!("service-resolver {service:?}")));
+    }
+    found
 }
 
 fn of_route(route: &Route, place: &str) -> Vec<String> {
-let http = route.matches.as_ref().and_then(|matches| matches.http.as_ref());
-let on_binary = http.is_some_and(|http| http.header.iter().any(|header| is_binary(&header.name)));
-let mut found = given(&[(on_binary, "a condition on a binary header")], place);
+    let http = route
+        .matches
+        .as_ref()
+        .and_then(|matches| matches.http.as_ref());
+    let on_binary =
+        http.is_some_and(|http| http.header.iter().any(|header| is_binary(&header.name)));
+    let mut found = given(&[(on_binary, "a condition on a binary header")], place);
 
-if let Some(to) = &route.destination {
-let many_retries = format!("NumRetries above {GRPC_RETRY_COUNT}");
-let rules = [
-(to.num_retries > GRPC_RETRY_COUNT, many_retries.as_str()),
-(!to.prefix_rewrite.is_empty(), "PrefixRewrite"),
-(to.request_headers.is_some(), "RequestHeaders"),
-(to.response_headers.is_some(), "ResponseHeaders"),
-(to.idle_timeout.0 > 0, "IdleTimeout"),
-(has_other_retries(to), "RetryOn and RetryOnStatusCodes, except for gRPC's conditions,"),
-];
-found.extend(given(&rules, place));
-}
-found
+    if let Some(to) = &route.destination {
+        let many_retries = format!("NumRetries above {GRPC_RETRY_COUNT}");
+        let rules = [
+            (to.num_retries > GRPC_RETRY_COUNT, many_retries.as_str()),
+            (!to.prefix_rewrite.is_empty(), "PrefixRewrite"),
+            (to.request_headers.is_some(), "RequestHeaders"),
+            (to.response_headers.is_some(), "ResponseHeaders"),
+            (to.idle_timeout.0 > 0, "IdleTimeout"),
+            (
+                has_other_retries(to),
+                "RetryOn and RetryOnStatusCodes, except for gRPC's conditions,",
+            ),
+        ];
+        found.extend(given(&rules, place));
+    }
+    found
 }
 
 fn of_policy(policy: &LoadBalancer, place: &str) -> Vec<String> {
-let sources = || policy.hash_policies.iter();
-let hashes_other = sources().any(|source| source.field != "header");
-let hashes_binary = sources().any(|source| is_binary(&source.field_value));
-let ring = policy.ring_hash_config.as_ref();
-let is_large = ring.is_some_and(|ring| ring.minimum_ring_size > GRPC_RING_SIZE);
+    let sources = || policy.hash_policies.iter();
+    let hashes_other = sources().any(|source| source.field != "header");
+    let hashes_binary = sources().any(|source| is_binary(&source.field_value));
+    let ring = policy.ring_hash_config.as_ref();
+    let is_large = ring.is_some_and(|ring| ring.minimum_ring_size > GRPC_RING_SIZE);
 
-let large_ring = format!("MinimumRingSize above {GRPC_RING_SIZE}");
-let rules = [
-(hashes_other, "HashPolicies, except for headers,"),
-(hashes_binary, "a hash of a binary header"),
-(is_large, large_ring.as_str()),
-(policy.policy == "maglev", "Policy maglev (ring_hash is used)"),
-(policy.policy == "random", "Policy random (round_robin is used)"),
-];
-given(&rules, place)
+    let large_ring = format!("MinimumRingSize above {GRPC_RING_SIZE}");
+    let rules = [
+        (hashes_other, "HashPolicies, except for headers,"),
+        (hashes_binary, "a hash of a binary header"),
+        (is_large, large_ring.as_str()),
+        (
+            policy.policy == "maglev",
+            "Policy maglev (ring_hash is used)",
+        ),
+        (
+            policy.policy == "random",
+            "Policy random (round_robin is used)",
+        ),
+    ];
+    given(&rules, place)
 }
 
 /// Names those of the `rules` that are given at a place. Each comes with whether it is.
 fn given(rules: &[(bool, &str)], place: &str) -> Vec<String> {
-let given = rules.iter().filter(|(is_given, _)| *is_given);
-given.map(|(_, what)| format!("{what} of {place}")).collect()
+    let given = rules.iter().filter(|(is_given, _)| *is_given);
+    given
+        .map(|(_, what)| format!("{what} of {place}"))
+        .collect()
 }
 
 fn is_binary(header: &str) -> bool {

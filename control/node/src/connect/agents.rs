@@ -81,15 +81,15 @@ impl AgentIssuer {
             return Ok(None);
         }
 
-// The request is checked before a serial number is spent on it.
-let key = SubjectPublicKeyInfo::from_pem(&request.public_key)?;
-let names = self.names(&registry, &node, request)?;
-let (serial, _) = self.authority.next_serial().await?;
+        // The request is checked before a serial number is spent on it.
+        let key = SubjectPublicKeyInfo::from_pem(&request.public_key)?;
+        let names = self.names(&registry, &node, request)?;
+        let (serial, _) = self.authority.next_serial().await?;
 
         let now = now();
         let mut params = sign::leaf_params(
             root,
-serial,
+            serial,
             CaOptions::from_body(&registry.ca_settings().body).leaf_ttl,
             now,
         );
@@ -108,39 +108,44 @@ serial,
             chain: sign::chain(root, &params, &key)?,
             root: root.id.to_string(),
             renew_after,
-}
+        }))
+    }
 
-/// The names in the certificate of an agent. The SPIFFE id is the first, where `node_of` reads
-/// it.
-fn names(&self, registry: &Registry, node: &NodeName, request: CertificateRequest) -> Result<Vec<SanType>, Refusal> {
-let escaped = utf8_percent_encode(node.as_str(), sign::PATH);
-let uri = format!("{}{escaped}", self.uri_prefix(registry));
-let mut names = vec![
-SanType::URI(uri.try_into()?),
-SanType::DnsName("localhost".try_into()?),
-];
+    /// The names in the certificate of an agent. The SPIFFE id is the first, where `node_of` reads
+    /// it.
+    fn names(
+        &self,
+        registry: &Registry,
+        node: &NodeName,
+        request: CertificateRequest,
+    ) -> Result<Vec<SanType>, Refusal> {
+        let escaped = utf8_percent_encode(node.as_str(), sign::PATH);
+        let uri = format!("{}{escaped}", self.uri_prefix(registry));
+        let mut names = vec![
+            SanType::URI(uri.try_into()?),
+            SanType::DnsName("localhost".try_into()?),
+        ];
 
-// An agent must not be able to pass for a server, or for a service of the mesh.
-let mesh_domain = sign::domain(registry.trust_domain());
-for name in &request.names {
-let name = name.trim_end_matches('.').to_ascii_lowercase();
-if name.starts_with("server.") || name.ends_with(&mesh_domain) {
-warn!(
-%node,
-name,
-"auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
-                     out"
-);
-} else {
-names.push(SanType::DnsName(name.try_into()?));
-}
-}
+        // An agent must not be able to pass for a server, or for a service of the mesh.
+        let mesh_domain = sign::domain(registry.trust_domain());
+        for name in &request.names {
+            let name = name.trim_end_matches('.').to_ascii_lowercase();
+            if name.starts_with("server.") || name.ends_with(&mesh_domain) {
+                warn!(
+                %node,
+                name,
+                "auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
+                                     out"
+                );
+            } else {
+                names.push(SanType::DnsName(name.try_into()?));
+            }
+        }
 
-let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-let addresses = loopback.into_iter().chain(request.addresses);
-names.extend(addresses.map(SanType::IpAddress));
-Ok(names)
-}
+        let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let addresses = loopback.into_iter().chain(request.addresses);
+        names.extend(addresses.map(SanType::IpAddress));
+        Ok(names)
     }
 }
 

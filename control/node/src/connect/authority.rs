@@ -133,44 +133,48 @@ impl Authority {
     pub async fn configure(&self, body: &[u8]) -> Result<(), Error> {
         let requested = settings::parse(body)?;
 
-// The write applies only to the state of the CA that it was made for.
-for _ in 0..TRIES {
-let registry = self.started().await?;
-let now = now();
-let root = successor(&requested, &registry, now)?;
-let rotates = root.is_some();
+        // The write applies only to the state of the CA that it was made for.
+        for _ in 0..TRIES {
+            let registry = self.started().await?;
+            let now = now();
+            let root = successor(&requested, &registry, now)?;
+            let rotates = root.is_some();
 
-// The old root stays until the last certificate that it has signed has expired.
-let before = CaOptions::from_body(&registry.ca_settings().body);
-let command = ConnectCommand::Configure {
-settings: CaSettings {
-body: requested.options.body().into(),
-force_without_cross_signing: requested.force_without_cross_signing,
-..CaSettings::default()
-},
-root: root.map(Box::new),
-kept_until: now.unix_timestamp() + seconds(before.leaf_ttl + PRUNE_SLACK),
-seen: registry.ca_index(),
-};
+            // The old root stays until the last certificate that it has signed has expired.
+            let before = CaOptions::from_body(&registry.ca_settings().body);
+            let command = ConnectCommand::Configure {
+                settings: CaSettings {
+                    body: requested.options.body().into(),
+                    force_without_cross_signing: requested.force_without_cross_signing,
+                    ..CaSettings::default()
+                },
+                root: root.map(Box::new),
+                kept_until: now.unix_timestamp() + seconds(before.leaf_ttl + PRUNE_SLACK),
+                seen: registry.ca_index(),
+            };
 
-let outcome = self.shared.cluster.propose(Command::Connect(command)).await?;
-if outcome != Outcome::Conflict {
-if rotates {
-info!("rotated the root certificate of the service mesh");
-}
-return Ok(());
-}
-}
-Err(Error::Busy)
-}
+            let outcome = self
+                .shared
+                .cluster
+                .propose(Command::Connect(command))
+                .await?;
+            if outcome != Outcome::Conflict {
+                if rotates {
+                    info!("rotated the root certificate of the service mesh");
+                }
+                return Ok(());
+            }
+        }
+        Err(Error::Busy)
+    }
 
-/// Takes the next serial number. Returns it with the index of that write.
-pub(super) async fn next_serial(&self) -> Result<(u64, Index), Error> {
-let command = Command::Connect(ConnectCommand::NextSerial);
-match self.shared.cluster.propose(command).await? {
-Outcome::Serial { number, index } => Ok((number, index)),
-_ => Err(Error::Busy),
-}
+    /// Takes the next serial number. Returns it with the index of that write.
+    pub(super) async fn next_serial(&self) -> Result<(u64, Index), Error> {
+        let command = Command::Connect(ConnectCommand::NextSerial);
+        match self.shared.cluster.propose(command).await? {
+            Outcome::Serial { number, index } => Ok((number, index)),
+            _ => Err(Error::Busy),
+        }
     }
 
     fn is_primary(&self, registry: &Registry) -> bool {
@@ -206,27 +210,31 @@ _ => Err(Error::Busy),
 }
 
 /// The root that replaces the active one under the requested settings; none if that one suits them.
-fn successor(requested: &RequestedSettings, registry: &Registry, now: OffsetDateTime) -> Result<Option<CaRoot>, Error> {
-let active = registry.ca_active().ok_or(Error::Busy)?;
-let options = &requested.options;
-let domain = registry.trust_domain();
-let serial = registry.ca_serial() + 1;
+fn successor(
+    requested: &RequestedSettings,
+    registry: &Registry,
+    now: OffsetDateTime,
+) -> Result<Option<CaRoot>, Error> {
+    let active = registry.ca_active().ok_or(Error::Busy)?;
+    let options = &requested.options;
+    let domain = registry.trust_domain();
+    let serial = registry.ca_serial() + 1;
 
-let mut root = match &requested.own {
-Some(own) => sign::provided_root(own, domain, serial, options.root_ttl, now)?,
-None if options.key.matches(&active.key_type, active.key_bits) => return Ok(None),
-None => sign::root(domain, serial, &options.key, options.root_ttl, now)?,
-};
-if root.id == active.id {
-return Ok(None);
-}
+    let mut root = match &requested.own {
+        Some(own) => sign::provided_root(own, domain, serial, options.root_ttl, now)?,
+        None if options.key.matches(&active.key_type, active.key_bits) => return Ok(None),
+        None => sign::root(domain, serial, &options.key, options.root_ttl, now)?,
+    };
+    if root.id == active.id {
+        return Ok(None);
+    }
 
-// With the old root's signature, peers that trust only that one accept the new certificates.
-if !requested.force_without_cross_signing {
-let crossed = sign::cross(&root, active, serial, options.intermediate_ttl, now)?;
-root.cross_signed = vec![crossed.into()];
-}
-Ok(Some(root))
+    // With the old root's signature, peers that trust only that one accept the new certificates.
+    if !requested.force_without_cross_signing {
+        let crossed = sign::cross(&root, active, serial, options.intermediate_ttl, now)?;
+        root.cross_signed = vec![crossed.into()];
+    }
+    Ok(Some(root))
 }
 
 /// Removes old roots while this node leads, until `stop` is cancelled.

@@ -43,11 +43,11 @@ impl Authority {
         }
     }
 
-/// The certificate of a service, which is issued if there is none, if it is due for renewal, or
-/// if another root is active.
-async fn current(&self, service: &str) -> Result<Arc<Leaf>, Error> {
-// The lock is held to the end, so that concurrent requests get one certificate.
-let slot = self.shared.leaves.slot(service, now().unix_timestamp())?;
+    /// The certificate of a service, which is issued if there is none, if it is due for renewal, or
+    /// if another root is active.
+    async fn current(&self, service: &str) -> Result<Arc<Leaf>, Error> {
+        // The lock is held to the end, so that concurrent requests get one certificate.
+        let slot = self.shared.leaves.slot(service, now().unix_timestamp())?;
         let mut held = slot.lock().await;
         let registry = self.started().await?;
         let root = registry.ca_active().ok_or(Error::Busy)?;
@@ -57,21 +57,21 @@ let slot = self.shared.leaves.slot(service, now().unix_timestamp())?;
             return Ok(leaf.clone());
         }
 
-// Datacenters that sign with one root count in ranges of their own: 24 bits of the hash of
-// the name stand above a counter of 39 bits.
-let (number, index) = self.next_serial().await?;
-let datacenter = &self.shared.options.datacenter;
-let range = registry.primary().map_or(0, |_| {
-twox_hash::XxHash3_64::oneshot(datacenter.as_bytes()) >> 40 << 39
-});
-let number = number + range;
+        // Datacenters that sign with one root count in ranges of their own: 24 bits of the hash of
+        // the name stand above a counter of 39 bits.
+        let (number, index) = self.next_serial().await?;
+        let datacenter = &self.shared.options.datacenter;
+        let range = registry.primary().map_or(0, |_| {
+            twox_hash::XxHash3_64::oneshot(datacenter.as_bytes()) >> 40 << 39
+        });
+        let number = number + range;
 
-let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
-let domain = registry.trust_domain();
-let now = now();
-let signed = sign::service(root, domain, datacenter, service, number, ttl, now)?;
+        let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
+        let domain = registry.trust_domain();
+        let now = now();
+        let signed = sign::service(root, domain, datacenter, service, number, ttl, now)?;
 
-// The lifetime is less than the TTL if the root expires before.
+        // The lifetime is less than the TTL if the root expires before.
         let lifetime = Duration::from_secs(
             signed
                 .not_after

@@ -281,31 +281,31 @@ fn duration(field: &str, value: Value, default: &str) -> Result<String, Settings
 
 /// Parses a duration, which must be at least `min` and at most [`TTL_MAX`].
 fn lifetime(field: &str, text: &str, min: Duration) -> Result<Duration, SettingsError> {
-let Ok(duration) = GoDuration::parse(text) else {
-let text: String = text.chars().take(64).collect();
-return invalid(format!(
-"{field}: {text:?} is not a duration; expected for example \"72h\""
-));
-};
+    let Ok(duration) = GoDuration::parse(text) else {
+        let text: String = text.chars().take(64).collect();
+        return invalid(format!(
+            "{field}: {text:?} is not a duration; expected for example \"72h\""
+        ));
+    };
 
-let duration = duration.to_std();
-if duration < min || duration > TTL_MAX {
-let min = min.as_secs() / 3600;
-let max = TTL_MAX.as_secs() / 3600;
-return invalid(format!("{field} is {text}; accepted: {min}h to {max}h"));
-}
-Ok(duration)
+    let duration = duration.to_std();
+    if duration < min || duration > TTL_MAX {
+        let min = min.as_secs() / 3600;
+        let max = TTL_MAX.as_secs() / 3600;
+        return invalid(format!("{field} is {text}; accepted: {min}h to {max}h"));
+    }
+    Ok(duration)
 }
 
 /// Validates the settings, also against each other.
 fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
-let leaf_ttl = lifetime("LeafCertTTL", &shown.leaf_cert_ttl, HOUR)?;
-let intermediate_ttl = lifetime("IntermediateCertTTL", &shown.intermediate_cert_ttl, HOUR)?;
-let root_ttl = lifetime("RootCertTTL", &shown.root_cert_ttl, HOUR)?;
-// The period is stored and shown, but has no effect.
-lifetime("RotationPeriod", &shown.rotation_period, Duration::ZERO)?;
+    let leaf_ttl = lifetime("LeafCertTTL", &shown.leaf_cert_ttl, HOUR)?;
+    let intermediate_ttl = lifetime("IntermediateCertTTL", &shown.intermediate_cert_ttl, HOUR)?;
+    let root_ttl = lifetime("RootCertTTL", &shown.root_cert_ttl, HOUR)?;
+    // The period is stored and shown, but has no effect.
+    lifetime("RotationPeriod", &shown.rotation_period, Duration::ZERO)?;
 
-// A certificate must not outlive those that vouch for it.
+    // A certificate must not outlive those that vouch for it.
     if intermediate_ttl < 3 * leaf_ttl {
         return invalid(format!(
             "IntermediateCertTTL must be at least three times LeafCertTTL; they are {} and {}",

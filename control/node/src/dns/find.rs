@@ -195,19 +195,27 @@ fn find(view: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[Heal
             weight,
         })
     };
-let has_tag = |instance: &Instance| {
-tag.is_none_or(|wanted| instance.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted)))
-};
+    let has_tag = |instance: &Instance| {
+        tag.is_none_or(|wanted| {
+            instance
+                .tags
+                .iter()
+                .any(|tag| tag.eq_ignore_ascii_case(wanted))
+        })
+    };
 
-match wanted {
-CacheKey::Connect { .. } => registry.mesh_service(&name).filter_map(healthy).collect(),
-CacheKey::Ingress { .. } => ingress(registry, service).into_iter().filter_map(healthy).collect(),
-CacheKey::Service { .. } | CacheKey::Query { .. } => registry
-.service(&name)
-.filter(|(_, instance)| has_tag(instance))
-.filter_map(healthy)
-.collect(),
-}
+    match wanted {
+        CacheKey::Connect { .. } => registry.mesh_service(&name).filter_map(healthy).collect(),
+        CacheKey::Ingress { .. } => ingress(registry, service)
+            .into_iter()
+            .filter_map(healthy)
+            .collect(),
+        CacheKey::Service { .. } | CacheKey::Query { .. } => registry
+            .service(&name)
+            .filter(|(_, instance)| has_tag(instance))
+            .filter_map(healthy)
+            .collect(),
+    }
 }
 
 /// The instances of a prepared query, which has its own rule for warnings and may have its own
@@ -315,14 +323,14 @@ pub(super) fn find_rows<'a>(
         },
         Lookup::Query { query } => match registry.resolve_query(query) {
             Ok(Some(Resolved { query, .. })) => {
-// A query with `Near` is sorted by distance. The rows are shuffled first, so that
-// instances at equal distance share the load.
-let mut rows: Vec<&HealthyInstance> = healthy.iter().collect();
-let near = asker.near(registry, &query.service.near);
-if let Some(near) = &near {
-rng.shuffle(&mut rows);
-sort_near(registry, near, &mut rows, |row| &row.node.name);
-}
+                // A query with `Near` is sorted by distance. The rows are shuffled first, so that
+                // instances at equal distance share the load.
+                let mut rows: Vec<&HealthyInstance> = healthy.iter().collect();
+                let near = asker.near(registry, &query.service.near);
+                if let Some(near) = &near {
+                    rng.shuffle(&mut rows);
+                    sort_near(registry, near, &mut rows, |row| &row.node.name);
+                }
 
                 LookupResult::Instances {
                     rows: rows.into_iter().map(instance_row).collect(),

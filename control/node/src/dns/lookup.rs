@@ -94,7 +94,7 @@ impl Finder {
             translates_addresses,
         } = foreign;
         let home = self.copies.links().own();
-let search = Search {
+        let search = Search {
             finder: self,
             question,
             token,
@@ -102,9 +102,9 @@ let search = Search {
             translates_addresses,
             home,
         };
-tokio::time::timeout(WAIT_MAX, search.anywhere(lookup))
-.await
-.unwrap_or_else(|_elapsed| nothing(FoundIn::Unreachable))
+        tokio::time::timeout(WAIT_MAX, search.anywhere(lookup))
+            .await
+            .unwrap_or_else(|_elapsed| nothing(FoundIn::Unreachable))
     }
 }
 
@@ -115,23 +115,28 @@ impl LinkHandler for Finder {
 
     fn answer_link(&self, home: String, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
-let body = Limited::new(request.into_body(), QUESTION_MAX).collect().await.ok();
-let asked = body.and_then(|body| postcard::from_bytes::<(Question, String, bool)>(&body.to_bytes()).ok());
+            let body = Limited::new(request.into_body(), QUESTION_MAX)
+                .collect()
+                .await
+                .ok();
+            let asked = body.and_then(|body| {
+                postcard::from_bytes::<(Question, String, bool)>(&body.to_bytes()).ok()
+            });
 
-// Another datacenter has asked for this one's rows, so the lookup is not passed on.
-let found = if let Some((question, token, translates_addresses)) = asked {
-let search = Search {
-finder: self,
-question,
-token: &Secret::new(&token),
-agent: None,
-translates_addresses,
-home: &home,
-};
-search.here().await
-} else {
-nothing(FoundIn::Unreachable)
-};
+            // Another datacenter has asked for this one's rows, so the lookup is not passed on.
+            let found = if let Some((question, token, translates_addresses)) = asked {
+                let search = Search {
+                    finder: self,
+                    question,
+                    token: &Secret::new(&token),
+                    agent: None,
+                    translates_addresses,
+                    home: &home,
+                };
+                search.here().await
+            } else {
+                nothing(FoundIn::Unreachable)
+            };
             Response::new(whole_body(
                 postcard::to_allocvec(&found).expect("rows are plain data and always encode"),
             ))
@@ -143,27 +148,28 @@ impl Search<'_> {
     /// Searches where the question leads. If it names another datacenter, `there` is what it means
     /// in that one.
     async fn anywhere(mut self, there: Option<Lookup>) -> RowsByType {
-    if let Some(there) = there
-    && let Lookup::ForeignDatacenter { datacenter } = std::mem::replace(&mut self.question.lookup, there)
-    {
-    return if datacenter == ALL {
-    self.everywhere().await
-    } else {
-    self.elsewhere(&datacenter).await
-    };
-    }
+        if let Some(there) = there
+            && let Lookup::ForeignDatacenter { datacenter } =
+                std::mem::replace(&mut self.question.lookup, there)
+        {
+            return if datacenter == ALL {
+                self.everywhere().await
+            } else {
+                self.elsewhere(&datacenter).await
+            };
+        }
 
-    // Until this server has heard from a leader, a name that it does not find may still exist.
-    let acl = &self.finder.acl;
-    let is_informed = acl.is_informed();
-    let rows = self.here().await;
-    if is_informed || !rows.is_empty() {
-    rows
-    } else if acl.until_informed().await {
-    self.here().await
-    } else {
-    nothing(FoundIn::Unreachable)
-    }
+        // Until this server has heard from a leader, a name that it does not find may still exist.
+        let acl = &self.finder.acl;
+        let is_informed = acl.is_informed();
+        let rows = self.here().await;
+        if is_informed || !rows.is_empty() {
+            rows
+        } else if acl.until_informed().await {
+            self.here().await
+        } else {
+            nothing(FoundIn::Unreachable)
+        }
     }
 
     /// The rows of this datacenter, or those to which a prepared query fails over.
@@ -183,25 +189,29 @@ impl Search<'_> {
         };
         let found = self.rows(view(), copies.links().own(), None);
 
-// Only a prepared query without a local instance goes on.
-let Lookup::Query { query } = &self.question.lookup else {
-return found;
-};
-let resolved = registry.resolve_query(query).ok().flatten();
-let Some(resolved) = resolved.filter(|_| found.is_empty()) else {
-return found;
-};
+        // Only a prepared query without a local instance goes on.
+        let Lookup::Query { query } = &self.question.lookup else {
+            return found;
+        };
+        let resolved = registry.resolve_query(query).ok().flatten();
+        let Some(resolved) = resolved.filter(|_| found.is_empty()) else {
+            return found;
+        };
 
-// A token that was stored with the query replaces that of the client.
-let wanted = &resolved.query.service;
-let captured = &resolved.query.token.0;
-let token = if captured.is_empty() { self.token } else { &Secret::new(captured) };
-let Some(copy) = copies.fail_over(wanted, token).await.view else {
-return found;
-};
+        // A token that was stored with the query replaces that of the client.
+        let wanted = &resolved.query.service;
+        let captured = &resolved.query.token.0;
+        let token = if captured.is_empty() {
+            self.token
+        } else {
+            &Secret::new(captured)
+        };
+        let Some(copy) = copies.fail_over(wanted, token).await.view else {
+            return found;
+        };
 
-let instances = copy.matching(wanted).into_iter().map(HealthyInstance::from);
-self.rows(view(), &copy.datacenter, Some(instances.collect()))
+        let instances = copy.matching(wanted).into_iter().map(HealthyInstance::from);
+        self.rows(view(), &copy.datacenter, Some(instances.collect()))
     }
 
     /// The rows of another datacenter: from a copy if there is one, or else from its servers.
@@ -312,8 +322,8 @@ self.rows(view(), &copy.datacenter, Some(instances.collect()))
         )
     }
 
-/// The rows that the registry of a `datacenter` has for the question. `instead` replaces its
-/// healthy instances.
+    /// The rows that the registry of a `datacenter` has for the question. `instead` replaces its
+    /// healthy instances.
     fn rows(
         &self,
         view: RegistryView,

@@ -112,7 +112,14 @@ impl Remote {
                 Ok(rows) if rows.place == FoundIn::Unreachable => break,
                 Ok(rows) => {
                     let rows = Arc::new(rows);
-self.remember(lookup, LastRows { rows: rows.clone(), asked, permissions });
+                    self.remember(
+                        lookup,
+                        LastRows {
+                            rows: rows.clone(),
+                            asked,
+                            permissions,
+                        },
+                    );
                     return Some(rows);
                 }
                 Err(reason) => debug!(reason, "a server did not look up a name"),
@@ -123,10 +130,10 @@ self.remember(lookup, LastRows { rows: rows.clone(), asked, permissions });
 
     /// Keeps the rows for a name, unless a later request has had its response already.
     fn remember(&self, lookup: &Name, new: LastRows) {
-    let mut all = self.last.lock();
-    if all.get(lookup).is_none_or(|last| last.asked <= new.asked) {
-    all.insert(lookup.clone(), new);
-    }
+        let mut all = self.last.lock();
+        if all.get(lookup).is_none_or(|last| last.asked <= new.asked) {
+            all.insert(lookup.clone(), new);
+        }
     }
 
     /// The last rows for a name. Those for a tag leave out the instances that the whole service has
@@ -134,7 +141,9 @@ self.remember(lookup, LastRows { rows: rows.clone(), asked, permissions });
     fn remembered(&self, lookup: &Name) -> Option<Arc<RowsByType>> {
         let permissions = self.permissions();
         let all = self.last.lock();
-        let last = all.get(lookup).filter(|last| last.permissions == permissions)?;
+        let last = all
+            .get(lookup)
+            .filter(|last| last.permissions == permissions)?;
 
         if let Lookup::Service {
             service,

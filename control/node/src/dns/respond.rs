@@ -164,9 +164,17 @@ impl Responder {
             rng,
         );
 
-let random = self.random.u64(..);
-let composed = compose(&options, &options.zone, request, carrier, &asked, found, random);
-self.send_if_complete(request, carrier, composed)
+        let random = self.random.u64(..);
+        let composed = compose(
+            &options,
+            &options.zone,
+            request,
+            carrier,
+            &asked,
+            found,
+            random,
+        );
+        self.send_if_complete(request, carrier, composed)
     }
 
     /// Responds to a message from rows that a server found.
@@ -178,21 +186,26 @@ self.send_if_complete(request, carrier, composed)
     ) -> Step {
         let options = self.options.clone();
         let (asked, zone) = asked_for(&options.zone, &request.name, rows);
-let found = rows.of(request.record_type);
-let random = self.random.u64(..);
-let composed = compose(&options, &zone, request, carrier, &asked, found, random);
-self.send_if_complete(request, carrier, composed)
-}
+        let found = rows.of(request.record_type);
+        let random = self.random.u64(..);
+        let composed = compose(&options, &zone, request, carrier, &asked, found, random);
+        self.send_if_complete(request, carrier, composed)
+    }
 
-/// Writes the result of [`compose`], or passes on the step that it still needs.
-fn send_if_complete(&mut self, request: &Request<'_>, carrier: Carrier, composed: Result<Reply, Step>) -> Step {
-match composed {
-Ok(reply) => {
-self.send(request, carrier, reply);
-Step::Send
-}
-Err(step) => step,
-}
+    /// Writes the result of [`compose`], or passes on the step that it still needs.
+    fn send_if_complete(
+        &mut self,
+        request: &Request<'_>,
+        carrier: Carrier,
+        composed: Result<Reply, Step>,
+    ) -> Step {
+        match composed {
+            Ok(reply) => {
+                self.send(request, carrier, reply);
+                Step::Send
+            }
+            Err(step) => step,
+        }
     }
 
     /// The records of a host name within the zone, and the host names that they refer to.
@@ -264,17 +277,17 @@ Err(step) => step,
             head.flags |= flag::AUTHORITATIVE;
         }
 
-// Records are dropped until the response fits. Its length depends on the compression of
-// names, so it is measured by writing it.
-let all_answers = reply.view().answers().len();
-let flags = |truncated| if truncated { flag::TRUNCATED } else { 0 };
-let writer = &mut self.writer;
-let head = Head {
-flags: head.flags | flags(reply.truncated),
-..head
-};
-let mut measured = 0;
-let mut length = 0;
+        // Records are dropped until the response fits. Its length depends on the compression of
+        // names, so it is measured by writing it.
+        let all_answers = reply.view().answers().len();
+        let flags = |truncated| if truncated { flag::TRUNCATED } else { 0 };
+        let writer = &mut self.writer;
+        let head = Head {
+            flags: head.flags | flags(reply.truncated),
+            ..head
+        };
+        let mut measured = 0;
+        let mut length = 0;
         reply.trim(size_max, |view| {
             measured += 1;
             length = writer.reply(&head, view);
@@ -297,7 +310,7 @@ let mut length = 0;
             });
         }
 
-if reply.truncated || reply.view().answers().len() < all_answers || length > size_max {
+        if reply.truncated || reply.view().answers().len() < all_answers || length > size_max {
             add(&self.counters.truncated);
         }
         self.counters.count(Some(request.record_type), head.code);

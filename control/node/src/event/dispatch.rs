@@ -81,13 +81,16 @@ impl Events {
     pub async fn fire(&self, event: &UserEvent) -> Result<(), FireError> {
         let broadcast =
             Broadcast::Event(codec::encode(event).map_err(|_unreadable| FireError::Unwritable)?);
+
+        // The request is listed before the broadcast, which may reach this node at once.
         let (received, waiting) = oneshot::channel();
         self.shared.fired.lock().insert(event.id.clone(), received);
         // The guard removes the entry also when the request is cancelled.
-        let _waits = PendingFire {
+        let _pending = PendingFire {
             shared: &self.shared,
             id: &event.id,
         };
+
         self.shared
             .cluster
             .gossip()
@@ -150,8 +153,8 @@ impl Events {
     }
 
     fn matches_node(&self, event: &UserEvent) -> bool {
-        let audience = match EventFilter::of(event) {
-            Ok(audience) => audience,
+        let filter = match EventFilter::of(event) {
+            Ok(filter) => filter,
             Err(error) => {
                 debug!(
                     error = &error as &dyn std::error::Error,
@@ -162,7 +165,7 @@ impl Events {
         };
         let registry = self.shared.cluster.registry();
         let node = &self.shared.node;
-        audience.matches(
+        filter.matches(
             node,
             registry.instances_on(node).map(|instance| &**instance),
         )

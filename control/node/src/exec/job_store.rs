@@ -40,10 +40,10 @@ pub(super) enum JobStoreError {
     NoJob,
     /// The job was acknowledged before; a job runs once.
     #[error("the job was already run")]
-    RunningJob,
+    AlreadyRun,
     /// The job differs from the announced one: its key was overwritten.
     #[error("the job does not match its announced digest")]
-    Exchanged,
+    Replaced,
     /// The node is stopping and could not write in time.
     #[error("the node is stopping")]
     Stopping,
@@ -52,7 +52,7 @@ pub(super) enum JobStoreError {
     Foreign,
     /// The job is invalid.
     #[error(transparent)]
-    Word(#[from] ProtocolError),
+    Protocol(#[from] ProtocolError),
     /// The registry could not be read or written.
     #[error(transparent)]
     Cluster(callboard_cluster::Error),
@@ -133,18 +133,22 @@ impl JobStore {
         if registry.session(&self.session).is_none() {
             return Err(JobStoreError::Gone);
         }
+
+        // A node acknowledges before it runs a job, so an announcement that arrives again finds
+        // this key.
         if registry
             .kv_get(&self.keys.key(self.node.as_str(), Part::Ack))
             .is_some()
         {
-            return Err(JobStoreError::RunningJob);
+            return Err(JobStoreError::AlreadyRun);
         }
+
         let entry = registry
             .kv_get(&key)
             .filter(|entry| entry.session == self.session)
             .ok_or(JobStoreError::NoJob)?;
         if !self.call.matches(&entry.value) {
-            return Err(JobStoreError::Exchanged);
+            return Err(JobStoreError::Replaced);
         }
         Ok(Job::read(&entry.value)?)
     }
@@ -153,24 +157,23 @@ impl JobStore {
     async fn job_at_server(&self) -> Result<Job, JobStoreError> {
         let cluster = &self.cluster;
         let acl = &self.acl;
-        if !server_rows::session(cluster, acl, &self.session, 0)
-            .await?
-            .0
-        {
+        let (exists, _) = server_rows::session(cluster, acl, &self.session, 0).await?;
+        if !exists {
             return Err(JobStoreError::Gone);
         }
         if server_rows::key(cluster, acl, &self.keys.key(self.node.as_str(), Part::Ack))
             .await?
             .is_some()
         {
-            return Err(JobStoreError::RunningJob);
+            return Err(JobStoreError::AlreadyRun);
         }
+
         let row = server_rows::key(cluster, acl, &self.keys.job()).await?;
         let row = row
             .filter(|row| *row.session == *self.session)
             .ok_or(JobStoreError::NoJob)?;
         if !self.call.matches(&row.value) {
-            return Err(JobStoreError::Exchanged);
+            return Err(JobStoreError::Replaced);
         }
         Ok(Job::read(&row.value)?)
     }
@@ -268,6 +271,8 @@ impl JobStore {
                 }
             }
         }
+
+        // A node with a copy of the registry waits there.
         let mut subscription = self.cluster.hub().subscribe(&[Topic::Sessions]);
         while self.cluster.registry().session(&self.session).is_some() {
             subscription.changed().await;

@@ -56,11 +56,7 @@ impl Exec {
 
     /// Starts the announced job in a task of its own.
     async fn start_job(&self, event: &UserEvent, jobs: &TaskTracker, stop: &CancellationToken) {
-        let call = match event
-            .bytes()
-            .map_err(|error| error.to_string())
-            .and_then(|payload| JobCall::read(&payload).map_err(|error| error.to_string()))
-        {
+        let call = match read_call(event) {
             Ok(call) => call,
             Err(reason) => {
                 warn!(
@@ -70,6 +66,7 @@ impl Exec {
                 return;
             }
         };
+
         let store = JobStore::new(
             self.cluster.clone(),
             self.acl.clone(),
@@ -84,29 +81,17 @@ impl Exec {
             );
             return;
         };
+
+        // The acknowledgement is written first: a node that has no room still tells the caller so.
         let job = match acknowledge(&store).await {
             Ok(job) => job,
-            Err(error @ (JobStoreError::RunningJob | JobStoreError::Gone)) => {
-                debug!(
-                    session = store.session(),
-                    error = &error as &dyn std::error::Error,
-                    "job ignored"
-                );
-                return;
-            }
-            Err(error) => {
-                warn!(
-                    session = store.session(),
-                    error = &error as &dyn std::error::Error,
-                    "could not start the job"
-                );
-                return;
-            }
+            Err(error) => return log_not_started(&store, &error),
         };
         let Ok(slot) = self.slots.clone().try_acquire_owned() else {
             refuse(&store).await;
             return;
         };
+
         let stop = stop.clone();
         jobs.spawn(async move {
             info!(session = store.session(), "running a remote command");
@@ -119,6 +104,23 @@ impl Exec {
             }
             drop((running, slot));
         });
+    }
+}
+
+/// The call in the payload of an event.
+fn read_call(event: &UserEvent) -> Result<JobCall, String> {
+    let payload = event.bytes().map_err(|error| error.to_string())?;
+    JobCall::read(&payload).map_err(|error| error.to_string())
+}
+
+/// A job that has run already, or whose caller has left, is no reason for a warning.
+fn log_not_started(store: &JobStore, error: &JobStoreError) {
+    let is_expected = matches!(error, JobStoreError::AlreadyRun | JobStoreError::Gone);
+    let error = error as &dyn std::error::Error;
+    if is_expected {
+        debug!(session = store.session(), error, "job ignored");
+    } else {
+        warn!(session = store.session(), error, "could not start the job");
     }
 }
 
@@ -187,6 +189,7 @@ pub fn listen(
                  it: any client of the HTTP API of any node can run commands on this host"
             );
         }
+
         let jobs = TaskTracker::new();
         loop {
             let received = async {

@@ -27,7 +27,8 @@ use crate::host::child_process::{self, ChildProcess, ProcessOutput, ProgramError
 const FLUSH_AFTER: Duration = Duration::from_millis(500);
 /// After this time without output, an empty piece shows that the program is still running. The
 /// caller's wait time decides, within these bounds.
-const SILENCE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3600));
+const SILENCE_SHORTEST: Duration = Duration::from_millis(200);
+const SILENCE_LONGEST: Duration = Duration::from_secs(3600);
 /// How much of the pipe is still read after the exit: a background process may write for ever.
 const LEFT_IN_PIPE_MAX: usize = OUTPUT_MAX;
 /// Reported if there is no exit code.
@@ -62,13 +63,15 @@ pub(super) async fn run(
     job: Job,
     stop: &CancellationToken,
 ) -> Result<i32, JobStoreError> {
-    let silence = Duration::from_nanos(job.wait.max(0).unsigned_abs()).clamp(SILENCE.0, SILENCE.1);
+    let wait = Duration::from_nanos(job.wait.max(0).unsigned_abs());
+    let silence = wait.clamp(SILENCE_SHORTEST, SILENCE_LONGEST);
     let mut results = ResultWriter {
         store,
         number: 0,
         last_write: Instant::now(),
         heartbeat: None,
     };
+
     let code = match start(job).await {
         Ok((mut program, mut output, _script)) => {
             let ended = tokio::select! {
@@ -79,6 +82,7 @@ pub(super) async fn run(
             match ended {
                 Ok(status) => code(status),
                 Err(halt) => {
+                    // The program is stopped first, whether or not the reason can be written.
                     let status = program.end().await;
                     match halt {
                         Halt::JobStore(error) => return Err(error),
@@ -98,6 +102,8 @@ pub(super) async fn run(
             NO_CODE
         }
     };
+
+    // The exit code is the last key: the caller takes it for the end of the output.
     store.write(Part::Exit, code.to_string().as_bytes()).await?;
     Ok(code)
 }
@@ -119,7 +125,9 @@ async fn write_output(
 ) -> Result<ExitStatus, Halt> {
     let mut pending = Pending::new(OUTPUT_MAX);
     let mut buffer = [0; PIECE_MAX];
+    // When the output that does not fill a piece is due.
     let mut flush = None;
+
     let status = loop {
         let due = next_deadline(flush, results.last_write + silence);
         tokio::select! {
@@ -142,6 +150,8 @@ async fn write_output(
             }
         }
     };
+
+    // The program has exited, but the last of its output may still be in the pipe.
     let mut total = 0;
     while total < LEFT_IN_PIPE_MAX {
         let read = output.read_available(&mut buffer);
@@ -252,6 +262,7 @@ fn without_tokens(mut command: Command) -> Command {
     command
 }
 
+/// Starts the program of a job. The file of a script is returned too, and must outlive it.
 async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>), ProgramError> {
     if !job.args.is_empty() || job.script.is_empty() {
         let by_shell = job.args.is_empty();
@@ -264,24 +275,25 @@ async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>)
             ChildProcess::piped(without_tokens(child_process::command(&words, by_shell)?))?;
         return Ok((program, output, None));
     }
+
     let bytes = job.script.0;
     // A file with an interpreter line runs as it is; others are read by the shell.
-    let names_its_own = bytes.starts_with(b"#!");
+    let has_interpreter_line = bytes.starts_with(b"#!");
     let written = tokio::task::spawn_blocking(move || Script::write(&bytes)).await;
     let script = written
         .map_err(io::Error::other)
         .flatten()
         .map_err(ProgramError::Start)?;
+
     let mut tries = 1;
     loop {
-        let mut command = if names_its_own {
+        let command = if has_interpreter_line {
             open_files::command(&script.path)
         } else {
-            open_files::command(child_process::shell())
+            let mut shell = open_files::command(child_process::shell());
+            shell.arg(&script.path);
+            shell
         };
-        if !names_its_own {
-            command.arg(&script.path);
-        }
         match ChildProcess::piped(without_tokens(command)) {
             // Another process that was being started while the file was written holds it open until
             // its own exec.

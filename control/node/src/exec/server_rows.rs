@@ -11,7 +11,8 @@ use callboard_cluster::{Cluster, Error};
 use callboard_proto::api::meta::{INDEX, TOKEN};
 use http::{Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 /// How long a server may take beyond the wait of a blocked read.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -30,13 +31,22 @@ pub(super) struct KeyRow {
     pub(super) session: String,
 }
 
+/// A key in a response.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct EncodedKey {
+    /// In base64; null for an empty value.
+    value: Option<String>,
+    session: Option<String>,
+}
+
 /// Reads a path; `None` if there is nothing. The second value is the index.
-async fn get(
+async fn get<T: DeserializeOwned>(
     cluster: &Cluster,
     acl: &Acl,
     path: &str,
     wait: Duration,
-) -> Result<(Option<Value>, u64), Error> {
+) -> Result<(Option<T>, u64), Error> {
     let failed = |reason: String| Error::Forwarded(reason.into());
     let request = Request::get(format!("/internal/http/v1/{path}"));
     let request = request
@@ -46,6 +56,7 @@ async fn get(
     let answer = cluster
         .ask_server_over_http(request, wait + ANSWER_MAX)
         .await?;
+
     let index = answer
         .headers()
         .get(INDEX)
@@ -67,15 +78,16 @@ async fn get(
 /// A key, as the leader has it.
 pub(super) async fn key(cluster: &Cluster, acl: &Acl, key: &str) -> Result<Option<KeyRow>, Error> {
     let path = format!("kv/{}?consistent", utf8_percent_encode(key, KEY));
-    let (Some(rows), _) = get(cluster, acl, &path, Duration::ZERO).await? else {
+    let (Some(rows), _) = get::<Vec<EncodedKey>>(cluster, acl, &path, Duration::ZERO).await? else {
         return Ok(None);
     };
-    let row = &rows[0];
-    let value = BASE64_STANDARD.decode(row["Value"].as_str().unwrap_or(""));
+
+    let row = rows.into_iter().next().unwrap_or_default();
+    let value = BASE64_STANDARD.decode(row.value.unwrap_or_default());
     let value = value.map_err(|error| Error::Forwarded(error.to_string().into()))?;
     Ok(Some(KeyRow {
         value,
-        session: row["Session"].as_str().unwrap_or("").to_owned(),
+        session: row.session.unwrap_or_default(),
     }))
 }
 
@@ -93,10 +105,6 @@ pub(super) async fn session(
         "session/info/{id}?consistent&index={seen}&wait={}s",
         wait.as_secs()
     );
-    let (rows, index) = get(cluster, acl, &path, wait).await?;
-    Ok((
-        rows.and_then(|rows| rows.as_array().map(|rows| !rows.is_empty()))
-            .unwrap_or(false),
-        index,
-    ))
+    let (rows, index) = get::<Option<Vec<IgnoredAny>>>(cluster, acl, &path, wait).await?;
+    Ok((rows.flatten().is_some_and(|rows| !rows.is_empty()), index))
 }

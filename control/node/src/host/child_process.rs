@@ -28,7 +28,7 @@ const GRACE: Duration = Duration::from_secs(5);
 const KILLED_MAX: Duration = Duration::from_secs(1);
 /// The pause between two checks of a process group. The system does not report the exit of
 /// processes that are not children.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Environment variables with tokens of this process. Programs that other users registered or sent
 /// do not get them.
@@ -221,7 +221,7 @@ impl ChildProcess {
             } else if Instant::now() >= deadline {
                 return false;
             } else {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         true

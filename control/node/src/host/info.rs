@@ -21,6 +21,7 @@ pub fn read() -> Value {
         .unwrap_or_default();
     let uptime = noting(&mut errors, "/proc/uptime", Uptime::from_file)
         .map_or(0, |up| up.uptime_duration().as_secs());
+
     let release = release(
         &noting(&mut errors, "/etc/os-release", std::fs::read_to_string).unwrap_or_default(),
     );
@@ -37,6 +38,7 @@ pub fn read() -> Value {
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
     let text = |key: &str| release.get(key).cloned().unwrap_or_default();
+
     let disk = noting(&mut errors, "/", nix::sys::statvfs::statvfs).map(|found| {
         disk(
             found.fragment_size(),
@@ -49,6 +51,7 @@ pub fn read() -> Value {
             ],
         )
     });
+
     let errors = if errors.is_empty() {
         Value::Null
     } else {
@@ -101,6 +104,7 @@ fn memory(info: Option<&Meminfo>) -> Value {
         // Memory statistics that exist only on BSD.
         "wired": 0, "laundry": 0,
     });
+
     let rows = [
         ("free", info.map(|info| info.mem_free)),
         ("active", info.map(|info| info.active)),

@@ -99,6 +99,7 @@ impl Series {
 }
 
 impl Telemetry {
+    /// The present values, by Consul's names without their prefix.
     pub(super) fn gauges(&self, cluster: &Cluster) -> Vec<(&'static str, f64)> {
         let registry = cluster.registry();
         let status = cluster.status();
@@ -119,6 +120,8 @@ impl Telemetry {
                 ("autopilot.healthy", f64::from(u8::from(healthy))),
             ]
         });
+
+        // Some values have two names, as they have in Consul.
         let mut gauges = vec![
             ("catalog.index", registry.index().0 as f64),
             ("http.connections", self.connections.get() as f64),
@@ -148,15 +151,16 @@ impl Telemetry {
 
     /// Samples, then counters.
     pub(super) fn series(&self, cluster: &Cluster) -> (Vec<Series>, Vec<Series>) {
-        let mut calls = (0, 0);
+        // Consul counts the calls to its servers as `client.rpc`. Here, those are the requests for
+        // the registry.
+        let mut recent_calls = 0;
+        let mut all_calls = 0;
         let mut samples = Vec::new();
         for route in &self.routes {
             let series = Series::of("api.http", Some(route.name), &route.timings);
             if is_of_the_registry(route.name) {
-                calls = (
-                    calls.0 + series.reading.last.count,
-                    calls.1 + series.reading.total.count,
-                );
+                recent_calls += series.reading.last.count;
+                all_calls += series.reading.total.count;
             }
             if series.reading.total.count > 0 {
                 samples.push(series);
@@ -168,6 +172,7 @@ impl Telemetry {
                 .zip(&self.operations)
                 .map(|(name, timings)| Series::of(name, None, timings)),
         );
+
         let commits = Series::of("raft.commitTime", None, cluster.commit_timings());
         let server = &self.server;
         let events = |name, events: &Timings| {
@@ -175,7 +180,7 @@ impl Telemetry {
             Series::counter(name, last.count, total.count)
         };
         let counters = vec![
-            Series::counter("client.rpc", calls.0, calls.1),
+            Series::counter("client.rpc", recent_calls, all_calls),
             Series::counter(
                 "raft.apply",
                 commits.reading.last.count,
@@ -184,6 +189,7 @@ impl Telemetry {
             events("raft.state.candidate", &server.candidacies),
             events("raft.state.leader", &server.elections_won),
         ];
+
         samples.extend([
             commits,
             Series::of("raft.leader.lastContact", None, &server.last_contact),
@@ -232,6 +238,7 @@ impl Telemetry {
         }
         let plain = |name: &str| format!("{}_{name}", self.naming.prefix).replace(['.', '-'], "_");
         let mut text = String::with_capacity(8 * 1024);
+
         // Writing to a String cannot fail.
         for (name, value) in self.gauges(cluster) {
             let name = plain(name);
@@ -240,6 +247,8 @@ impl Telemetry {
                 "# HELP {name} {name}\n# TYPE {name} gauge\n{name} {value}"
             );
         }
+
+        // The samples of all routes have one name, and share one header.
         let (samples, counters) = self.series(cluster);
         for group in samples.chunk_by(|one, other| one.name == other.name) {
             let name = plain(group[0].name);
@@ -248,6 +257,7 @@ impl Telemetry {
                 series.prometheus(&name, &mut text);
             }
         }
+
         for series in counters {
             let name = plain(series.name);
             let _ = writeln!(

@@ -21,11 +21,13 @@ pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: Cancellat
     let mut role = Role::default();
     let mut ticks = tokio::time::interval(LOOK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         tokio::select! {
             changed = async { status.wait_for(|status| status.role != role).await.map(|status| status.role) } => {
                 let Ok(now) = changed else { return };
                 role = now;
+                // Only the number of these samples is shown.
                 match role {
                     Role::Leader => metrics.elections_won.record_millis(0.0),
                     Role::Candidate => metrics.candidacies.record_millis(0.0),

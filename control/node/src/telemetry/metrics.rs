@@ -44,7 +44,7 @@ pub struct Telemetry {
 
 pub(super) struct Route {
     pub(super) name: &'static str,
-    pub(super) answers: [Counter; CLASSES.len()],
+    pub(super) responses: [Counter; CLASSES.len()],
     pub(super) seconds: Histogram,
     /// Recent response times.
     pub(super) timings: Timings,
@@ -84,17 +84,21 @@ impl Telemetry {
     #[must_use]
     pub fn new(routes: impl Iterator<Item = &'static str>, naming: Naming) -> Arc<Telemetry> {
         let mut series = Series::with_prefix("callboard");
-        let answers = Family::<Labels, Counter>::default();
+
+        // The buckets reach from 0.1 ms to 26 s.
+        let responses = Family::<Labels, Counter>::default();
         let seconds =
             Family::<[(&'static str, &'static str); 1], Histogram>::new_with_constructor(|| {
                 Histogram::new(exponential_buckets(0.000_1, 4.0, 10))
             });
+
+        // The series of each route are looked up here, so that a request needs no lookup.
         let routes = routes
             .chain(["other"])
             .map(|name| Route {
                 name,
-                answers: CLASSES.map(|code| {
-                    answers
+                responses: CLASSES.map(|code| {
+                    responses
                         .get_or_create(&[("route", name), ("code", code)])
                         .clone()
                 }),
@@ -103,10 +107,11 @@ impl Telemetry {
                 operation: operation(name),
             })
             .collect();
+
         series.register(
             "http_requests",
             "Responses by route and status class",
-            answers,
+            responses,
         );
         series.register(
             "http_request_duration_seconds",
@@ -119,6 +124,7 @@ impl Telemetry {
             "Open HTTP connections",
             connections.clone(),
         );
+
         let state = StateGauges::default();
         state.register(&mut series);
         let xds = XdsMetrics::default();
@@ -148,7 +154,7 @@ impl Telemetry {
         let other = self.routes.len() - 1;
         let route = &self.routes[route.unwrap_or(other).min(other)];
         let class = usize::from(response.status().as_u16() / 100).clamp(1, CLASSES.len()) - 1;
-        route.answers[class].inc();
+        route.responses[class].inc();
         let ended = Instant::now();
         route
             .seconds
@@ -252,6 +258,7 @@ fn with_full_counter_names(open_metrics: &str) -> String {
 }
 
 impl StateGauges {
+    /// Names the gauges and counters, in the order in which they are shown.
     fn register(&self, series: &mut Series) {
         series.register("catalog_index", "Index of the registry", self.index.clone());
         series.register("catalog_nodes", "Nodes in the registry", self.nodes.clone());
@@ -275,6 +282,7 @@ impl StateGauges {
             "Size of the versions of keys and config entries",
             self.history.clone(),
         );
+
         series.register("watch_waiters", "Blocked reads", self.waiters.clone());
         series.register(
             "watch_wakeups",
@@ -286,6 +294,7 @@ impl StateGauges {
             "Processes whose end this leader would notice",
             self.presences.clone(),
         );
+
         series.register("raft_term", "Raft term", self.term.clone());
         series.register(
             "raft_commit_index",
@@ -312,6 +321,7 @@ impl StateGauges {
             "1 while the registry differs from the leader's",
             self.diverged.clone(),
         );
+
         series.register(
             "process_resident_memory_bytes",
             "Resident memory",
@@ -327,6 +337,7 @@ impl StateGauges {
             "Maximum number of open file descriptors",
             self.open_files_max.clone(),
         );
+
         series.register(
             "dns_queries",
             "DNS responses by record type and response code",
@@ -344,11 +355,13 @@ impl StateGauges {
         );
     }
 
+    /// Sets the values that are not counted as they change, before a scrape.
     fn read(&self, cluster: &Cluster, dns: &DnsCounters) {
         let registry = cluster.registry();
         let status = cluster.status();
         let set = |counter: &Counter, count| counter.inner().store(count, Ordering::Relaxed);
         let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+
         self.index.set(registry.index().0);
         self.nodes.set(count(registry.nodes().count()));
         self.services.set(count(registry.services().count()));
@@ -356,6 +369,7 @@ impl StateGauges {
         self.history.set(registry.history_bytes());
         self.quota.set(cluster.quota().max());
         set(&self.wakeups, cluster.hub().wakeups());
+
         for (record_type, code, count) in dns.queries() {
             set(
                 &self
@@ -366,12 +380,14 @@ impl StateGauges {
         }
         set(&self.dns_truncated, dns.truncated());
         set(&self.dns_forwarded, dns.forwarded());
+
         self.term.set(status.term);
         self.committed.set(status.committed);
         self.applied.set(status.applied);
         self.checkpoint.set(status.checkpoint);
         self.is_leader.set(i64::from(status.ready));
         self.diverged.set(i64::from(cluster.is_diverged()));
+
         let own = callboard::check::process::read(std::process::id());
         self.resident.set(own.map_or(0, |own| own.memory as i64));
         // 0 where there is no /proc.

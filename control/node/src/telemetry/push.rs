@@ -54,6 +54,7 @@ impl Receiver {
             stream.write_all(lines.concat().as_bytes()).await?;
             return stream.shutdown().await;
         }
+
         let Some(address) = lookup_host(self.address()).await?.next() else {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
@@ -90,11 +91,14 @@ pub async fn push(
             .await
             .unwrap_or_else(|late| Err(late.into()))
     };
+
     loop {
         let sent = tokio::select! {
             sent = interval() => sent,
             () = stop.cancelled() => return,
         };
+
+        // Only the beginning and the end of an outage are logged.
         match &sent {
             Err(error) if !failing => {
                 warn!(address, %error, "sending metrics failed; trying again every interval");

@@ -64,6 +64,7 @@ impl Telemetry {
         let mut lines: Vec<String> = gauges
             .map(|(name, value)| dialect.line(name, None, value, "g"))
             .collect();
+
         let (samples, counters) = self.series(cluster);
         for series in counters
             .iter()
@@ -76,6 +77,7 @@ impl Telemetry {
                 "c",
             ));
         }
+
         for series in samples {
             let values = &series.reading.values;
             let count = series.reading.last.count;

@@ -87,9 +87,11 @@ fn masked_values(text: &str) -> Cow<'_, str> {
             .rsplit(|letter| !is_name(letter))
             .next()
             .unwrap_or_default();
+        // An equals sign within a value that is masked already starts no pair.
         if at < done || !is_secret(name) {
             continue;
         }
+
         let (start, value) = value_at(text, at + 1);
         if value.is_empty() || ["true", "false", MASK].contains(&value) {
             continue;
@@ -98,6 +100,7 @@ fn masked_values(text: &str) -> Cow<'_, str> {
         masked.push_str(MASK);
         done = start + value.len();
     }
+
     if done == 0 {
         return Cow::Borrowed(text);
     }

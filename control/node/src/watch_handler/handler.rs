@@ -74,6 +74,8 @@ async fn run_program(
     let mut command = child_process::command(words, by_shell)?;
     command.env("CONSUL_INDEX", change.index.to_string());
     let (mut program, mut pipe) = ChildProcess::with_input(command, change.line().into_bytes())?;
+
+    // All output is read, so that the program does not block on the pipe. Its start is kept.
     let mut output = Vec::new();
     let mut buffer = vec![0; OUTPUT_MAX];
     let mut keep = |bytes: &[u8]| output.extend(bytes.iter().take(OUTPUT_MAX - output.len()));
@@ -87,6 +89,7 @@ async fn run_program(
             }
         }
     };
+
     let rest = pipe.read_available(&mut buffer);
     keep(&buffer[..rest]);
     let output = String::from_utf8_lossy(&output).trim_end().to_owned();
@@ -119,6 +122,7 @@ async fn send(
             .header
             .push(("content-type".into(), "application/json".into()));
     }
+
     // The URL of a webhook is often its secret, so it stays out of the log.
     let url = format!(" {}", request.url);
     let definition = CheckDefinition {
@@ -130,6 +134,7 @@ async fn send(
         output_max: OUTPUT_MAX,
         limits: Limits::default(),
     };
+
     let report = probe(&definition, context).await;
     let output = one_line(&report.output.replace(&url, "")).into_owned();
     if report.status == CheckStatus::Passing {

@@ -50,9 +50,11 @@ impl Progress {
         } else {
             found.index
         };
+
         if self.value.as_ref() == Some(&found.value) {
             return None;
         }
+
         let before = self.value.replace(found.value.clone());
         if let (Type::Event, Some(Value::Array(known)), Value::Array(events)) =
             (self.kind, before, &mut found.value)

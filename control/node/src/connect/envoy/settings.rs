@@ -123,11 +123,11 @@ impl ProxySettings {
             &entries.proxies["EnvoyExtensions"],
             &entries.service["EnvoyExtensions"],
         ];
-for extension in lists.into_iter().flat_map(elements) {
-settings.read_extension(extension);
-}
+        for extension in lists.into_iter().flat_map(elements) {
+            settings.read_extension(extension);
+        }
 
-// TLS limits that cannot be read cannot be enforced, so both directions close.
+        // TLS limits that cannot be read cannot be enforced, so both directions close.
         settings.incoming_http = IncomingHttp::stored(entries.mesh.get("HTTP"));
         match MeshTls::read(&entries.mesh["TLS"]) {
             Ok(tls) => settings.tls = tls,

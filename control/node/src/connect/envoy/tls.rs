@@ -132,51 +132,55 @@ fn only<const N: usize>(
 
 /// Reads the limits of one direction. `place` is the path of its block, for errors.
 fn limits(block: &Value, place: &str) -> Result<TlsLimits, String> {
-let [min, max, suites] = only(block, place, ["TLSMinVersion", "TLSMaxVersion", "CipherSuites"])?;
+    let [min, max, suites] = only(
+        block,
+        place,
+        ["TLSMinVersion", "TLSMaxVersion", "CipherSuites"],
+    )?;
 
-let default = TlsLimits::default();
-let min = version(&min, place, "TLSMinVersion")?.unwrap_or(default.min);
-let max = version(&max, place, "TLSMaxVersion")?.unwrap_or(default.max);
-if max < min {
-return Err(format!(
-"{place}.TLSMaxVersion is below TLSMinVersion, which is TLSv1_2 by default"
-));
-}
+    let default = TlsLimits::default();
+    let min = version(&min, place, "TLSMinVersion")?.unwrap_or(default.min);
+    let max = version(&max, place, "TLSMaxVersion")?.unwrap_or(default.max);
+    if max < min {
+        return Err(format!(
+            "{place}.TLSMaxVersion is below TLSMinVersion, which is TLSv1_2 by default"
+        ));
+    }
 
-let suites: Vec<_> = elements(&suites)
-.iter()
-.map(|name| envoy_suite(name, place))
-.collect::<Result<_, _>>()?;
+    let suites: Vec<_> = elements(&suites)
+        .iter()
+        .map(|name| envoy_suite(name, place))
+        .collect::<Result<_, _>>()?;
     if min == TlsVersion::V1_3 && !suites.is_empty() {
         return Err(format!(
             "{place}.CipherSuites cannot be set with TLSMinVersion TLSv1_3, whose suites are fixed"
         ));
     }
-Ok(TlsLimits { min, max, suites })
+    Ok(TlsLimits { min, max, suites })
 }
 
 /// The version in a field; none if the default applies.
 fn version(value: &Value, place: &str, field: &str) -> Result<Option<TlsVersion>, String> {
-match value.as_str() {
-Some("TLSv1_0") => Ok(Some(TlsVersion::V1_0)),
-Some("TLSv1_1") => Ok(Some(TlsVersion::V1_1)),
-Some("TLSv1_2") => Ok(Some(TlsVersion::V1_2)),
-Some("TLSv1_3") => Ok(Some(TlsVersion::V1_3)),
-text if text == Some("TLS_AUTO") || !is_set(value) => Ok(None),
-_ => Err(format!(
-"{place}.{field} {value} is invalid; accepted: TLS_AUTO, TLSv1_0, TLSv1_1, TLSv1_2, \
+    match value.as_str() {
+        Some("TLSv1_0") => Ok(Some(TlsVersion::V1_0)),
+        Some("TLSv1_1") => Ok(Some(TlsVersion::V1_1)),
+        Some("TLSv1_2") => Ok(Some(TlsVersion::V1_2)),
+        Some("TLSv1_3") => Ok(Some(TlsVersion::V1_3)),
+        text if text == Some("TLS_AUTO") || !is_set(value) => Ok(None),
+        _ => Err(format!(
+            "{place}.{field} {value} is invalid; accepted: TLS_AUTO, TLSv1_0, TLSv1_1, TLSv1_2, \
              TLSv1_3"
-)),
-}
+        )),
+    }
 }
 
 /// Envoy's name for the cipher suite with an IANA name.
 fn envoy_suite(name: &Value, place: &str) -> Result<&'static str, String> {
-match SUITES.iter().find(|(iana, _)| name == iana) {
-Some((_, of_envoy)) => Ok(of_envoy),
-None => Err(format!(
-"{place}.CipherSuites: {name} is invalid; accepted: {}",
-SUITES.map(|(iana, _)| iana).join(", ")
-)),
-}
+    match SUITES.iter().find(|(iana, _)| name == iana) {
+        Some((_, of_envoy)) => Ok(of_envoy),
+        None => Err(format!(
+            "{place}.CipherSuites: {name} is invalid; accepted: {}",
+            SUITES.map(|(iana, _)| iana).join(", ")
+        )),
+    }
 }

@@ -199,7 +199,7 @@ impl Writer {
                 .strip_suffix('.')
                 .is_some_and(|name| name == asked);
         if is_asked && !asked.is_empty() {
-self.word(POINTER | HEADER_BYTES as u16);
+            self.word(POINTER | HEADER_BYTES as u16);
         } else {
             self.name(&record.name, self.compress);
         }
@@ -269,7 +269,7 @@ self.word(POINTER | HEADER_BYTES as u16);
                 && let Some(at) = self.offsets.get(&hash).copied()
                 && self.matches_at(usize::from(at), &name[begin..])
             {
-return self.word(POINTER | at);
+                return self.word(POINTER | at);
             }
 
             self.record_offset(hash, self.bytes.len());
