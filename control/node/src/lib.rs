@@ -1,46 +1,71 @@
-//! The parts of a control node other than the HTTP API and xDS.
+//! The duties of a control node beyond keeping the registry: what it does for its own host, what
+//! its leader does for the cluster, and what it observes.
 //!
-//! - [`local_state`] keeps what is registered with this agent, and writes it again when the
-//!   registry has lost it. [`config_services`] adds the services of the configuration files.
-//! - [`check`] runs health checks, [`session`] expires sessions, and [`connect`] is the CA of the
-//!   mesh. [`presence_loss`] expires the checks and sessions of a process that has ended.
-//! - [`dns`] serves DNS, [`event`] delivers user events, and [`exec`] runs remote commands where
-//!   the settings allow it.
-//! - [`catalog`] has the views of the registry that the HTTP API, DNS, xDS and the command line
-//!   share.
-//! - [`change_log`] records recent changes, [`traffic`] which services call each other, and
-//!   [`telemetry`] metrics.
-//! - [`problems`] judges what needs attention, for `status`, `doctor`, the console and a metric.
-//! - [`jwks`] and [`kubernetes`] ask the other systems that a login depends on.
-//! - [`watch_handler`] runs a program or sends a request after a change, and [`log_stream`] serves
-//!   the log.
+//! This crate reads and writes the registry only through `callboard_cluster`. It does not know the
+//! handlers of the HTTP API, xDS, the command line or the format of the configuration: they call
+//! it, and the binary starts its tasks.
+//!
+//! # Map
+//!
+//! | For | Module | Owns |
+//! | --- | --- | --- |
+//! | this host | [`local_state`] | what is registered with this agent, and its sync with the registry |
+//! | | [`definitions`] | services and checks that come from files |
+//! | | [`event`], [`exec`], [`watch_handler`] | user events, remote commands, handlers of watches |
+//! | | [`host`] | child processes, and facts about the machine |
+//! | the cluster | [`health`] | checks, sessions and presences |
+//! | | [`connect`] | the CA of the mesh, and the settings of its proxies |
+//! | | [`datacenters`] | replication from the primary, and copies of remote services |
+//! | | [`login`] | requests to the systems that vouch for a login |
+//! | | [`scheduled_snapshots`] | the leader's snapshots |
+//! | readers | [`dns`] | the DNS server |
+//! | | [`catalog`] | views of the registry that several interfaces share |
+//! | | [`api_shared`] | paths and bodies that the HTTP API shares with its clients |
+//! | operators | [`traffic`] | which services call each other, and how the calls end |
+//! | | [`problems`] | what needs attention |
+//! | | [`change_log`], [`telemetry`] | recent changes; metrics and the log |
+//! | all of these | [`text`] | decoding, masking and formatting |
+//!
+//! # Invariants
+//!
+//! - What changes many times a second stays out of the Raft log: heartbeats, renewals, summaries of
+//!   traffic. It is in the leader's memory, and a new leader builds it up again.
+//! - For the services of an agent, its local state is the original and the registry a copy.
+//! - A file that says `Pure` in its opening does no I/O. The task beside it does.
+//!
+//! # The way of a registration
+//!
+//! 1. A handler passes the command to [`local_state::LocalState::write`], which notes the attempt
+//!    on disk, proposes the command, and stores its result. Without a leader, the write is kept for
+//!    `local_state/sync.rs`.
+//! 2. `health/check/watcher.rs` finds the new check in the registry, and starts its probe or its
+//!    TTL timer. A change of its status is written through `health/check/checks.rs`.
+//! 3. Readers see the instance in their next state of the registry, as in `dns/find.rs`.
 
-pub mod api_target;
-pub mod bridge;
+pub mod api_shared;
 pub mod catalog;
 pub mod change_log;
-pub mod check;
-pub mod config_services;
 pub mod connect;
-pub mod consul_data;
-pub mod copies;
-pub mod datacenter_report;
+pub mod datacenters;
+pub mod definitions;
 pub mod dns;
 pub mod event;
 pub mod exec;
-pub mod history;
+pub mod health;
 pub mod host;
-pub mod jwks;
-pub mod kubernetes;
 pub mod local_state;
-pub mod log_stream;
-mod presence;
-pub mod presence_loss;
+pub mod login;
 pub mod problems;
-pub mod replication;
 pub mod scheduled_snapshots;
-pub mod session;
 pub mod telemetry;
 pub mod text;
 pub mod traffic;
 pub mod watch_handler;
+
+// Former paths.
+pub use api_shared::{bridge, history, target as api_target};
+pub use datacenters::{copies, replication, report as datacenter_report};
+pub use definitions::{config_services, consul_data};
+pub use health::{check, presence_loss, session};
+pub use login::{jwks, kubernetes};
+pub use telemetry::log_stream;

@@ -22,7 +22,7 @@ use quick_cache::unsync::Cache;
 
 use super::view::RegistryView;
 use crate::catalog::gateway::ingress;
-use crate::copies::{instance_for_wan, node_for_wan};
+use crate::datacenters::copies::{instance_for_wan, node_for_wan};
 
 /// The maximum number of cached sets of rows.
 const SETS_MAX: usize = 4096;

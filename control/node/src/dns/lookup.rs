@@ -23,7 +23,7 @@ use tracing::debug;
 use super::find::{HealthyInstance, InstanceCache, find_rows, node_row};
 use super::message::{ForeignLookup, FoundIn, FoundRows, Question, RowsByType, appended};
 use super::view::RegistryView;
-use crate::copies::{ALL, Copies, CopyView, node_for_wan};
+use crate::datacenters::copies::{ALL, Copies, CopyView, node_for_wan};
 
 /// The route of lookups on a link.
 const PATH: &str = "/link/lookup";

@@ -3,7 +3,7 @@
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::Report;
-use crate::bridge::BridgeReport;
+use crate::api_shared::bridge::BridgeReport;
 
 pub(super) fn judge(report: &mut Report, result: &ReadResult<BridgeReport>) {
     // A denial is not mentioned: the report already names the missing permission for the servers,

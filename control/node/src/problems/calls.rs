@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::{Calls, Report};
-use crate::api_target::Target;
+use crate::api_shared::target::Target;
 use crate::traffic::{CallProblem, Figures, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";

@@ -15,7 +15,7 @@ use serde::de::IgnoredAny;
 
 use super::instance_state::{CheckFacts, InstanceState};
 use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
-use crate::api_target::Target;
+use crate::api_shared::target::Target;
 use crate::catalog::instance_checks;
 use crate::catalog::visible::{can_read_check, can_read_instance};
 use crate::connect::now;

@@ -3,8 +3,8 @@
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::Report;
-use crate::api_target::Target;
-use crate::datacenter_report::{DatacenterReport, LinkState};
+use crate::api_shared::target::Target;
+use crate::datacenters::report::{DatacenterReport, LinkState};
 use crate::text::timestamp::age;
 
 /// The seconds for which a copy may be stale without a warning, since each is stale until its

@@ -5,7 +5,7 @@ use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use http::{Response, StatusCode};
 use serde::de::DeserializeOwned;
 
-use crate::api_target::Target;
+use crate::api_shared::target::Target;
 
 /// How many requests run at the same time.
 pub(super) const CONCURRENT_REQUESTS: usize = 8;

@@ -6,8 +6,8 @@ use serde::Deserialize;
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::{ReleaseLine, Report};
-use crate::api_target::Target;
-use crate::datacenter_report::DatacenterReport;
+use crate::api_shared::target::Target;
+use crate::datacenters::report::DatacenterReport;
 
 /// A release in effect, as far as it matters here.
 #[derive(Debug, Deserialize)]

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity};
 use super::read_result::ReadResult;
-use crate::datacenter_report::DatacenterReport;
+use crate::datacenters::report::DatacenterReport;
 use crate::text::success_rate::outcome;
 
 /// The health of the cluster.

@@ -7,7 +7,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry as Series;
 
-use crate::datacenter_report::{DatacenterReport, LinkState};
+use crate::datacenters::report::{DatacenterReport, LinkState};
 
 type Reading = fn(&DatacenterReport) -> Option<f64>;
 

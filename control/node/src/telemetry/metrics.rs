@@ -22,7 +22,7 @@ use super::naming::Naming;
 use super::operations::{OPERATIONS, operation};
 use super::server_metrics::ServerMetrics;
 use super::xds::XdsMetrics;
-use crate::datacenter_report::DatacenterReport;
+use crate::datacenters::report::DatacenterReport;
 use crate::dns::DnsCounters;
 
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];

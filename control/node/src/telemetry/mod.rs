@@ -1,8 +1,10 @@
-//! Metrics of this node, in its own Prometheus format and in Consul's formats, read or sent.
+//! Metrics of this node, in its own Prometheus format and in Consul's formats, read or sent; and
+//! the stream of its log.
 
 mod consul;
 mod datacenters;
 mod follow;
+pub mod log_stream;
 mod metrics;
 mod naming;
 pub mod operations;

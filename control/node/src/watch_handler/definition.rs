@@ -4,7 +4,7 @@ use callboard_cluster::acl::Secret;
 
 use super::handler::Handler;
 use super::query::Type;
-use crate::api_target::Target;
+use crate::api_shared::target::Target;
 
 /// A watch of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]

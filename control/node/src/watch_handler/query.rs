@@ -7,7 +7,7 @@ use http::{HeaderMap, StatusCode};
 use serde::de::Error as _;
 use serde_json::{Value, json};
 
-use crate::api_target::Target;
+use crate::api_shared::target::Target;
 
 /// The type of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

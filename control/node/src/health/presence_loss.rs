@@ -10,9 +10,9 @@ use callboard_registry::Registry;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::check::Checks;
-use crate::presence::{Dependent, Loss, Table};
-use crate::session::Sessions;
+use crate::health::check::Checks;
+use crate::health::presence::{Dependent, Loss, Table};
+use crate::health::session::Sessions;
 
 /// Runs until `stop` is cancelled.
 pub async fn watch(cluster: Cluster, checks: Checks, sessions: Sessions, stop: CancellationToken) {

@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::check::Checks;
-use crate::presence::{Dependent, Presences};
+use crate::health::check::Checks;
+use crate::health::presence::{Dependent, Presences};
 
 /// A session expires after this many times its TTL, as with Consul. A renewal may be on its way,
 /// and clients configure half of the time that they need.

@@ -24,7 +24,7 @@ use super::alias::Reader;
 use super::key::{Key, key_of, ttl_of};
 use super::outputs::DelayedOutputs;
 use super::scripts::Scripts;
-use crate::presence::{Dependent, Presences};
+use crate::health::presence::{Dependent, Presences};
 
 /// Settings for checks on this node.
 #[derive(Debug, Clone, Copy)]

@@ -6,8 +6,8 @@ use callboard_cluster::links::LinkStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::copies::Copies;
-use crate::replication::Replication;
+use crate::datacenters::copies::Copies;
+use crate::datacenters::replication::Replication;
 
 /// A datacenter, as one server sees it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]

@@ -20,7 +20,7 @@ use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 use serde::{Deserialize, Serialize};
 use tracing::{error, warn};
 
-use crate::check::Checks;
+use crate::health::check::Checks;
 use crate::local_state::{LocalState, WriteError, Writer, Written};
 
 /// One instance with its checks, or a check without an instance.

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tracing::{error, info};
 
-use crate::check::Checks;
+use crate::health::check::Checks;
 use crate::local_state::{LocalState, Writer};
 
 /// The file with [`AdoptionRecord`].

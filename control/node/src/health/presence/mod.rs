@@ -3,7 +3,7 @@
 //!
 //! Each heartbeat of a check, and each renewal of a session, names the presence that it depends on
 //! from then on, or none. The leader keeps this in memory, and a new leader learns it from the next
-//! heartbeats and renewals. [`crate::presence_loss`] acts on the end of a presence, and
+//! heartbeats and renewals. [`crate::health::presence_loss`] acts on the end of a presence, and
 //! `control/docs/services.md#presence` has the cases.
 
 mod handle;
