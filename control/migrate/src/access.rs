@@ -18,12 +18,42 @@ use crate::remote::{Remote, decode, found};
 
 /// The prefix of the ids of built-in policies and tokens.
 const BUILT_IN: &str = "00000000-0000-0000-0000-0000000000";
+/// The fields by which a token or a role gets its permissions.
 const LINKED: [&str; 5] = [
     "Policies",
     "Roles",
     "ServiceIdentities",
     "NodeIdentities",
     "TemplatedPolicies",
+];
+/// The fields of each kind of object that are copied, apart from its links.
+const ROLE_FIELDS: [&str; 3] = ["ID", "Name", "Description"];
+const POLICY_FIELDS: [&str; 5] = ["ID", "Name", "Description", "Rules", "Datacenters"];
+const AUTH_METHOD_FIELDS: [&str; 7] = [
+    "Name",
+    "Type",
+    "DisplayName",
+    "Description",
+    "MaxTokenTTL",
+    "TokenLocality",
+    "Config",
+];
+const BINDING_RULE_FIELDS: [&str; 7] = [
+    "ID",
+    "AuthMethod",
+    "Description",
+    "BindType",
+    "BindName",
+    "BindVars",
+    "Selector",
+];
+const TOKEN_FIELDS: [&str; 6] = [
+    "AccessorID",
+    "SecretID",
+    "Description",
+    "Local",
+    "ExpirationTime",
+    "AuthMethod",
 ];
 const DOING: &str = "reading access control";
 
@@ -48,6 +78,7 @@ pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
         StatusCode::FORBIDDEN => return Ok(Rights::Limited),
         _ => decode(DOING, &answer.success(DOING)?)?,
     };
+
     let mut policies = rows(token["Policies"].clone());
     for role in rows(token["Roles"].clone()) {
         match remote
@@ -58,6 +89,7 @@ pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
             role => policies.extend(rows(role?["Policies"].clone())),
         }
     }
+
     // A further policy can deny what `global-management` allows.
     let manages =
         policies.iter().any(|link| link["ID"] == MANAGEMENT) && policies.iter().all(is_built_in);
@@ -87,6 +119,7 @@ impl<'a> AccessReader<'a> {
         }
     }
 
+    /// Adds the objects of access control to `contents`, and notes those that cannot be read.
     pub(crate) async fn read(&mut self, contents: &mut RegistryContents) -> Result<(), Error> {
         match rights(self.remote).await? {
             Rights::Unchecked => return Ok(()),
@@ -98,6 +131,7 @@ impl<'a> AccessReader<'a> {
                 );
             }
         }
+
         // Tokens are read first, so that the policies and roles of a new token are found too.
         let tokens = match self.list("tokens").await {
             Err(failure) if failure.is_denial() => {
@@ -107,7 +141,47 @@ impl<'a> AccessReader<'a> {
             tokens => tokens?,
         };
         contents.has_acl = true;
-        let (legacy, tokens): (Vec<_>, _) = tokens
+        self.add_tokens(tokens, contents).await?;
+
+        for role in self.list("roles").await? {
+            contents.put(
+                RowKind::Role,
+                text(&role, "Name"),
+                linked(&role, &ROLE_FIELDS),
+            );
+        }
+
+        // The lists of policies and auth methods lack their rules and their settings.
+        let mut policies = self.list("policies").await?;
+        policies.retain(|policy| !is_built_in(policy));
+        for policy in self.completed("policy", "ID", policies).await? {
+            contents.put(
+                RowKind::Policy,
+                text(&policy, "Name"),
+                kept(&policy, &POLICY_FIELDS),
+            );
+        }
+        let methods = self.list("auth-methods").await?;
+        for method in self.completed("auth-method", "Name", methods).await? {
+            let row = kept(&method, &AUTH_METHOD_FIELDS);
+            contents.put(RowKind::AuthMethod, text(&method, "Name"), row);
+        }
+
+        // A binding rule has no name, and its id differs between registries. So its contents name it.
+        for rule in self.list("binding-rules").await? {
+            let row = kept(&rule, &BINDING_RULE_FIELDS);
+            let name = without(row.clone(), &["ID"]).to_string();
+            contents.put(RowKind::BindingRule, name, row);
+        }
+        Ok(())
+    }
+
+    async fn add_tokens(
+        &mut self,
+        listed: Vec<Value>,
+        contents: &mut RegistryContents,
+    ) -> Result<(), Error> {
+        let (legacy, tokens): (Vec<_>, _) = listed
             .into_iter()
             .partition(|token| text(token, "AccessorID").is_empty());
         if !legacy.is_empty() {
@@ -116,64 +190,9 @@ impl<'a> AccessReader<'a> {
                 legacy.len()
             ));
         }
+
         for token in self.completed("token", "AccessorID", tokens).await? {
             put_token(contents, &token);
-        }
-        for role in self.list("roles").await? {
-            contents.put(
-                RowKind::Role,
-                text(&role, "Name"),
-                linked(&role, &["ID", "Name", "Description"]),
-            );
-        }
-        let policies = self
-            .list("policies")
-            .await?
-            .into_iter()
-            .filter(|policy| !is_built_in(policy))
-            .collect();
-        for policy in self.completed("policy", "ID", policies).await? {
-            let row = kept(
-                &policy,
-                &["ID", "Name", "Description", "Rules", "Datacenters"],
-            );
-            contents.put(RowKind::Policy, text(&policy, "Name"), row);
-        }
-        let methods = self.list("auth-methods").await?;
-        for method in self.completed("auth-method", "Name", methods).await? {
-            let fields = [
-                "Name",
-                "Type",
-                "DisplayName",
-                "Description",
-                "MaxTokenTTL",
-                "TokenLocality",
-                "Config",
-            ];
-            contents.put(
-                RowKind::AuthMethod,
-                text(&method, "Name"),
-                kept(&method, &fields),
-            );
-        }
-        for rule in self.list("binding-rules").await? {
-            let row = kept(
-                &rule,
-                &[
-                    "ID",
-                    "AuthMethod",
-                    "Description",
-                    "BindType",
-                    "BindName",
-                    "BindVars",
-                    "Selector",
-                ],
-            );
-            contents.put(
-                RowKind::BindingRule,
-                without(row.clone(), &["ID"]).to_string(),
-                row,
-            );
         }
         Ok(())
     }
@@ -197,8 +216,11 @@ impl<'a> AccessReader<'a> {
             .into_iter()
             .map(|listed| (format!("{what}/{}", text(&listed, id)), listed))
             .collect();
+
+        // An object whose entry in the list is unchanged is not read again.
         self.whole
             .retain(|path, (known, _)| !path.starts_with(what) || listed.get(path) == Some(known));
+
         let mut all = Vec::new();
         for (path, listed) in listed {
             if !self.whole.contains_key(&path) {
@@ -222,6 +244,7 @@ impl<'a> AccessReader<'a> {
         if response.status == StatusCode::FORBIDDEN {
             return Ok(None);
         }
+
         let mut whole: Option<Value> = found(DOING, response)?;
         if let Some(token) = whole
             .as_mut()
@@ -249,13 +272,13 @@ impl<'a> AccessReader<'a> {
         other: &RegistryContents,
     ) -> Result<(), Error> {
         let known = by_secret(own);
-        if own
-            .of(RowKind::Token)
-            .iter()
-            .all(|(id, token)| id == ANONYMOUS || !token["SecretID"].is_null())
-        {
+        let has_hidden_secret =
+            |(id, token): &(String, Value)| id != ANONYMOUS && token["SecretID"].is_null();
+        if !own.of(RowKind::Token).iter().any(has_hidden_secret) {
             return Ok(());
         }
+
+        // A registry that accepts a secret says which token it belongs to.
         for secret in by_secret(other)
             .into_keys()
             .filter(|secret| !known.contains_key(secret))
@@ -269,6 +292,7 @@ impl<'a> AccessReader<'a> {
                 Err(failure) if failure.is_denial() => continue,
                 token => token?,
             };
+
             let id = text(&token, "AccessorID");
             if let Some((_, whole)) = self.whole.get_mut(&format!("token/{id}")) {
                 whole["SecretID"] = json!(secret);
@@ -304,6 +328,7 @@ fn unreadable(id: &str) -> String {
     format!("token {id}: its secret is not readable, so a copy gets a new one")
 }
 
+/// Adds a token in the form in which it is copied and compared.
 fn put_token(contents: &mut RegistryContents, token: &Value) {
     let id = text(token, "AccessorID");
     let expires = OffsetDateTime::parse(&text(token, "ExpirationTime"), &Rfc3339).ok();
@@ -311,20 +336,15 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
     if expires.is_some_and(|time| time.year() > 1 && time <= OffsetDateTime::now_utc()) {
         return;
     }
-    let mut row = match id.as_str() {
-        ANONYMOUS => linked(token, &["AccessorID"]),
-        _ => linked(
-            token,
-            &[
-                "AccessorID",
-                "SecretID",
-                "Description",
-                "Local",
-                "ExpirationTime",
-                "AuthMethod",
-            ],
-        ),
+
+    let fields = if id == ANONYMOUS {
+        &["AccessorID"][..]
+    } else {
+        &TOKEN_FIELDS
     };
+    let mut row = linked(token, fields);
+
+    // A legacy token has its rules in itself. The copy gets them as a policy.
     if !text(token, "Rules").is_empty() {
         let name = format!("legacy-{id}");
         row["Policies"] = json!([{"Name": name}]);
@@ -334,6 +354,7 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
             json!({"Name": name, "Rules": token["Rules"]}),
         );
     }
+
     // Consul shows the time in the zone of its server.
     if let Some(time) = expires.and_then(|time| {
         time.checked_to_offset(UtcOffset::UTC)?
@@ -342,10 +363,12 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
     }) {
         row["ExpirationTime"] = json!(time);
     }
+
     if row["SecretID"] == HIDDEN {
         contents.lose(unreadable(&id));
         row = without(row, &["SecretID"]);
     }
+
     // The anonymous token always exists. It is a row while it has rights.
     if row != json!({"AccessorID": ANONYMOUS}) {
         contents.put(RowKind::Token, id, row);

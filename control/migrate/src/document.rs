@@ -291,6 +291,8 @@ impl RegistryContents {
             name: name.clone(),
             value: value.clone(),
         };
+
+        // Equal texts are the usual case, and need not be parsed.
         let ours = self.rows.iter().map(|(key, value)| {
             let change = match target.rows.get(key) {
                 None => Change::Added,
@@ -304,6 +306,7 @@ impl RegistryContents {
             };
             (change, row(key, value))
         });
+
         let theirs = target
             .rows
             .iter()
@@ -318,6 +321,7 @@ impl RegistryContents {
     pub(crate) fn without_nodes(mut self, agents: &BTreeSet<String>) -> Self {
         for agent in agents {
             let prefix = format!("{agent}/");
+            // This check is among the rows only while it fails.
             if self
                 .get(RowKind::Check, &format!("{prefix}{SERF_HEALTH}"))
                 .is_some()
@@ -366,7 +370,8 @@ impl RegistryContents {
                 document.callboard_export
             ));
         }
-        let mut portable = Self {
+
+        let mut contents = Self {
             left: document.left,
             lost: document.lost,
             ..Self::default()
@@ -376,7 +381,7 @@ impl RegistryContents {
             if !row.value.unpack().is_object() {
                 return Err(format!("the value of {row} is not an object"));
             }
-            if portable
+            if contents
                 .rows
                 .insert((row.noun, row.name), row.value)
                 .is_some()
@@ -384,7 +389,7 @@ impl RegistryContents {
                 return Err(format!("{} {name:?} occurs twice", row.noun.as_str()));
             }
         }
-        Ok(portable)
+        Ok(contents)
     }
 }
 
@@ -392,13 +397,13 @@ impl RegistryContents {
 /// generated ids, and defaults, which some versions omit.
 pub(crate) fn comparable(noun: RowKind, mut value: Value) -> Option<Value> {
     if let Some(members) = value.as_object_mut() {
-        let passing: &[&str] = match noun {
+        let ignored: &[&str] = match noun {
             RowKind::Check => &["Output"],
             RowKind::Token => &["AccessorID", "AuthMethod"],
             noun if noun.has_id() => &["ID"],
             _ => &[],
         };
-        for member in passing {
+        for member in ignored {
             members.remove(*member);
         }
     }
@@ -501,14 +506,14 @@ mod tests {
         /// An exported document can be parsed again and has no difference to itself.
         #[test]
         fn a_document_can_be_parsed_again(names in proptest::collection::vec((0usize..11, "[a-z/]{0,6}", any::<u32>()), 0..20)) {
-            let mut portable = RegistryContents::default();
+            let mut contents = RegistryContents::default();
             for (noun, name, value) in names {
-                portable.put(RowKind::ALL[noun], name, json!({"Value": value}));
+                contents.put(RowKind::ALL[noun], name, json!({"Value": value}));
             }
-            portable.leave("something");
-            let read = RegistryContents::parse(&portable.document().unwrap()).unwrap();
-            prop_assert_eq!(&read, &portable);
-            prop_assert!(read.differences(&portable).iter().all(|(change, _)| *change == Change::Same));
+            contents.leave("something");
+            let read = RegistryContents::parse(&contents.document().unwrap()).unwrap();
+            prop_assert_eq!(&read, &contents);
+            prop_assert!(read.differences(&contents).iter().all(|(change, _)| *change == Change::Same));
         }
     }
 }

@@ -61,7 +61,7 @@ impl Error {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Error::Request(callboard::Error::Status { status, text, .. }) => {
-                Trouble::of(*status, text).is_some()
+                Outage::of(*status, text).is_some()
             }
             Error::Request(
                 callboard::Error::Unreachable { .. } | callboard::Error::Timeout { .. },
@@ -73,48 +73,48 @@ impl Error {
 
 /// A response that says nothing about the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum Outage {
     /// The request was not carried out.
     Busy,
     /// It may have been carried out.
     Interrupted,
 }
 
-impl Trouble {
+/// Parts of Consul's texts for a request that has not begun.
+const BUSY: [&str; 8] = [
+    "No cluster leader",
+    "No known Consul servers",
+    "getting client",
+    "rate limit",
+    "Raft leader not found",
+    "Not ready to serve consistent reads",
+    "leadership transfer in progress",
+    "timed out enqueuing operation",
+];
+
+/// Parts of Consul's texts for a request whose result is unknown.
+const INTERRUPTED: [&str; 9] = [
+    "leadership lost",
+    "not the leader",
+    "call: EOF",
+    "stream closed",
+    "session shutdown",
+    "raft is already shutdown",
+    "making call: read tcp",
+    "making call: write tcp",
+    "i/o ",
+];
+
+impl Outage {
     /// Consul responds with 500 both in an outage and to an invalid row, so only the text tells
     /// them apart.
-    pub(crate) fn of(status: StatusCode, body: &str) -> Option<Trouble> {
+    pub(crate) fn of(status: StatusCode, body: &str) -> Option<Outage> {
         let says = |parts: &[&str]| parts.iter().any(|part| body.contains(part));
         match status.as_u16() {
-            429 | 503 => Some(Trouble::Busy),
-            500 if says(&[
-                "No cluster leader",
-                "No known Consul servers",
-                "getting client",
-                "rate limit",
-                "Raft leader not found",
-                "Not ready to serve consistent reads",
-                "leadership transfer in progress",
-                "timed out enqueuing operation",
-            ]) =>
-            {
-                Some(Trouble::Busy)
-            }
-            500 if says(&[
-                "leadership lost",
-                "not the leader",
-                "call: EOF",
-                "stream closed",
-                "session shutdown",
-                "raft is already shutdown",
-                "making call: read tcp",
-                "making call: write tcp",
-                "i/o ",
-            ]) =>
-            {
-                Some(Trouble::Interrupted)
-            }
-            502 | 504 => Some(Trouble::Interrupted),
+            429 | 503 => Some(Outage::Busy),
+            500 if says(&BUSY) => Some(Outage::Busy),
+            500 if says(&INTERRUPTED) => Some(Outage::Interrupted),
+            502 | 504 => Some(Outage::Interrupted),
             _ => None,
         }
     }

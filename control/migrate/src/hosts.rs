@@ -72,9 +72,12 @@ pub(crate) struct Host {
 }
 
 impl Host {
+    /// Reads a node of `/v1/internal/ui/nodes`.
     fn parse(mut found: Value) -> Host {
         let mut services = rows(found["Services"].take());
         let mut checks = rows(found["Checks"].take());
+
+        // Only an agent gives its node both an id and this check.
         let has_id = !text(&found, "ID").is_empty();
         let has_agent = has_id && checks.iter().any(|check| check["CheckID"] == SERF_HEALTH);
         let leftovers = if has_agent {
@@ -82,25 +85,17 @@ impl Host {
         } else {
             Vec::new()
         };
-        let by_id = |list: Vec<Value>, id: &str, fields: &[&str]| -> BTreeMap<String, Value> {
-            let own = list
-                .into_iter()
-                .filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE);
-            own.map(|row| {
-                (
-                    text(&row, id),
-                    kept(&unreserved(row, "TaggedAddresses"), fields),
-                )
-            })
-            .collect()
-        };
+
         let mut services = by_id(services, "ID", &SERVICE);
         let mut checks = by_id(checks, "CheckID", &CHECK);
+
+        // What a registry or the bridge keeps by itself is not copied.
         let is_server = services.remove(CONSUL_SERVICE).is_some();
         let is_masked = checks.remove(MASK).is_some();
         checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
-        // It belongs to a release, which stays in its cluster.
+        // A hold belongs to a release, which stays in its cluster.
         checks.retain(|id, _| !id.starts_with(RELEASE_HOLD));
+
         let node = kept(&unreserved(found, "Meta"), &NODE);
         Host {
             name: text(&node, "Node"),
@@ -153,6 +148,19 @@ impl Host {
     }
 }
 
+/// The `fields` of the rows of a list, by the field `id`. The bridge's own rows are left out.
+fn by_id(list: Vec<Value>, id: &str, fields: &[&str]) -> BTreeMap<String, Value> {
+    list.into_iter()
+        .filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE)
+        .map(|row| {
+            (
+                text(&row, id),
+                kept(&unreserved(row, "TaggedAddresses"), fields),
+            )
+        })
+        .collect()
+}
+
 /// Takes out the rows with the bridge's mark. The checks of such an instance go with it, and are
 /// not returned.
 fn take_mirrored(services: &mut Vec<Value>, checks: &mut Vec<Value>) -> Vec<(RowKind, Value)> {
@@ -174,6 +182,7 @@ fn is_mirrored_check(check: &Value) -> bool {
     text(check, "Notes").ends_with(MIRRORED)
 }
 
+/// A row without the entries of a map that a registry sets itself.
 fn unreserved(mut row: Value, field: &str) -> Value {
     if let Some(Value::Object(map)) = row.get_mut(field) {
         map.retain(|key, _| !key.starts_with(RESERVED));
@@ -224,6 +233,8 @@ pub(super) async fn write(
     let mut body = json!({"Node": node, "SkipNodeUpdate": true});
     let mut checks = Vec::new();
     let mut removals = Vec::new();
+
+    // A node or an instance takes its checks with it, so its removal is all that is needed.
     for (change, row) in changes.iter().copied() {
         let value = row.value.unpack();
         match (change, row.noun) {
@@ -240,6 +251,8 @@ pub(super) async fn write(
             _ => checks.push(value),
         }
     }
+
+    // New checks are written before old ones are removed.
     if removals.len() < changes.len() {
         body["Checks"] = json!(checks);
         remote

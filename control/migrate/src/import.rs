@@ -12,7 +12,7 @@ use crate::access::{AccessReader, Rights, match_tokens, rights};
 use crate::document::{Change, Refused, RegistryContents, Row, RowId, RowKind, comparable};
 use crate::error::Error;
 use crate::json::{pruned, text, without};
-use crate::keys::{Keys, PIECE, Values};
+use crate::keys::{KEYS_PER_PIECE, Keys, Values};
 use crate::ledger::{ABSENT, Entry, Ledger, Part};
 use crate::remote::Remote;
 use crate::row::Form;
@@ -58,6 +58,7 @@ impl SourceKeys {
 }
 
 impl Source {
+    /// Reads everything but the values of keys, and notes what the `target` would lose.
     async fn read(
         self,
         prefix: &str,
@@ -69,21 +70,10 @@ impl Source {
                 keys.scan(&remote, prefix).await?;
                 let mut contents = read::objects(&remote, &mut AccessReader::new(&remote)).await?;
                 read::note_omissions(&keys, &mut contents);
-                match defaults::widening(&remote, target).await {
-                    Ok(None) => {}
-                    Ok(Some(setting)) => {
-                        contents.lose(format!("{setting} = deny: the target allows by default"));
-                    }
-                    Err(error) if error.is_denial() => {
-                        contents.leave(format!("the default policy: {error}"));
-                    }
-                    Err(error) => return Err(error),
-                }
-                if let Some(note) = defaults::unlinked_datacenters(&remote, target).await? {
-                    contents.leave(note);
-                }
+                note_other_settings(&remote, target, &mut contents).await?;
                 Ok((contents, SourceKeys::Cluster(remote, keys)))
             }
+
             Source::Document(mut contents) => {
                 let mut values = Values::new();
                 for (name, value) in contents.take_keys(prefix) {
@@ -98,6 +88,27 @@ impl Source {
             }
         }
     }
+}
+
+/// Notes the settings of the source that no row carries, and in which the target differs.
+async fn note_other_settings(
+    source: &Remote,
+    target: &Remote,
+    contents: &mut RegistryContents,
+) -> Result<(), Error> {
+    match defaults::widening(source, target).await {
+        Ok(None) => {}
+        Ok(Some(setting)) => {
+            contents.lose(format!("{setting} = deny: the target allows by default"))
+        }
+        Err(error) if error.is_denial() => contents.leave(format!("the default policy: {error}")),
+        Err(error) => return Err(error),
+    }
+
+    if let Some(note) = defaults::unlinked_datacenters(source, target).await? {
+        contents.leave(note);
+    }
+    Ok(())
 }
 
 /// An import.
@@ -130,6 +141,8 @@ impl<'a> Import<'a> {
         let mut access = AccessReader::new(remote);
         let target = read_target(remote, &mut access, &source).await?;
         let source = source.without_nodes(&target.agents);
+
+        // An import deletes nothing, except the check that says that a living host is dead.
         let mut objects_due = source.differences(&target);
         let differences = objects_due
             .iter()
@@ -140,11 +153,14 @@ impl<'a> Import<'a> {
             Change::Same => false,
             Change::Extra => marks_revived_host(row, &source),
         });
+
+        // What is sure to fail is reported with the plan, and not tried.
         let refused: Refused = objects_due
             .iter()
             .filter_map(|(_, row)| Some((row.id(), obstacle(row, &target)?)))
             .collect();
         objects_due.retain(|(_, row)| !refused.contains_key(&row.id()));
+
         let mut import = Self {
             remote,
             access,
@@ -163,6 +179,7 @@ impl<'a> Import<'a> {
         Ok(import)
     }
 
+    /// Compares the keys by their marks. One that is locked in the target is not overwritten.
     fn plan_keys(&mut self) {
         let marks = self.source_keys.marks();
         for (name, mark) in &marks {
@@ -183,6 +200,7 @@ impl<'a> Import<'a> {
                 None => self.keys_due.push((*name).clone()),
             }
         }
+
         let extra = self
             .target_keys
             .names()
@@ -209,13 +227,17 @@ impl<'a> Import<'a> {
     /// # Errors
     /// When a cluster stops responding.
     pub async fn write(&mut self, mut progress: impl FnMut(usize)) -> Result<usize, Error> {
+        // The ledger is written before the rights, so that it knows them if the import is
+        // interrupted. At the end it gets the marks of the copies.
         self.record(&self.source).await?;
         let mut refused = Writer::new(self.remote, &self.target)
             .apply(&self.objects_due)
             .await?;
         let mut tried = self.objects_due.len();
         progress(tried);
-        for names in self.keys_due.chunks(PIECE) {
+
+        // Keys are read and written in pieces, and each piece is read back.
+        for names in self.keys_due.chunks(KEYS_PER_PIECE) {
             let values = self.source_keys.take(names).await?;
             refused.extend(
                 self.target_keys
@@ -234,6 +256,8 @@ impl<'a> Import<'a> {
         }
         let written = tried - refused.len();
         self.refused.extend(refused);
+
+        // A registry may accept a row and store it in another form.
         let result = read_target(self.remote, &mut self.access, &self.source).await?;
         for (change, row) in self.source.differences(&result) {
             self.changed
@@ -241,6 +265,7 @@ impl<'a> Import<'a> {
         }
         self.changed
             .retain(|row, _| !self.refused.contains_key(row));
+
         self.record(&result).await?;
         self.forget_abort().await?;
         Ok(written)
@@ -272,10 +297,12 @@ impl<'a> Import<'a> {
             .iter()
             .filter(|(change, row)| *change != Change::Extra && row.grants());
         let granting: Vec<&RowId> = granting.map(|(_, row)| row).collect();
+
         // A file may be a backup of the target itself, whose rights Consul never had.
         let SourceKeys::Cluster(source, _) = &self.source_keys else {
             return Ok(());
         };
+        // Only rights from Consul concern a bridge, and only a management token may write its row.
         if granting.is_empty()
             || source.is_callboard().await?
             || !self.remote.is_callboard().await?
@@ -283,6 +310,7 @@ impl<'a> Import<'a> {
         {
             return Ok(());
         }
+
         // Once a move has begun, the ledger belongs to its bridge.
         let state = row::board(self.remote).await?.state;
         if state.is_some_and(|state| state.phase != Phase::GivenUp || state.consul.is_some()) {
@@ -295,6 +323,7 @@ impl<'a> Import<'a> {
             Err(Error::Conflict(_)) => Form::Keys,
             Err(error) => return Err(error),
         };
+
         for part in [Part::Access, Part::Rules] {
             let mut ledger = Ledger::load(self.remote, part, form).await?;
             for row in granting
@@ -321,6 +350,8 @@ async fn read_target(
     let mut target = read::objects(remote, access).await?;
     access.confirm_secrets(&mut target, source).await?;
     match_tokens(source, &mut target);
+
+    // A secret that the source hides cannot be compared.
     for (id, token) in target.of(RowKind::Token) {
         if source
             .get(RowKind::Token, &id)
@@ -329,6 +360,7 @@ async fn read_target(
             target.put(RowKind::Token, id, without(token, &["SecretID"]));
         }
     }
+
     for (id, query) in target.of(RowKind::Query) {
         // Exports of earlier releases identify a query without a name by its service.
         let name = format!("({})", query["Service"]);
@@ -380,6 +412,8 @@ fn deviation(change: Change, row: &Row, result: &RegistryContents) -> Option<Str
             Vec::from_iter(fields).join(", ")
         ));
     }
+
+    // The contents are equal. An id is not compared with them, but clients may refer to it.
     let keeps_id = row.noun.has_id() && row.noun != RowKind::BindingRule && !value["ID"].is_null();
     (keeps_id && value["ID"] != copy["ID"])
         .then(|| format!("its id is {} instead of {}", copy["ID"], value["ID"]))

@@ -38,7 +38,7 @@ enum Reach {
     /// All, as part of all namespaces.
     AnyNamespace,
     /// None: it is about a peer, or another partition or namespace.
-    Nobody,
+    Foreign,
 }
 
 fn reach(source: &Value) -> Reach {
@@ -46,7 +46,7 @@ fn reach(source: &Value) -> Reach {
         ["", "", "" | "default", "" | "default"] => Reach::Named,
         ["", "", "" | "default", "*"] => Reach::AnyNamespace,
         ["", _, "" | "default", "" | "default" | "*"] => Reach::Unknown,
-        _ => Reach::Nobody,
+        _ => Reach::Foreign,
     }
 }
 
@@ -55,6 +55,8 @@ fn reach(source: &Value) -> Reach {
 pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
     let name = text(&entry, "Name");
     let row = format!("{KIND}/{name}");
+
+    // Several sources may have the name of one caller. The one with the highest precedence stays.
     let mut given = rows(entry["Sources"].take());
     given.sort_by_key(reach);
     let mut sources = BTreeMap::new();
@@ -67,6 +69,7 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         if reach(&source) != Reach::Named {
             contents.abridged.insert(row.clone());
         }
+
         let origin = kept(&source, &ORIGIN);
         let source = match reach(&source) {
             Reach::Named | Reach::AnyNamespace => without(without(source, &ORIGIN), &INCIDENTAL),
@@ -76,7 +79,7 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
                 ));
                 json!({"Name": caller, "Action": "deny"})
             }
-            Reach::Nobody => {
+            Reach::Foreign => {
                 contents.lose(format!(
                     "{intention} for {origin}: there are no peers, partitions or namespaces"
                 ));
@@ -85,6 +88,7 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         };
         sources.entry(caller).or_insert(source);
     }
+
     if !sources.is_empty() {
         entry["Sources"] = sources.values().filter_map(pruned).collect();
         contents.put(RowKind::Config, row, pruned(&entry).unwrap_or_default());
@@ -119,9 +123,11 @@ pub(super) async fn read_legacy(
     remote: &Remote,
     contents: &mut RegistryContents,
 ) -> Result<(), Error> {
-    let mut by_destination: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+    // Those for all namespaces come last, so that a more specific one for the same caller wins.
     let mut listed = list(remote).await?;
     listed.sort_by_key(|found| found["DestinationNS"] == "*");
+
+    let mut by_destination: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for found in listed {
         let namespace = text(&found, "DestinationNS");
         if !matches!(&*namespace, "" | "default") {
@@ -133,6 +139,8 @@ pub(super) async fn read_legacy(
                 continue;
             }
         }
+
+        // From here on it has the form of a source in a config entry.
         let mut source = kept(&found, &["Action", "Description"]);
         source["Name"] = found["SourceName"].clone();
         source["Namespace"] = found["SourceNS"].clone();
@@ -142,6 +150,7 @@ pub(super) async fn read_legacy(
             .or_default()
             .push(source);
     }
+
     for (name, sources) in by_destination {
         put(
             contents,
@@ -163,6 +172,7 @@ pub(super) async fn write_legacy(
             "Consul before 1.9 has no intentions with permissions",
         ));
     }
+
     let known = list(remote)
         .await?
         .into_iter()
@@ -171,6 +181,7 @@ pub(super) async fn write_legacy(
         .map(|found| (text(&found, "SourceName"), found))
         .collect();
     let by_id = |found: &Value| Target::of(&format!("{PATH}/"), &text(found, "ID"));
+
     for source in sources {
         let mut body = json!({
             "SourceName": source["Name"],
@@ -191,6 +202,8 @@ pub(super) async fn write_legacy(
             }
         };
     }
+
+    // What is left of the known intentions is not among the sources.
     for found in known.values() {
         remote.delete("deleting", by_id(found)).await?;
     }

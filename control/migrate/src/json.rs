@@ -31,6 +31,7 @@ pub(crate) fn digest(parts: &[&[u8]]) -> u64 {
         .max(1)
 }
 
+/// A member of an object after `reduce`; none if nothing is left of it.
 fn field(
     name: &str,
     value: &Value,

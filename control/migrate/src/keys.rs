@@ -19,7 +19,7 @@ use crate::remote::{Remote, decode, found, index_of};
 /// The number of operations in a transaction that every version of Consul accepts.
 const OPERATIONS: usize = 64;
 /// The number of values that are in memory at a time. A write takes two operations.
-pub(crate) const PIECE: usize = OPERATIONS / 2;
+pub(crate) const KEYS_PER_PIECE: usize = OPERATIONS / 2;
 /// The size of a transaction, in bytes, above which keys are written one by one.
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -95,7 +95,7 @@ impl Keys {
     }
 
     /// Has the next read look at every key.
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.index = None;
     }
 
@@ -160,6 +160,7 @@ impl Keys {
         remote: &Remote,
         names: &BTreeSet<String>,
     ) -> Result<(), Error> {
+        // Known keys are tested by their index, so that only changed values are transferred.
         let (known, mut outdated): (Vec<_>, Vec<_>) = names
             .iter()
             .partition(|name| self.states.contains_key(*name));
@@ -173,7 +174,8 @@ impl Keys {
                     .filter_map(|position| names.get(position).copied()),
             );
         }
-        for names in outdated.chunks(PIECE) {
+
+        for names in outdated.chunks(KEYS_PER_PIECE) {
             self.fetch(remote, names).await?;
         }
         Ok(())
@@ -187,55 +189,67 @@ impl Keys {
     ) -> Result<Values, Error> {
         let mut wanted: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
         let mut values = Values::new();
+
+        // A transaction fails as a whole if one key is missing, so it is repeated without those.
         while !wanted.is_empty() {
-            let shown = remote
-                .look_up(
-                    &wanted
-                        .iter()
-                        .map(|key| json!({"KV": {"Verb": "get", "Key": key}}))
-                        .collect(),
-                )
-                .await?;
+            let gets = wanted
+                .iter()
+                .map(|key| json!({"KV": {"Verb": "get", "Key": key}}));
+            let gets: Value = gets.collect();
+            let shown = remote.look_up(&gets).await?;
+
             let vanished = failed(&shown)?;
-            let mut positions = 0..;
-            wanted.retain(|_| {
-                !vanished.is_empty() && positions.next().is_some_and(|at| !vanished.contains(&at))
-            });
+            wanted = if vanished.is_empty() {
+                Vec::new()
+            } else {
+                let others = wanted
+                    .into_iter()
+                    .enumerate()
+                    .filter(|(at, _)| !vanished.contains(at));
+                others.map(|(_, key)| key).collect()
+            };
+
             for result in shown.results.unwrap_or_default() {
                 let TxnResult::Kv(row) = result else { continue };
                 let value = KeyValue {
                     flags: row.flags,
                     value: row.value.unwrap_or_default(),
                 };
-                let session = Some(Box::<str>::from(&*row.session)).filter(|id| !id.is_empty());
                 let state = KeyState {
                     mark: value.mark(),
                     index: row.modify_index.0,
-                    session,
+                    session: Some(Box::<str>::from(&*row.session)).filter(|id| !id.is_empty()),
                 };
-                if self
-                    .states
-                    .insert(row.key.to_string(), state)
-                    .is_none_or(|old| old.index != row.modify_index.0)
-                {
-                    self.changed.insert(row.key.to_string());
-                }
+                self.note_present(&row.key, state);
                 values.insert(row.key.to_string(), value);
             }
         }
-        for name in names
-            .iter()
-            .map(AsRef::as_ref)
-            .filter(|name| !values.contains_key(*name))
-        {
-            self.changed
-                .extend(self.states.remove_entry(name).map(|(name, _)| name));
-            if name.contains(char::REPLACEMENT_CHARACTER) {
-                self.lost
-                    .insert(format!("key {name}: its name is not UTF-8"));
+
+        for name in names {
+            if !values.contains_key(name.as_ref()) {
+                self.note_absent(name.as_ref());
             }
         }
         Ok(values)
+    }
+
+    fn note_present(&mut self, key: &str, state: KeyState) {
+        let index = state.index;
+        let before = self.states.insert(key.to_owned(), state);
+        if before.is_none_or(|before| before.index != index) {
+            self.changed.insert(key.to_owned());
+        }
+    }
+
+    fn note_absent(&mut self, key: &str) {
+        self.changed
+            .extend(self.states.remove_entry(key).map(|(key, _)| key));
+
+        // JSON cannot carry such a name: it is listed with this character, and then not found.
+        if key.contains(char::REPLACEMENT_CHARACTER) {
+            self.lost
+                .insert(format!("key {key}: its name is not UTF-8"));
+        }
     }
 
     fn index(&self, key: &str) -> u64 {
@@ -260,6 +274,7 @@ impl Keys {
         names: &[&String],
         values: &Values,
     ) -> Result<Refused, Error> {
+        // If the transaction is too large or fails, single writes show which keys are the cause.
         let mut refused = Refused::new();
         if !self.write_together(remote, names, values).await? {
             for name in names {
@@ -277,20 +292,22 @@ impl Keys {
         Ok(refused)
     }
 
+    /// Writes the keys in one transaction. Returns false if that is too large or was refused.
     async fn write_together(
         &self,
         remote: &Remote,
         names: &[&String],
         values: &Values,
     ) -> Result<bool, Error> {
-        if values
+        // Each name is sent twice: in the guard and in the write.
+        let bytes: usize = values
             .iter()
             .map(|(name, value)| 2 * name.len() + value.value.len())
-            .sum::<usize>()
-            > PIECE_BYTES
-        {
+            .sum();
+        if bytes > PIECE_BYTES {
             return Ok(false);
         }
+
         let operations = names.iter().flat_map(|name| match values.get(*name) {
             Some(value) => [self.guard(name), value.operation("set", name, "")],
             None => [

@@ -70,6 +70,8 @@ impl Ledger {
             .filter(|(_, page)| page.len() < PAGE)
             .map(|(name, _)| name.clone())
             .collect();
+
+        // The ledger of the former release counts only until this one has a page.
         let mut former = HashMap::new();
         if pages.is_empty() {
             let parts = store::load_all::<HashMap<_, _>>(remote, Self::FORMER_PREFIX).await?;
@@ -97,6 +99,7 @@ impl Ledger {
                 .get(&callboard_cluster::acl::digest(&row.to_string())[..12])?,
             now,
         ) {
+            // The two sides are Consul and Callboard, in this order.
             ([None, Some(_)], _) => Some(Entry::Own),
             ([Some(_), Some(_)], [ABSENT, mark] | [mark, ABSENT]) => Some(Entry::Synced([mark; 2])),
             _ => None,
@@ -114,6 +117,7 @@ impl Ledger {
         let Some(entry) = entry.filter(|entry| *entry != Entry::Synced([ABSENT; 2])) else {
             return self.remove(id);
         };
+
         let free = || {
             self.with_room
                 .first()

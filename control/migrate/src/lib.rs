@@ -1,10 +1,33 @@
 //! Copies a registry between Consul and Callboard: once with [`Import`] and [`export`], or
 //! continuously with the [`bridge`].
 //!
-//! All three use the same parts. `remote` sends requests. `access`, `rules` and `hosts` read the
-//! rows of `document`, which compares them, and `write` applies the differences. `keys` reads and
-//! writes keys, which may not fit into memory. `ledger` remembers what was copied, in the
-//! `row` of the move. `in_keys` has the form in which an earlier release stores that.
+//! It knows both registries only through their HTTP API, so it holds no state of a node, and treats
+//! their objects as JSON: Consul may have fields that Callboard does not know.
+//!
+//! # Terms
+//!
+//! | Term | Means |
+//! | --- | --- |
+//! | row | one object that can be copied, such as a token, an instance or a key |
+//! | mark | the digest of what is compared of a row; 0 if the row is absent |
+//! | ledger | the marks of each row when both sides last agreed on it |
+//! | move | a migration from Consul, from the first start of a bridge to its end |
+//! | board | the stored state of a move, with the requests that wait for the bridge |
+//!
+//! # Invariants
+//!
+//! - A copy grants no right that the original denies. An intention that cannot be copied denies.
+//! - A row that the target refuses does not stop the others. A cluster that fails stops the step.
+//! - The values of keys may not fit into memory, so they pass through it in pieces.
+//!
+//! # The way of an import
+//!
+//! 1. `read` collects the rows of each side from `hosts`, `rules` (with `intentions`) and `access`.
+//!    `keys` learns the marks of the keys. All requests go through `remote`.
+//! 2. `document` compares the two, and `import` decides what to write.
+//! 3. `write` applies the differences, and `keys` those of keys.
+//! 4. `import` reads the target again to find what it has changed, and notes the copied rights in
+//!    the `ledger`. That is stored in the `row` of the move, or `in_keys` by an earlier release.
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 

@@ -6,7 +6,7 @@ use crate::access::AccessReader;
 use crate::document::{RegistryContents, RowKind};
 use crate::error::Error;
 use crate::hosts;
-use crate::keys::{Keys, PIECE};
+use crate::keys::{KEYS_PER_PIECE, Keys};
 use crate::remote::Remote;
 use crate::rules::RulesReader;
 
@@ -56,7 +56,7 @@ pub(crate) fn note_omissions(keys: &Keys, contents: &mut RegistryContents) {
 pub async fn export(remote: &Remote, prefix: &str) -> Result<RegistryContents, Error> {
     let mut contents = objects(remote, &mut AccessReader::new(remote)).await?;
     let mut keys = Keys::default();
-    for names in Vec::from_iter(Keys::list(remote, prefix).await?.0).chunks(PIECE) {
+    for names in Vec::from_iter(Keys::list(remote, prefix).await?.0).chunks(KEYS_PER_PIECE) {
         for (name, value) in keys.fetch(remote, names).await? {
             contents.put(RowKind::Key, name, json!(value));
         }

@@ -15,12 +15,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::error::{Error, Trouble};
+use crate::error::{Error, Outage};
 
 /// The time limit of one attempt, apart from the wait of a blocking query.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// For how long a request is repeated while the cluster asks to wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_PERIOD: Duration = Duration::from_secs(60);
 /// How often a read without a response is repeated.
 const REPEATS: u32 = 2;
 
@@ -101,6 +101,8 @@ impl Remote {
         }
     }
 
+    /// Sends a request, and repeats it while that is safe and may help. `reads` says that it
+    /// changes nothing, and `wait` for how long the server may hold it.
     async fn exchange(
         &self,
         method: Method,
@@ -112,7 +114,9 @@ impl Remote {
         let target = self.complete(target).flag("stale", reads && self.is_stale);
         let began = Instant::now();
         let mut failures = 0;
+
         loop {
+            // A server adds up to a sixteenth to the wait of a blocking query.
             let limit = TIMEOUT + wait + wait / 16;
             let result = match &self.token {
                 Some(token) => {
@@ -127,17 +131,21 @@ impl Remote {
                         .await
                 }
             };
+
+            // A write is repeated only if it surely was not carried out. A blocking query without a
+            // response is left to its caller.
             let repeats = match &result {
                 Ok(response) if response.status.is_success() => false,
                 Ok(response) => {
-                    Trouble::of(response.status, &String::from_utf8_lossy(&response.body))
-                        .is_some_and(|trouble| reads || trouble == Trouble::Busy)
+                    Outage::of(response.status, &String::from_utf8_lossy(&response.body))
+                        .is_some_and(|outage| reads || outage == Outage::Busy)
                 }
                 Err(_) => reads && wait.is_zero() && failures < REPEATS,
             };
-            if !repeats || began.elapsed() > PATIENCE {
+            if !repeats || began.elapsed() > RETRY_PERIOD {
                 return Ok(result?);
             }
+
             failures += 1;
             sleep(callboard::backoff::Backoff::default().delay(failures.min(5), fastrand::u32(..)))
                 .await;
@@ -172,7 +180,7 @@ impl Remote {
     }
 
     /// Sends a write that may take as long as `wait`.
-    pub(crate) async fn put_patiently(
+    pub(crate) async fn put_within(
         &self,
         target: Target,
         body: &Value,

@@ -73,20 +73,20 @@ impl<'a> RulesReader<'a> {
         }
     }
 
+    /// Adds the config entries, intentions and prepared queries to `contents`.
     pub(crate) async fn read(&mut self, contents: &mut RegistryContents) -> Result<(), Error> {
         for kind in kinds() {
             for entry in self.list(kind).await? {
                 let entry = without(entry, &["CreateIndex", "ModifyIndex", "Hash", "Status"]);
-                if !["Namespace", "Partition"]
-                    .iter()
-                    .all(|field| matches!(&*text(&entry, field), "" | "default"))
-                {
+                let is_default = |field: &str| matches!(&*text(&entry, field), "" | "default");
+                if !is_default("Namespace") || !is_default("Partition") {
                     contents.lose(format!(
                         "config {kind}/{} of another namespace or partition",
                         text(&entry, "Name")
                     ));
                     continue;
                 }
+
                 let entry = without(entry, &["Namespace", "Partition"]);
                 if kind == intentions::KIND {
                     intentions::put(contents, entry);
@@ -95,6 +95,7 @@ impl<'a> RulesReader<'a> {
                 }
             }
         }
+
         if self.unknown_kinds.contains(intentions::KIND) {
             intentions::read_legacy(self.remote, contents).await?;
         }

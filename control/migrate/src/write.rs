@@ -63,6 +63,8 @@ impl<'a> Writer<'a> {
         Ok(self.refused)
     }
 
+    /// Notes the refusal of the rows of one write. Fails if the cluster has failed, and not the
+    /// write.
     fn record(&mut self, changes: &[&Difference], result: Result<(), Error>) -> Result<(), Error> {
         match result {
             Err(failure) if failure.is_transient() => return Err(failure),
@@ -76,6 +78,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Writes several nodes at a time. Of each, its own rows come first, and then each instance.
     async fn catalog(&mut self, changes: Vec<&Difference>) -> Result<(), Error> {
         let mut nodes: BTreeMap<String, BTreeMap<String, Vec<&Difference>>> = BTreeMap::new();
         for change in changes {
@@ -87,6 +90,7 @@ impl<'a> Writer<'a> {
                 .or_default()
                 .push(change);
         }
+
         let remote = self.remote;
         let writes = stream::iter(nodes).map(|(node, places)| async move {
             let mut results = Vec::new();
@@ -102,6 +106,7 @@ impl<'a> Writer<'a> {
             }
             results
         });
+
         let mut writes = writes.buffer_unordered(PARALLEL);
         while let Some(results) = writes.next().await {
             for (changes, result) in results {
@@ -121,17 +126,15 @@ impl<'a> Writer<'a> {
                 "it has sources of peers or namespaces there; change it there".to_owned(),
             );
         }
+
+        // A token is revoked before any other write; other objects are deleted after them.
         pending.sort_by_cached_key(|(change, row)| {
-            // A token is revoked before any other write; other objects are deleted after them.
             let deletes = *change == Change::Extra;
-            let is_token = row.noun == RowKind::Token;
-            (
-                !(deletes && is_token),
-                deletes,
-                row.noun,
-                kind_order(&text(&row.value.unpack(), "Kind")),
-            )
+            let revokes_token = deletes && row.noun == RowKind::Token;
+            let entry_order = kind_order(&text(&row.value.unpack(), "Kind"));
+            (!revokes_token, deletes, row.noun, entry_order)
         });
+
         loop {
             for change in &pending {
                 let row = &change.1;
@@ -143,6 +146,8 @@ impl<'a> Writer<'a> {
                 self.refused.remove(&row.id());
                 self.record(&[change], result)?;
             }
+
+            // A pass without a success is the last one.
             let tried = pending.len();
             pending.retain(|(_, row)| self.refused.contains_key(&row.id()));
             if pending.len() == tried {
@@ -168,6 +173,7 @@ impl<'a> Writer<'a> {
                     .await
                 }
             };
+
             self.refused
                 .entry(row.id())
                 .or_default()
@@ -180,6 +186,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Creates an object, or updates the one that the target has under its name or its id.
     async fn put(&mut self, row: &Row) -> Result<(), Error> {
         let mut value = row.value.unpack();
         let (path, field) = endpoint(row.noun);
@@ -196,6 +203,8 @@ impl<'a> Writer<'a> {
             )
             .await;
         }
+
+        // A config entry is written by its name, whether or not it exists.
         if row.noun == RowKind::Config {
             return self
                 .remote
@@ -203,6 +212,8 @@ impl<'a> Writer<'a> {
                 .await
                 .map(drop);
         }
+
+        // The others are updated by the id that they have in the target.
         let own_id = text(&value, field);
         let id = match self.target.get(row.noun, &row.name) {
             Some(known) if row.noun == RowKind::Token && needs_new_token(&value, &known) => {
@@ -220,34 +231,31 @@ impl<'a> Writer<'a> {
             }
             Some(known) => text(&known, field),
             None if own_id == ANONYMOUS => own_id,
+            // The target has this id under another name, so the object was renamed.
             None if self.ids.contains(&own_id) => {
                 self.renamed.insert(own_id.clone());
                 own_id
             }
             None => return self.create(row).await,
         };
+
         if id == ANONYMOUS {
             value["Description"] = json!("Anonymous Token");
         }
         value[field] = json!(id);
+
+        // These fields of a token cannot be changed.
+        if row.noun == RowKind::Token {
+            value = without(value, &["SecretID", "AuthMethod"]);
+        }
         let target = Target::of(&format!("{path}/"), &id);
         self.remote
-            .put_json(
-                "writing",
-                target,
-                &without(
-                    value,
-                    if row.noun == RowKind::Token {
-                        &["SecretID", "AuthMethod"]
-                    } else {
-                        &[]
-                    },
-                ),
-            )
+            .put_json("writing", target, &value)
             .await
             .map(drop)
     }
 
+    /// Creates an object, with its original id or auth method if the target accepts that.
     async fn create(&self, row: &Row) -> Result<(), Error> {
         let value = row.value.unpack();
         let target = Target::new(endpoint(row.noun).0);
@@ -256,8 +264,9 @@ impl<'a> Writer<'a> {
         } else {
             Method::PUT
         };
-        // Consul and earlier releases set these fields themselves. The object is still useful
-        // without.
+
+        // Consul and earlier releases set this field themselves, and refuse it. Most objects are
+        // still useful without it, but a query without a name is known only by its id.
         let generated = if row.noun == RowKind::Token {
             "AuthMethod"
         } else {
@@ -266,27 +275,20 @@ impl<'a> Writer<'a> {
         if !matches!(row.noun, RowKind::AuthMethod | RowKind::BindingRule) {
             let is_optional = !value[generated].is_null()
                 && (row.noun == RowKind::Token || !value["Name"].is_null());
+            let import = target.clone().flag("import", true);
             match self
                 .remote
-                .send(
-                    "writing",
-                    method.clone(),
-                    target.clone().flag("import", true),
-                    value.to_string(),
-                )
+                .send("writing", method.clone(), import, value.to_string())
                 .await
             {
                 Err(error) if is_optional && !error.is_transient() => {}
                 result => return result.map(drop),
             }
         }
+
+        let body = without(value, &[generated]).to_string();
         self.remote
-            .send(
-                "writing",
-                method,
-                target,
-                without(value, &[generated]).to_string(),
-            )
+            .send("writing", method, target, body)
             .await
             .map(drop)
     }
@@ -297,6 +299,8 @@ impl<'a> Writer<'a> {
         if self.is_legacy_intention(&value) {
             return intentions::write_legacy(self.remote, &text(&value, "Name"), &[]).await;
         }
+
+        // The anonymous token cannot be deleted. It loses its permissions instead.
         let id = id_in_path(row);
         let target = Target::of(&format!("{path}/"), &id);
         if id == ANONYMOUS {
@@ -307,6 +311,7 @@ impl<'a> Writer<'a> {
                 .await
                 .map(drop);
         }
+
         // The policy for the rules of a legacy token has no id, and ends with the token.
         if id.is_empty() || self.renamed.contains(&id) {
             return Ok(());

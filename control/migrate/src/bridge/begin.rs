@@ -33,30 +33,25 @@ pub(super) async fn connect(
     given: &[Remote; 2],
     state: Option<&Move>,
 ) -> Result<[Remote; 2], Error> {
-    if given
-        .iter()
-        .flat_map(|remote| remote.client.servers())
-        .any(Address::is_unix)
-    {
+    let mut addresses = given.iter().flat_map(|remote| remote.client.servers());
+    if addresses.any(Address::is_unix) {
         return Err(Error::Settings(
             "the bridge needs TCP addresses, at which each agent also reaches itself".to_owned(),
         ));
     }
+
+    // In a move that is under way, the given address may be down while an earlier one works.
     let remotes = on_both(async |side| {
         let Some(state) = state else {
             return servers::with_peers(&given[side]).await;
         };
-        let known = [
-            state
-                .consul
-                .as_ref()
-                .map_or(&[][..], |consul| &consul.addresses),
-            &state.agents,
-        ];
-        servers::with_peers(&servers::with_known(&given[side], known[side], &state.id, side).await?)
-            .await
+        let known = known_addresses(state, side);
+        let remote = servers::with_known(&given[side], known, &state.id, side).await?;
+        servers::with_peers(&remote).await
     })
     .await?;
+
+    // A limited token would hide rows, and a laxer default would open what Consul denies.
     management_tokens(&remotes).await?;
     let [consul, callboard] = &remotes;
     if let Some(setting) = defaults::widening(consul, callboard).await? {
@@ -67,11 +62,25 @@ pub(super) async fn connect(
     Ok(remotes)
 }
 
-/// Begins a move, or takes over one of an earlier release.
+/// The addresses of a side that earlier bridges of the move have used.
+fn known_addresses(state: &Move, side: Side) -> &[String] {
+    match side {
+        Side::Consul => state
+            .consul
+            .as_ref()
+            .map_or(&[], |consul| &consul.addresses),
+        Side::Callboard => &state.agents,
+    }
+}
+
+/// Begins a move, or takes over one of an earlier release. Both sides get its id in the key
+/// [`PAIRING`], so that a later bridge cannot connect one of them to another cluster.
 pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     let own = &remotes[Side::Callboard];
     let former: Option<Side> = store::load(own, FORMER_LEADER).await?;
     let leader = former.unwrap_or(Side::Consul);
+
+    // While Consul leads, it alone gives out locks. One that is held here could get a second holder.
     if let Some(HeldLock { key, .. }) = locks::held_in_callboard(own)
         .await?
         .first()
@@ -81,31 +90,28 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
             "key {key} is locked in Callboard, but locks will belong to Consul; stop its holder"
         )));
     }
+
+    // An id in Callboard alone is that of an attempt that was interrupted, and is used again.
     let pairings =
         on_both(async |side| store::load::<(String, Side)>(&remotes[side], PAIRING).await).await?;
     let id = pairings[Side::Callboard]
         .clone()
         .map_or_else(|| uuid::Uuid::new_v4().to_string(), |(id, _)| id);
-    if matches!(pairings, [None, None | Some((_, Side::Callboard))]) && former.is_none() {
-        store::save(own, PAIRING, &(&id, Side::Callboard)).await?;
-        if store::load::<Value>(&remotes[Side::Consul], PAIRING)
-            .await?
-            .is_some()
-        {
-            store::erase(own, PAIRING).await?;
-            return Err(Error::Settings(
-                "-from and -http-addr name the same cluster".to_owned(),
-            ));
-        }
-        store::save(&remotes[Side::Consul], PAIRING, &(&id, Side::Consul)).await?;
+    let is_unpaired = matches!(pairings, [None, None | Some((_, Side::Callboard))]);
+    if is_unpaired && former.is_none() {
+        write_pairing(remotes, &id).await?;
     }
     verify_pairing(&remotes[Side::Consul], &id, Side::Consul).await?;
+
+    // The former release has blocked keys on both sides. This one does so only in Consul, and only
+    // while Callboard leads.
     if former.is_some() {
         locks::unblock(own).await?;
         if leader == Side::Consul {
             locks::unblock(&remotes[Side::Consul]).await?;
         }
     }
+
     Ok(Move {
         id,
         phase: Phase::Leading(leader),
@@ -115,4 +121,18 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
         operator: None,
         own: BTreeSet::new(),
     })
+}
+
+/// Stores the id of a new move on both sides. Callboard gets it first: if the key then appears in
+/// Consul too, the two are one cluster.
+async fn write_pairing(remotes: &[Remote; 2], id: &str) -> Result<(), Error> {
+    let [consul, own] = remotes;
+    store::save(own, PAIRING, &(id, Side::Callboard)).await?;
+    if store::load::<Value>(consul, PAIRING).await?.is_some() {
+        store::erase(own, PAIRING).await?;
+        return Err(Error::Settings(
+            "-from and -http-addr name the same cluster".to_owned(),
+        ));
+    }
+    store::save(consul, PAIRING, &(id, Side::Consul)).await
 }

@@ -57,16 +57,21 @@ impl<'a> Catalog<'a> {
         context
             .report
             .send_modify(|report| report.begin(Part::Catalog));
+
+        // The tokens are verified after the read: if one had lost rights, hidden hosts would look
+        // like hosts that are gone.
         let hosts = read(&context.remotes).await?;
         let secrets = context.verify().await?;
         self.stand_ins
             .retain(|name, stand_in| stand_in.follow(name, &hosts, Instant::now()));
+
         let results = join_all(
             self.sides
                 .each_mut()
                 .map(|side| side.update(&hosts, self.stand_ins)),
         )
         .await;
+
         let mut round = Round::default();
         for (side, result) in Side::BOTH.into_iter().zip(results) {
             let result = result?;
@@ -80,18 +85,19 @@ impl<'a> Catalog<'a> {
         for name in self.stand_ins.keys() {
             round.add(Finding::Note, format!("node {name} is moving"));
         }
-        // These end with time, and not with a change.
-        if !self.stand_ins.is_empty()
-            || hosts
-                .iter()
-                .flat_map(Hosts::values)
-                .any(|host| !host.leftovers.is_empty())
-        {
+
+        // Stand-ins and leftovers end with time, and not with a change that would wake this task.
+        let has_leftovers = hosts
+            .iter()
+            .flat_map(Hosts::values)
+            .any(|host| !host.leftovers.is_empty());
+        if !self.stand_ins.is_empty() || has_leftovers {
             context.due(Part::Catalog).notify_one();
         }
         context
             .report
             .send_modify(|report| report.advance(Part::Catalog, round));
+
         Ok(Side::BOTH.map(|side| watchdog::Cover {
             mirrors: self.sides[side].names.clone(),
             masked: self
@@ -103,7 +109,8 @@ impl<'a> Catalog<'a> {
         }))
     }
 
-    /// Returns once both sides have the stand-in.
+    /// Begins the move of the host `name`: returns once both sides show its stand-in, so that its
+    /// agent can be stopped.
     pub(super) async fn begin_move(&mut self, name: &str) -> Result<Response, Error> {
         let hosts = read(&self.context.remotes).await?;
         let alive =
@@ -113,6 +120,8 @@ impl<'a> Catalog<'a> {
                 "no agent named {name} is alive on either side"
             )));
         };
+
+        // The bridge must not overwrite a node that a user has given this name.
         let stand_in = StandIn::new(host.clone(), from, Instant::now());
         let copy = stand_in.host().name.to_lowercase();
         if hosts
@@ -124,6 +133,8 @@ impl<'a> Catalog<'a> {
                 "the name of the stand-in, {copy}, belongs to another node"
             )));
         }
+
+        // A round writes the stand-in. Refused rows do not fail it, so the result is read back.
         self.stand_ins.insert(name.to_owned(), stand_in);
         Box::pin(self.round()).await?;
         if read(&self.context.remotes)
@@ -137,12 +148,20 @@ impl<'a> Catalog<'a> {
                 self.context.report.borrow().details()
             )));
         }
+
         Ok(Ok(format!(
             "Stop {from} on {name} and start {} within {} seconds",
             from.other(),
             LIFETIME.as_secs()
         )))
     }
+}
+
+/// The rows of the mirrors on one side: as they should be, and as they are.
+#[derive(Default)]
+struct MirrorRows {
+    wanted: RegistryContents,
+    present: RegistryContents,
 }
 
 /// The mirrors on one side. Both sides are written at once, so that their delays do not add up.
@@ -175,47 +194,77 @@ impl<'a> Mirrors<'a> {
         }
     }
 
+    /// Makes the mirrors on this side match the hosts of the other one and the stand-ins.
     async fn update(&mut self, hosts: &[Hosts; 2], stand_ins: &StandIns) -> Result<Round, Error> {
         let Self { remote, side, .. } = *self;
         let mut round = Round::default();
-        let mut wanted = RegistryContents::default();
-        let mut present = RegistryContents::default();
+
+        // A host whose move has ended is shown again before its stand-in is removed.
         mask::lift(remote, &hosts[side], stand_ins).await?;
-        let members = rows(
-            remote
-                .json("reading the members", Target::new("/v1/agent/members"))
-                .await?,
-        );
-        let gone = members
+
+        let mut rows = MirrorRows::default();
+        self.add_hosts(hosts, stand_ins, &mut rows, &mut round)
+            .await?;
+        for host in hosts[side].values() {
+            put_mirrored(host, &mut rows.present);
+        }
+        for (name, stand_in) in stand_ins {
+            self.add_stand_in(name, stand_in, hosts, &mut rows);
+        }
+        self.names = self.write(&rows.wanted, &rows.present, &mut round).await?;
+
+        // A stand-in takes the place of its host only once all of its rows are there.
+        for (name, stand_in) in stand_ins {
+            if !self.incomplete.contains(&stand_in.host().name) {
+                mask::apply(remote, &hosts[side], name, stand_in).await?;
+            }
+        }
+        self.leftovers
+            .remove(remote, side, &hosts[side], &mut round)
+            .await;
+        Ok(round)
+    }
+
+    /// Adds the mirror of each host of the other side, and clears its name on this side.
+    async fn add_hosts(
+        &self,
+        hosts: &[Hosts; 2],
+        stand_ins: &StandIns,
+        rows: &mut MirrorRows,
+        round: &mut Round,
+    ) -> Result<(), Error> {
+        let Self { remote, side, .. } = *self;
+        let gone = former_members(remote).await?;
+
+        let originals = hosts[side.other()]
             .iter()
-            .filter(|member| GONE.iter().any(|status| member["Status"] == *status));
-        let gone: BTreeSet<String> = gone.map(|member| text(member, "Name")).collect();
-        for (name, host) in hosts[side.other()]
-            .iter()
-            .filter(|(_, host)| !host.is_mirror())
-        {
+            .filter(|(_, host)| !host.is_mirror());
+        for (name, host) in originals {
+            // This side may have a node of that name that is no mirror.
             match hosts[side].get(name).filter(|here| !here.is_mirror()) {
                 None => {}
                 Some(here) if has_moved(here, host) => {
                     hosts::deregister(remote, &json!({"Node": here.name})).await?;
                 }
+                // The rows of an earlier import are taken over as the mirror.
                 Some(here) if side == Side::Callboard && is_imported(here, host) => {
-                    here.put_into(&mut present);
+                    here.put_into(&mut rows.present);
                 }
                 Some(here) => {
+                    // The two cases above may hold for the other side, which then resolves them.
                     let is_resolved =
                         has_moved(host, here) || (side == Side::Consul && is_imported(host, here));
                     if !is_resolved && !host.services.is_empty() && !stand_ins.contains_key(name) {
-                        round.add(
-                            Finding::Conflict,
-                            format!("node {name}: both sides have it, so it is not mirrored"),
-                        );
+                        let line =
+                            format!("node {name}: both sides have it, so it is not mirrored");
+                        round.add(Finding::Conflict, line);
                     }
                     continue;
                 }
             }
+
+            // Consul removes or fails the node of a former member every minute.
             if gone.contains(&host.name) {
-                // Consul removes or fails the node of such a member every minute.
                 let target = Target::of("/v1/agent/force-leave/", &host.name).flag("prune", true);
                 if let Err(failure) = remote.put("removing its former member", target, "").await {
                     round.add(
@@ -224,46 +273,44 @@ impl<'a> Mirrors<'a> {
                     );
                 }
             }
+
             if host.services.values().any(is_proxy) {
-                round.add(
-                    Finding::Note,
-                    "proxies and gateways are not mirrored: each side has its own mesh".to_owned(),
-                );
+                let line = "proxies and gateways are not mirrored: each side has its own mesh";
+                round.add(Finding::Note, line);
             }
-            mirror(host.clone(), &side.other().to_string()).put_into(&mut wanted);
+            mirror(host.clone(), &side.other().to_string()).put_into(&mut rows.wanted);
         }
-        hosts[side]
-            .values()
-            .for_each(|host| put_mirrored(host, &mut present));
-        for (name, stand_in) in stand_ins {
-            let host = &stand_in.host;
-            // The new agent finds its node hidden, also when the old one has left before.
-            if side != stand_in.from
-                && !hosts[stand_in.from].contains_key(name)
-                && hosts[side].get(name).is_none_or(Host::is_mirror)
-            {
-                mirror(host.clone(), &stand_in.from.to_string()).put_into(&mut wanted);
+        Ok(())
+    }
+
+    /// Adds the rows for the moving host `name`: its stand-in, and its mirror if no agent has it.
+    fn add_stand_in(
+        &self,
+        name: &str,
+        stand_in: &StandIn,
+        hosts: &[Hosts; 2],
+        rows: &mut MirrorRows,
+    ) {
+        let MirrorRows { wanted, present } = rows;
+        let host = &stand_in.host;
+
+        // The new agent finds its node hidden, also when the old one has left before.
+        let is_between_agents = self.side != stand_in.from
+            && !hosts[stand_in.from].contains_key(name)
+            && hosts[self.side].get(name).is_none_or(Host::is_mirror);
+        if is_between_agents {
+            mirror(host.clone(), &stand_in.from.to_string()).put_into(wanted);
+        }
+        mirror(stand_in.host(), MOVING).put_into(wanted);
+
+        // Either node begins hidden, so that lookups never see the instances twice.
+        for node in [&host.name, &stand_in.host().name] {
+            let is_new = wanted.get(RowKind::Node, node).is_some()
+                && present.get(RowKind::Node, node).is_none();
+            if is_new {
+                wanted.put(RowKind::Check, format!("{node}/{MASK}"), mask::check(node));
             }
-            mirror(stand_in.host(), MOVING).put_into(&mut wanted);
-            for node in [&host.name, &stand_in.host().name] {
-                if wanted.get(RowKind::Node, node).is_some()
-                    && present.get(RowKind::Node, node).is_none()
-                {
-                    wanted.put(RowKind::Check, format!("{node}/{MASK}"), mask::check(node));
-                }
-            }
         }
-        self.names = self.write(&wanted, &present, &mut round).await?;
-        for (name, stand_in) in stand_ins
-            .iter()
-            .filter(|(_, one)| !self.incomplete.contains(&one.host().name))
-        {
-            mask::apply(remote, &hosts[side], name, stand_in).await?;
-        }
-        self.leftovers
-            .remove(remote, side, &hosts[side], &mut round)
-            .await;
-        Ok(round)
     }
 
     /// Reports the mirrors of external nodes that have changed although their originals have not.
@@ -278,6 +325,9 @@ impl<'a> Mirrors<'a> {
                 .get(RowKind::Node, name)
                 .is_some_and(|node| !node["Meta"][EXTERNAL].is_null())
         };
+
+        // A row that differs although the same was wanted last time was written by a user. The
+        // checks of the bridge and its watchdog change by themselves.
         if let Some(settled) = self.settled.take() {
             let changed = changes
                 .iter()
@@ -290,6 +340,7 @@ impl<'a> Mirrors<'a> {
                     .filter(|node| !self.incomplete.contains(node)),
             );
         }
+
         self.undone.retain(is_external);
         let side = self.side;
         for node in &self.undone {
@@ -303,7 +354,7 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Returns the names of the mirrors.
+    /// Writes the differences. Returns the names of the mirrors that exist afterwards.
     async fn write(
         &mut self,
         wanted: &RegistryContents,
@@ -312,16 +363,17 @@ impl<'a> Mirrors<'a> {
     ) -> Result<BTreeSet<String>, Error> {
         let side = self.side;
         let mut changes = wanted.differences(present);
-        let before = self.rewritten.clone();
+        changes.retain(|(change, _)| *change != Change::Same);
+
+        // An older Consul drops the fields that it does not know. An instance that differs exactly
+        // as in the last round would do so after every write, so it is not written again.
         let mut rewritten = BTreeMap::new();
         changes.retain(|(change, row)| {
             if (*change, row.noun) != (Change::Changed, RowKind::Service) {
-                return *change != Change::Same;
+                return true;
             }
-            // An older Consul drops the fields that it does not know, and would do so in every
-            // round.
             let both = [wanted, present].map(|contents| contents.get(row.noun, &row.name));
-            let is_futile = before.get(&row.id()) == Some(&both);
+            let is_futile = self.rewritten.get(&row.id()) == Some(&both);
             if is_futile {
                 round.add(
                     Finding::Note,
@@ -331,8 +383,11 @@ impl<'a> Mirrors<'a> {
             rewritten.insert(row.id(), both);
             !is_futile
         });
+
         self.note_undone(&changes, wanted, round);
         let refused = Writer::new(self.remote, present).apply(&changes).await?;
+
+        // What the next round compares with.
         let failed = changes
             .iter()
             .filter(|(_, row)| refused.contains_key(&row.id()));
@@ -341,6 +396,7 @@ impl<'a> Mirrors<'a> {
         rewritten.retain(|row, _| !refused.contains_key(row));
         self.rewritten = rewritten;
         round.wrote(side, changes.len(), &refused);
+
         let exists = |name: &String| {
             present.get(RowKind::Node, name).is_some()
                 || !refused.contains_key(&RowId {
@@ -359,6 +415,17 @@ impl<'a> Mirrors<'a> {
 
 async fn read(remotes: &[Remote; 2]) -> Result<[Hosts; 2], Error> {
     on_both(async |side| hosts::read(&remotes[side]).await).await
+}
+
+/// The names of the members that have left a cluster, or have failed.
+async fn former_members(remote: &Remote) -> Result<BTreeSet<String>, Error> {
+    let members = remote
+        .json("reading the members", Target::new("/v1/agent/members"))
+        .await?;
+    let gone = rows(members)
+        .into_iter()
+        .filter(|member| GONE.iter().any(|status| member["Status"] == *status));
+    Ok(gone.map(|member| text(&member, "Name")).collect())
 }
 
 /// Adds the rows of a host that the bridge has written.
@@ -389,6 +456,7 @@ fn is_imported(copy: &Host, host: &Host) -> bool {
             .all(|id| host.services.contains_key(id))
 }
 
+/// Whether the metadata of an instance can take the bridge's mark.
 fn has_room(service: &Value) -> bool {
     service["Meta"]
         .as_object()
@@ -406,6 +474,8 @@ fn mirror(mut host: Host, origin: &str) -> Host {
     if !host.has_agent {
         host.node["Meta"][EXTERNAL] = json!("true");
     }
+
+    // Proxies go, with their checks: each side has its own mesh.
     let services = host
         .services
         .into_iter()
@@ -418,6 +488,8 @@ fn mirror(mut host: Host, origin: &str) -> Host {
             .as_str()
             .is_none_or(|id| host.services.contains_key(id))
     });
+
+    // Without its definition, a check only carries the result.
     for check in host.checks.values_mut() {
         *check = without(check.take(), &["Definition", "Type"]);
         // An instance without room for the mark must not lose its checks as leftovers.
@@ -436,6 +508,8 @@ fn mirror(mut host: Host, origin: &str) -> Host {
     {
         service["Meta"][BRIDGE] = json!(origin.to_lowercase());
     }
+
+    // The health of the agent is shown by a check of the bridge, for which no side reaps the node.
     let check = match host.checks.remove(SERF_HEALTH) {
         Some(failed) => host_check(&host.name, "critical", &text(&failed, "Output")),
         None => host_check(&host.name, "passing", "The bridge updates this host"),
@@ -477,6 +551,7 @@ pub(super) async fn remove_mirrors(
                 .await?;
         }
     }
+
     match Writer::new(remote, &present)
         .apply(&wanted.differences(&present))
         .await?

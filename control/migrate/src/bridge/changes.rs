@@ -49,6 +49,7 @@ pub(super) async fn watch(context: &Context<'_>, side: Side) -> Infallible {
             .chain(others)
             .chain([catalog]),
     );
+
     loop {
         let lists = lists
             .iter()
@@ -88,6 +89,7 @@ async fn keys(context: &Context<'_>, side: Side) -> Result<(), (Part, Error)> {
     Ok(())
 }
 
+/// Repeats the blocking query for one list, and makes a round of its `part` due at each change.
 /// Ends without an error if the cluster has no such list.
 async fn follow(
     context: &Context<'_>,
@@ -100,15 +102,20 @@ async fn follow(
     } else {
         WAIT
     };
+
     let mut seen = 0;
     loop {
         let response = context.remotes[side]
             .wait(target(seen), seen, wait)
             .await
             .map_err(|error| (part, error))?;
+        // Status 401 says that access control is disabled.
         if response.status == StatusCode::UNAUTHORIZED || response_lacks_list(&response) {
             return Ok(());
         }
+
+        // An empty list (404), and an index that is too old for a list of changes (410), are
+        // results. Any other refusal is reported, and does not end the queries for other lists.
         let index = index_of(&response).unwrap_or_default().max(1);
         if ![StatusCode::NOT_FOUND, StatusCode::GONE].contains(&response.status)
             && let Err(error) = response.success("waiting for changes").map_err(Error::from)
@@ -123,6 +130,7 @@ async fn follow(
             sleep(REFUSAL_PAUSE).await;
             continue;
         }
+
         if std::mem::replace(&mut seen, index) != index {
             context.due(part).notify_one();
         }

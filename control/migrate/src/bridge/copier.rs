@@ -12,9 +12,9 @@ use super::decide::{Case, Lock, Step, decide};
 use super::locks;
 use super::report::{Finding, Round};
 use crate::access::{AccessReader, match_tokens};
-use crate::document::{Change, RegistryContents, RowId};
+use crate::document::{Change, RegistryContents, Row, RowId};
 use crate::error::Error;
-use crate::keys::{Keys, PIECE};
+use crate::keys::{KEYS_PER_PIECE, Keys};
 use crate::ledger::{ABSENT, Entry, Ledger, Marks, Part};
 use crate::row::Form;
 use crate::rules::RulesReader;
@@ -69,8 +69,25 @@ pub(super) struct Copier<'a> {
     access: [AccessReader<'a>; 2],
     rules: [RulesReader<'a>; 2],
     pub(super) keys: [Keys; 2],
+    /// What is wrong with each row, until a round looks at it again.
     findings: BTreeMap<RowId, (Finding, String)>,
 }
+
+/// What a round has decided about the objects of access control or rules.
+#[derive(Default)]
+struct ObjectPlan {
+    /// The changes for the following side.
+    writes: Vec<(Change, Row)>,
+    /// The row of each of them, with its marks and its entry in the ledger before the write.
+    before: Vec<(RowId, Marks, Option<Entry>)>,
+    /// The tokens to delete on the leading side.
+    revoked: Vec<(Change, Row)>,
+    /// By the id of an object: whether only Callboard has it.
+    ownership: BTreeMap<String, bool>,
+}
+
+/// A key to write on the following side, with its entry in the ledger before that.
+type KeyWrite<'n> = (&'n String, Option<Entry>);
 
 impl<'a> Copier<'a> {
     async fn open(context: &'a Context<'a>, part: Part) -> Result<Self, Error> {
@@ -114,55 +131,25 @@ impl<'a> Copier<'a> {
         self.ledger.save(self.context.callboard()).await
     }
 
-    /// Decides about a row, and notes that in the ledger and the findings. Returns the step and the
-    /// former entry.
+    /// Decides about a row whose marks on the two sides are `now`, and notes the decision in the
+    /// ledger and the findings. Returns it with the former entry of the ledger, which applies again
+    /// if the write is refused.
     fn plan(&mut self, row: &RowId, now: Marks, lock: Lock, scope: Scope) -> (Step, Option<Entry>) {
-        let leader = self.context.leader();
-        let follower = leader.other();
         let entry = self
             .ledger
             .get(row)
             .or_else(|| self.ledger.inherited(row, now));
-        let step = decide(
-            row,
-            Case {
-                leader,
-                now,
-                entry,
-                lock,
-                overwrites: scope == Scope::Overwrite,
-            },
-        );
-        self.findings.remove(row);
-        let mut find = |finding, line| _ = self.findings.insert(row.clone(), (finding, line));
-        let how = if now[follower] == ABSENT {
-            "missing"
-        } else {
-            "written"
+        let case = Case {
+            leader: self.context.leader(),
+            now,
+            entry,
+            lock,
+            overwrites: scope == Scope::Overwrite,
         };
-        match step {
-            Step::Record | Step::Write => {}
-            Step::Replace => {
-                self.context.say(&format!(
-                    "{row}: {how} in {follower}; replacing it with the state in {leader}"
-                ));
-            }
-            Step::Revoke => self.context.say(&format!(
-                "{row}: deleted in Consul; deleting it in Callboard"
-            )),
-            Step::Own => find(
-                Finding::Note,
-                format!("{row}: only in Callboard, and not copied to Consul"),
-            ),
-            Step::Altered => find(
-                Finding::Refused,
-                format!("{row} in {follower}: stored with other contents"),
-            ),
-            Step::Conflict => find(
-                Finding::Conflict,
-                format!("{row}: {how} in {follower} while {leader} leads"),
-            ),
-        }
+        let step = decide(row, case);
+        self.report_step(row, step, case);
+
+        // A row that stays as it is keeps its entry, so that the next round decides the same.
         let next = match step {
             Step::Record => Some(Entry::Synced(now)),
             Step::Write | Step::Replace => Some(Entry::Writing),
@@ -171,6 +158,44 @@ impl<'a> Copier<'a> {
         };
         self.ledger.set(row, next);
         (step, entry)
+    }
+
+    /// Tells the operator of a step: once if it resolves a difference, or as a finding that lasts.
+    fn report_step(&mut self, row: &RowId, step: Step, case: Case) {
+        let leader = case.leader;
+        let follower = leader.other();
+        let how = if case.now[follower] == ABSENT {
+            "missing"
+        } else {
+            "written"
+        };
+        self.findings.remove(row);
+
+        let finding = match step {
+            Step::Record | Step::Write => return,
+            Step::Replace => {
+                let line =
+                    format!("{row}: {how} in {follower}; replacing it with the state in {leader}");
+                return self.context.say(&line);
+            }
+            Step::Revoke => {
+                let line = format!("{row}: deleted in Consul; deleting it in Callboard");
+                return self.context.say(&line);
+            }
+            Step::Own => (
+                Finding::Note,
+                format!("{row}: only in Callboard, and not copied to Consul"),
+            ),
+            Step::Altered => (
+                Finding::Refused,
+                format!("{row} in {follower}: stored with other contents"),
+            ),
+            Step::Conflict => (
+                Finding::Conflict,
+                format!("{row}: {how} in {follower} while {leader} leads"),
+            ),
+        };
+        self.findings.insert(row.clone(), finding);
     }
 
     fn refuse(&mut self, row: &RowId, reason: &str) {
@@ -199,11 +224,14 @@ impl<'a> Copier<'a> {
         for side in sides {
             self.read(*side, contents).await?;
         }
+
         let [consul, callboard] = contents;
         self.access[Side::Callboard]
             .confirm_secrets(callboard, consul)
             .await?;
         match_tokens(consul, callboard);
+
+        // After the reads: rows that a token may not see would look like deletions.
         self.context.verify().await?;
         if consul.has_acl != callboard.has_acl {
             return Err(Error::Denied(
@@ -213,96 +241,123 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
+    /// One round for access control or rules: reads both sides whole, and writes what differs.
     async fn copy_objects(&mut self, scope: Scope) -> Result<Round, Error> {
         let context = self.context;
         let leader = context.leader();
         let follower = leader.other();
+        let mut round = Round::default();
+
         let mut contents = Default::default();
         self.read_sides(&[follower, leader], &mut contents).await?;
-        let differences = contents[leader].differences(&contents[follower]);
+        let plan = self.plan_objects(&contents, leader, scope);
+
+        // Revocations come first, and are the only writes to the side that leads.
+        let refused = Writer::new(&context.remotes[leader], &contents[leader])
+            .apply(&plan.revoked)
+            .await?;
+        round.wrote(leader, plan.revoked.len(), &refused);
+
+        // The ledger is saved before the writes. After a crash in between, the next bridge knows
+        // them as its own, and does not take them for a user's.
+        if !plan.writes.is_empty() {
+            self.ledger.save(context.callboard()).await?;
+            let refused = Writer::new(&context.remotes[follower], &contents[follower])
+                .apply(&plan.writes)
+                .await?;
+            round.written += plan.writes.len() - refused.len();
+
+            self.read_sides(&[follower], &mut contents).await?;
+            for (row, then, entry) in plan.before {
+                let now = contents.each_ref().map(|side| side.mark(&row));
+                if let Some(reason) = refused.get(&row) {
+                    // A refused write that has changed the row is still the bridge's own.
+                    self.refuse(&row, reason);
+                    let entry = if now == then {
+                        entry
+                    } else {
+                        Some(Entry::Writing)
+                    };
+                    self.ledger.set(&row, entry);
+                } else {
+                    self.record_written(&row, now, leader);
+                }
+            }
+        }
+
+        // The servers need these ids, to keep the writes of such objects away from Consul.
+        let ownership = plan.ownership;
+        context
+            .update(|state| {
+                state.own.retain(|id| !ownership.contains_key(id));
+                let own = ownership
+                    .into_iter()
+                    .filter(|(id, is_own)| *is_own && !id.is_empty());
+                state.own.extend(own.map(|(id, _)| id));
+            })
+            .await?;
+
+        round.counts = contents.each_ref().map(RegistryContents::count);
+        let lost = contents[Side::Consul].lost.union(&contents[leader].lost);
+        round
+            .findings
+            .extend(lost.map(|line| (Finding::Note, line.clone())));
+        Ok(round)
+    }
+
+    /// Decides about every object that either side has, and forgets the others.
+    fn plan_objects(
+        &mut self,
+        contents: &[RegistryContents; 2],
+        leader: Side,
+        scope: Scope,
+    ) -> ObjectPlan {
+        let differences = contents[leader].differences(&contents[leader.other()]);
         self.ledger
             .keep_only(differences.iter().map(|(_, row)| row.id()));
         self.findings.clear();
-        let mut writes = Vec::new();
-        let mut before = Vec::new();
-        let mut revoked = Vec::new();
-        let mut ownership = BTreeMap::new();
+
+        let mut plan = ObjectPlan::default();
         for (change, row) in differences {
             let id = row.id();
             let now = contents.each_ref().map(|side| side.mark(&id));
             let (step, entry) = self.plan(&id, now, Lock::Free, scope);
-            // A renamed object is two rows with one id.
-            *ownership.entry(id_in_path(&row)).or_insert(true) &=
-                step == Step::Own && row.name != ANONYMOUS;
+
+            // A renamed object is two rows with one id, and is Callboard's own only if both are.
+            let is_own = step == Step::Own && row.name != ANONYMOUS;
+            *plan.ownership.entry(id_in_path(&row)).or_insert(true) &= is_own;
+
             match step {
                 Step::Write | Step::Replace => {
-                    writes.push((change, row));
-                    before.push((id, now, entry));
+                    plan.writes.push((change, row));
+                    plan.before.push((id, now, entry));
                 }
-                Step::Revoke => revoked.push((Change::Extra, row)),
-                _ => {}
+                Step::Revoke => plan.revoked.push((Change::Extra, row)),
+                Step::Record | Step::Own | Step::Altered | Step::Conflict => {}
             }
         }
-        let mut round = Round::default();
-        let refused = Writer::new(&context.remotes[leader], &contents[leader])
-            .apply(&revoked)
-            .await?;
-        round.wrote(leader, revoked.len(), &refused);
-        if !writes.is_empty() {
-            self.ledger.save(context.callboard()).await?;
-            let refused = Writer::new(&context.remotes[follower], &contents[follower])
-                .apply(&writes)
-                .await?;
-            round.written += writes.len() - refused.len();
-            self.read_sides(&[follower], &mut contents).await?;
-            for (row, then, entry) in before {
-                let mut now = contents.each_ref().map(|side| side.mark(&row));
-                if let Some(reason) = refused.get(&row) {
-                    self.refuse(&row, reason);
-                    self.ledger.set(
-                        &row,
-                        if now == then {
-                            entry
-                        } else {
-                            Some(Entry::Writing)
-                        },
-                    );
-                    continue;
-                }
-                // A registry may store a row in a form of its own, but only a user deletes or
-                // creates it again.
-                if now.contains(&ABSENT) {
-                    now[follower] = now[leader];
-                }
-                self.ledger.set(&row, Some(Entry::Synced(now)));
-                self.plan(&row, now, Lock::Free, Scope::Everything);
-            }
+        plan
+    }
+
+    /// Notes an object as in step, with the marks that were read after its write.
+    fn record_written(&mut self, row: &RowId, mut now: Marks, leader: Side) {
+        // A registry may store a row in a form of its own, but only a user deletes or creates it
+        // again. The next round must see that as a change.
+        if now.contains(&ABSENT) {
+            now[leader.other()] = now[leader];
         }
-        context
-            .update(|state| {
-                state.own.retain(|id| !ownership.contains_key(id));
-                state.own.extend(
-                    ownership
-                        .into_iter()
-                        .filter(|(id, is_own)| *is_own && !id.is_empty())
-                        .map(|(id, _)| id),
-                );
-            })
-            .await?;
-        round.counts = contents.each_ref().map(RegistryContents::count);
-        round.findings.extend(
-            contents[Side::Consul]
-                .lost
-                .union(&contents[leader].lost)
-                .map(|line| (Finding::Note, line.clone())),
-        );
-        Ok(round)
+        self.ledger.set(row, Some(Entry::Synced(now)));
+
+        // This reports a row that was stored in another form.
+        self.plan(row, now, Lock::Free, Scope::Everything);
     }
 
     /// Reads both sides, and returns the keys to compare.
     async fn read_keys(&mut self, scope: Scope) -> Result<BTreeSet<String>, Error> {
         let context = self.context;
         let [consul, callboard] = &mut self.keys;
+
+        // Only Callboard can name the keys that have changed. Consul's need a scan.
         callboard.catch_up(context.callboard()).await?;
         let names: BTreeSet<String> = if scope == Scope::Changes {
             consul.refresh(context.consul(), &callboard.changed).await?;
@@ -314,10 +369,14 @@ impl<'a> Copier<'a> {
         if scope == Scope::Changes && names.is_empty() {
             return Ok(names);
         }
-        context
-            .verify()
-            .await
-            .inspect_err(|_| self.keys.iter_mut().for_each(Keys::doubt))?;
+
+        // If a token has lost rights, what was just read cannot be built on.
+        if let Err(error) = context.verify().await {
+            for keys in &mut self.keys {
+                keys.invalidate();
+            }
+            return Err(error);
+        }
         if scope != Scope::Changes {
             self.ledger
                 .keep_only(names.iter().map(|name| RowId::key(name)));
@@ -326,95 +385,117 @@ impl<'a> Copier<'a> {
         Ok(names)
     }
 
+    /// One round for the keys: decides by their marks, and copies the values that differ.
     async fn copy_keys(&mut self, scope: Scope) -> Result<Round, Error> {
         let context = self.context;
         let leader = context.leader();
-        let follower = leader.other();
         let names = self.read_keys(scope).await?;
-        let has_locks = names
-            .iter()
-            .any(|name| self.keys[Side::Consul].holder(name).is_some());
-        let blocker = if has_locks {
+
+        // A lock in Consul may be the bridge's block of a key that is locked in Callboard.
+        let in_consul = &self.keys[Side::Consul];
+        let blocker = if names.iter().any(|name| in_consul.holder(name).is_some()) {
             locks::blocker(context.consul()).await?
         } else {
             None
         };
-        let mut writes = Vec::new();
-        for name in &names {
-            let lock = |side: Side| match self.keys[side].holder(name) {
-                None => Lock::Free,
-                holder if holder == blocker.as_deref() => Lock::Blocked,
-                Some(_) => Lock::Held,
-            };
-            let locks = Side::BOTH.map(lock);
-            let row = RowId::key(name);
-            let now = self.keys.each_ref().map(|keys| keys.mark(name));
-            if let (Step::Write | Step::Replace, entry) =
-                self.plan(&row, now, locks[follower], scope)
-            {
-                writes.push((name, entry));
-            }
-            if locks == [Lock::Held; 2]
-                && self.keys[leader].holder(name) != self.keys[follower].holder(name)
-            {
-                self.findings.insert(
-                    row,
-                    (
-                        Finding::Conflict,
-                        format!("key {name}: locked on both sides; stop one holder"),
-                    ),
-                );
-            }
-        }
+        let writes = self.plan_keys(&names, leader, blocker.as_deref(), scope);
+
+        // The ledger is saved before the writes. After a crash in between, the next bridge knows
+        // them as its own, and does not take them for a user's.
         self.ledger.save(context.callboard()).await?;
         let mut round = Round::default();
-        let mut again = BTreeSet::new();
-        for piece in writes.chunks(PIECE) {
-            let mut names: Vec<&String> = piece.iter().map(|(name, _)| *name).collect();
-            let present = Vec::from_iter(
-                names
-                    .iter()
-                    .copied()
-                    .filter(|name| self.keys[leader].mark(name) != ABSENT),
-            );
-            let values = self.keys[leader]
-                .fetch(&context.remotes[leader], &present)
-                .await?;
-            // Whether a key that has just vanished is deleted is for the next round to decide.
-            again.extend(
-                names
-                    .extract_if(.., |name| {
-                        present.contains(name) && !values.contains_key(*name)
-                    })
-                    .cloned(),
-            );
-            let refused = self.keys[follower]
-                .write(&context.remotes[follower], &names, &values)
-                .await?;
-            round.written += names.len() - refused.len();
-            for (name, entry) in piece.iter().filter(|(name, _)| names.contains(name)) {
-                let row = RowId::key(name);
-                if let Some(reason) = refused.get(&row) {
-                    self.refuse(&row, reason);
-                    self.ledger.set(&row, *entry);
-                } else {
-                    self.ledger
-                        .set(&row, Some(Entry::Synced([self.keys[leader].mark(name); 2])));
-                }
-            }
+        let mut undecided = BTreeSet::new();
+        for piece in writes.chunks(KEYS_PER_PIECE) {
+            round.written += self.copy_piece(piece, leader, &mut undecided).await?;
         }
+
+        // The changes are forgotten only here, so that a round that fails finds them again.
         self.keys[Side::Consul].changed.clear();
-        self.keys[Side::Callboard].changed = again;
+        self.keys[Side::Callboard].changed = undecided;
+
+        // Only a scan of Consul shows a block that a user has removed.
         if scope != Scope::Changes && context.phase() == Phase::Leading(Side::Callboard) {
             locks::repair(context, &self.keys).await?;
         }
+
         round.counts = self.keys.each_ref().map(|keys| keys.names().len());
-        round.findings.extend(
-            self.keys[leader]
-                .lost
-                .iter()
-                .map(|line| (Finding::Refused, line.clone())),
-        );
+        let unreadable = self.keys[leader].lost.iter();
+        round
+            .findings
+            .extend(unreadable.map(|line| (Finding::Refused, line.clone())));
         Ok(round)
+    }
+
+    /// Decides about each key, and returns those to write. `blocker` is the session with which the
+    /// bridge blocks keys.
+    fn plan_keys<'n>(
+        &mut self,
+        names: &'n BTreeSet<String>,
+        leader: Side,
+        blocker: Option<&str>,
+        scope: Scope,
+    ) -> Vec<KeyWrite<'n>> {
+        let follower = leader.other();
+        let mut writes = Vec::new();
+        for name in names {
+            let locks = self.keys.each_ref().map(|keys| match keys.holder(name) {
+                None => Lock::Free,
+                holder if holder == blocker => Lock::Blocked,
+                Some(_) => Lock::Held,
+            });
+            let row = RowId::key(name);
+            let now = self.keys.each_ref().map(|keys| keys.mark(name));
+            let (step, entry) = self.plan(&row, now, locks[follower], scope);
+            if matches!(step, Step::Write | Step::Replace) {
+                writes.push((name, entry));
+            }
+
+            // A session that was carried over has the same id on both sides, and is one holder.
+            let has_two_holders = locks == [Lock::Held; 2]
+                && self.keys[leader].holder(name) != self.keys[follower].holder(name);
+            if has_two_holders {
+                let line = format!("key {name}: locked on both sides; stop one holder");
+                self.findings.insert(row, (Finding::Conflict, line));
+            }
+        }
+        writes
+    }
+
+    /// Copies or deletes the keys of one piece, and returns how many writes were accepted. Keys that
+    /// the next round must look at again are added to `undecided`.
+    async fn copy_piece(
+        &mut self,
+        piece: &[KeyWrite<'_>],
+        leader: Side,
+        undecided: &mut BTreeSet<String>,
+    ) -> Result<usize, Error> {
+        let remotes = &self.context.remotes;
+        let follower = leader.other();
+        let mut names: Vec<&String> = piece.iter().map(|(name, _)| *name).collect();
+
+        let mut present = names.clone();
+        present.retain(|name| self.keys[leader].mark(name) != ABSENT);
+        let values = self.keys[leader].fetch(&remotes[leader], &present).await?;
+
+        // A key without a value would be deleted. For one that has vanished since the decision,
+        // that is for the next round to decide.
+        let has_vanished =
+            |name: &mut &String| present.contains(name) && !values.contains_key(*name);
+        undecided.extend(names.extract_if(.., has_vanished).cloned());
+
+        let refused = self.keys[follower]
+            .write(&remotes[follower], &names, &values)
+            .await?;
+        for (name, entry) in piece.iter().filter(|(name, _)| names.contains(name)) {
+            let row = RowId::key(name);
+            if let Some(reason) = refused.get(&row) {
+                self.refuse(&row, reason);
+                self.ledger.set(&row, *entry);
+            } else {
+                let mark = self.keys[leader].mark(name);
+                self.ledger.set(&row, Some(Entry::Synced([mark; 2])));
+            }
+        }
+        Ok(names.len() - refused.len())
     }
 }

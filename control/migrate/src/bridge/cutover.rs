@@ -33,7 +33,22 @@ async fn objection(context: &Context<'_>, to: Side, force: bool) -> Result<Optio
     }))
 }
 
-/// An error leaves the phase unknown, so the bridge must begin again.
+/// Compares everything, and returns why the cutover should not happen, also if that fails.
+async fn refusal(
+    context: &Context<'_>,
+    copiers: &Copiers<'_>,
+    to: Side,
+    force: bool,
+) -> Option<String> {
+    let check = async {
+        copiers.rounds(Scope::Everything).await?;
+        objection(context, to, force).await
+    };
+    check.await.unwrap_or_else(|error| Some(error.to_string()))
+}
+
+/// Makes `to` the side that leads. An error leaves the phase unknown, so the bridge must begin
+/// again.
 pub(super) async fn run(
     context: &Context<'_>,
     copiers: &Copiers<'_>,
@@ -43,28 +58,25 @@ pub(super) async fn run(
     if context.phase() == Phase::Leading(to) {
         return Ok(Ok(format!("{to} leads")));
     }
-    let check = async || {
-        copiers.rounds(Scope::Everything).await?;
-        objection(context, to, force).await
-    };
-    let refusal = async || {
-        check()
-            .await
-            .unwrap_or_else(|error| Some(error.to_string()))
-    };
-    if let Some(reason) = refusal().await {
+
+    // The first comparison runs while requests are still served, so that a refusal delays none,
+    // and the second has little left to copy.
+    if let Some(reason) = refusal(context, copiers, to, force).await {
         return Ok(Err(reason));
     }
+
+    // From here on requests wait. Those under way get time to end before the last comparison.
     context
         .update(|state| state.phase = Phase::Switching(to))
         .await?;
     sleep(DRAIN).await;
-    if let Some(reason) = refusal().await {
+    if let Some(reason) = refusal(context, copiers, to, force).await {
         context
             .update(|state| state.phase = Phase::Leading(to.other()))
             .await?;
         return Ok(Err(reason));
     }
+
     complete(context, copiers, to, force).await?;
     Ok(Ok(format!("{to} leads")))
 }
@@ -86,12 +98,14 @@ pub(super) async fn resume(context: &Context<'_>, copiers: &Copiers<'_>) -> Resu
     }
 }
 
+/// Hands the locks over, and then the lead.
 async fn complete(
     context: &Context<'_>,
     copiers: &Copiers<'_>,
     to: Side,
     force: bool,
 ) -> Result<(), Error> {
+    // No round may run while the leading side changes.
     let mut paused = copiers.pause().await;
     let [keys, ..] = &mut paused;
     let mut carried = Vec::new();
@@ -103,15 +117,20 @@ async fn complete(
             keys.round(Scope::Everything).await?;
         }
     }
+
+    // The phase is stored after the locks have moved: with it, requests are served again.
     context
         .update(|state| state.phase = Phase::Leading(to))
         .await?;
     context.say(&format!("{to} leads"));
+
+    // With `force`, the rows of the new leader replace those that are in conflict.
     for copier in paused.iter_mut().filter(|_| force) {
         copier.yield_conflicts().await?;
         copier.round(Scope::Everything).await?;
     }
     drop(paused);
+
     if !carried.is_empty() {
         // Renewals that are under way still go to Consul.
         sleep(DRAIN).await;

@@ -19,13 +19,16 @@ pub(super) enum Lock {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Case {
     pub(super) leader: Side,
+    /// Its marks on the two sides.
     pub(super) now: Marks,
+    /// What the ledger remembers of it.
     pub(super) entry: Option<Entry>,
     pub(super) lock: Lock,
     /// Whether the operator discards the writes on the following side.
     pub(super) overwrites: bool,
 }
 
+/// What to do with a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// It is in step.
@@ -44,6 +47,7 @@ pub(super) enum Step {
     Conflict,
 }
 
+/// Compares a row on both sides with the ledger, which tells on which side it has changed.
 pub(super) fn decide(row: &RowId, case: Case) -> Step {
     let Case {
         leader,
@@ -54,8 +58,12 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
     } = case;
     let follower = leader.other();
     let is_token = row.noun == RowKind::Token;
+
+    // A row is Callboard's own if it appeared there while Consul led, and Consul still lacks it.
     let is_own = now[Side::Consul] == ABSENT
         && entry.map_or(leader == Side::Consul, |entry| entry == Entry::Own);
+
+    // These cases need no comparison with the past. `then` has the marks of the last agreement.
     let then = match (lock, entry) {
         _ if now[leader] == now[follower] => return Step::Record,
         // Deleting the key would end the block.
@@ -68,6 +76,8 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
         (_, Some(Entry::Synced(then))) => then,
         (_, Some(Entry::Own) | None) => [ABSENT; 2],
     };
+
+    // The follower is unchanged. If the leader is too, the follower has never stored it as it is.
     if now[follower] == then[follower] {
         return if now == then && !now.contains(&ABSENT) {
             Step::Altered
@@ -75,10 +85,13 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
             Step::Write
         };
     }
+
+    // From here on, a user has changed the row on the following side.
     if is_token && now[follower] == ABSENT && leader == Side::Callboard {
         return Step::Revoke;
     }
-    // A conflict must not hold up a revocation.
+
+    // A conflict must not hold up a revocation: a right that has changed on the leading side wins.
     let changes_rights =
         row.grants() && ![ABSENT, now[leader]].contains(&then[leader]) && now[follower] != ABSENT;
     if overwrites || changes_rights {

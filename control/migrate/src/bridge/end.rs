@@ -41,6 +41,8 @@ pub(super) async fn check(
         Side::Consul
     };
     let leaving = staying.other();
+
+    // With `force`, a side that cannot be read does not keep the move from ending.
     let hosts: Result<Hosts, Error> = match leaving {
         Side::Consul => consul.run(state, Errand::ReadHosts).await,
         Side::Callboard => hosts::read(own).await,
@@ -51,6 +53,8 @@ pub(super) async fn check(
         }
         hosts => hosts?,
     };
+
+    // Only a forced abort may skip the cutover to the side that stays.
     if state.phase != Phase::Leading(staying) && !(force && phase == Phase::GivenUp) {
         let flag = if staying == Side::Consul {
             " -to consul"
@@ -61,7 +65,9 @@ pub(super) async fn check(
             "{leaving} still leads; run `callboard bridge cutover{flag}`"
         )));
     }
-    // Consul's nodes without an agent are taken over.
+
+    // The services of a living agent would be lost, and so would Callboard's nodes without an
+    // agent. Consul's nodes without one are taken over.
     let is_lost = |host: &&Host| {
         host.is_alive() || (leaving == Side::Callboard && !host.has_agent && !host.is_mirror())
     };
@@ -90,10 +96,13 @@ pub(super) async fn clean_up(
     force: bool,
     say: fn(&str),
 ) -> Result<Vec<String>, Error> {
+    // Without a connection to Consul, an earlier call has done this part.
     let mut left = Vec::new();
     if state.consul.is_some() {
         // Requests of the rounds may still be under way.
         sleep(DRAIN).await;
+
+        // At an abort, the holders must have stopped before Consul frees their locks below.
         let is_finished = state.phase == Phase::Finished;
         if !is_finished {
             Box::pin(eviction::evict(consul, own, state, force, say)).await?;
@@ -103,35 +112,42 @@ pub(super) async fn clean_up(
             Err(error) if !force => return Err(error),
             originals => originals.unwrap_or_default(),
         };
-        let heir = |name: &str, mirror: &Host| {
-            let original = originals
-                .get(name)
-                .filter(|host| !host.has_agent && !host.is_mirror())
-                .cloned();
-            let is_external = !mirror.node["Meta"][EXTERNAL].is_null();
-            original
-                .or_else(|| is_external.then(|| unmirrored(mirror.clone())))
-                .filter(|_| is_finished)
-        };
+        let heir =
+            |name: &str, mirror: &Host| heir(name, mirror, &originals).filter(|_| is_finished);
+
+        // The watchdogs go first, or they could write to the mirrors that are being removed.
         left.extend(watchdog::remove(own, state.agents.clone()).await?);
         remove_mirrors(own, heir).await?;
-        left.extend(
-            consul
-                .run::<Vec<String>>(state, Errand::CleanUp)
-                .await
-                .unwrap_or_else(|error| vec![format!("the bridge's rows in Consul: {error}")]),
-        );
+        match consul.run::<Vec<String>>(state, Errand::CleanUp).await {
+            Ok(in_consul) => left.extend(in_consul),
+            Err(error) => left.push(format!("the bridge's rows in Consul: {error}")),
+        }
         if !left.is_empty() && !force {
             let left = left.join("; ");
             return Err(Error::failed(format!(
                 "not removed: {left}. Repeat the command later, or add -force"
             )));
         }
+
+        // The connection to Consul goes last: without it, no step above could be repeated.
         store::erase(own, KEYS).await?;
         row::change(own, BridgeCommand::Close).await?;
     }
+
     hosts::deregister(own, &json!({"Node": BRIDGE})).await?;
     Ok(left)
+}
+
+/// The node that replaces a mirror when the move is finished. Only one without an agent has such an
+/// heir: its original in Consul or, if that cannot be read, the mirror without its marks.
+fn heir(name: &str, mirror: &Host, originals: &Hosts) -> Option<Host> {
+    let original = originals
+        .get(name)
+        .filter(|host| !host.has_agent && !host.is_mirror());
+    let is_external = !mirror.node["Meta"][EXTERNAL].is_null();
+    original
+        .cloned()
+        .or_else(|| is_external.then(|| unmirrored(mirror.clone())))
 }
 
 /// The move of this cluster, and the board that has it.
@@ -155,6 +171,8 @@ pub async fn end(
 ) -> Result<String, Error> {
     let own = callboard.unforwarded();
     let (state, board) = current(&own).await?;
+
+    // An active bridge ends the move itself.
     if state.phase.leader().is_some() && board.active.is_some() {
         let form = Form::of(&board);
         let request = Request::End { phase, force };
@@ -167,6 +185,7 @@ pub async fn end(
         }
     }
 
+    // Whatever it has left undone, or everything if none runs, is done here through a server.
     let (mut state, _) = current(&own).await?;
     let mut left = Vec::new();
     if state.phase.leader().is_none() && state.phase != phase {
@@ -186,6 +205,7 @@ pub async fn end(
         }
         left = Box::pin(clean_up(consul, &own, &state, force, say)).await?;
     }
+
     let left = left.iter().map(|line| format!("not removed: {line}"));
     Ok(Vec::from_iter(left.chain([outcome(phase).to_owned()])).join("\n"))
 }

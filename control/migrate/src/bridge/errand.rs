@@ -17,7 +17,7 @@ use crate::remote::{Remote, decode};
 use crate::{hosts, store};
 
 /// How long a server may take for a step.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A step in Consul.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -48,7 +48,9 @@ impl WayToConsul<'_> {
             WayToConsul::ThroughServer(own) => {
                 let doing = "asking a server to call Consul";
                 let target = Target::new("/v1/operator/bridge/errand");
-                let response = own.put_patiently(target, &json!(errand), PATIENCE).await?;
+                let response = own
+                    .put_within(target, &json!(errand), RESPONSE_TIMEOUT)
+                    .await?;
                 let done: Result<Value, String> = decode(doing, &response.success(doing)?)?;
                 done.map_err(|reason| {
                     Error::failed(format!(

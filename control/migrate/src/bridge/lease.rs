@@ -57,24 +57,11 @@ impl Lease {
 
     /// Renews the lease until it may have ended.
     pub(super) async fn keep(&self) -> Error {
-        let renew = async || loop {
-            match self
-                .remote
-                .put(
-                    "renewing a lease",
-                    Target::of("/v1/session/renew/", &self.session),
-                    "",
-                )
-                .await
-            {
-                Err(error) if error.is_transient() => sleep(self.ttl / 20).await,
-                result => return result,
-            }
-        };
+        // A renewal begins after a third of the TTL, and may take the rest of it.
         loop {
             sleep(self.ttl / 3).await;
-            match timeout(self.ttl * 2 / 3, renew()).await {
-                Ok(Ok(_)) => {}
+            match timeout(self.ttl * 2 / 3, self.renew()).await {
+                Ok(Ok(())) => {}
                 Ok(Err(error)) => return error,
                 Err(_) => {
                     return Error::failed(format!(
@@ -82,6 +69,17 @@ impl Lease {
                         self.remote.urls().join(",")
                     ));
                 }
+            }
+        }
+    }
+
+    /// Renews the lease once, trying again while the cluster fails.
+    async fn renew(&self) -> Result<(), Error> {
+        loop {
+            let target = Target::of("/v1/session/renew/", &self.session);
+            match self.remote.put("renewing a lease", target, "").await {
+                Err(error) if error.is_transient() => sleep(self.ttl / 20).await,
+                result => return result.map(drop),
             }
         }
     }
@@ -106,6 +104,8 @@ pub(super) async fn create_session(
             &json!({"Node": BRIDGE, "Address": "127.0.0.1"}),
         )
         .await?;
+
+    // Without checks, only its TTL ends it. Without a lock delay, a successor need not wait.
     let request = SessionRequest {
         name: name.to_owned(),
         node: BRIDGE.to_owned(),

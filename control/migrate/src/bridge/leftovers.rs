@@ -23,6 +23,7 @@ const GRACE: Duration = Duration::from_secs(4);
 pub(super) struct Leftovers(BTreeMap<String, Instant>);
 
 impl Leftovers {
+    /// Removes the rows that agents have left alone for [`GRACE`].
     pub(super) async fn remove(
         &mut self,
         remote: &Remote,
@@ -35,16 +36,13 @@ impl Leftovers {
                 .get(name)
                 .is_some_and(|host| !host.leftovers.is_empty())
         });
+
         for (name, host) in hosts.iter().filter(|(_, host)| !host.leftovers.is_empty()) {
-            if self
-                .0
-                .entry(name.clone())
-                .or_insert_with(Instant::now)
-                .elapsed()
-                < GRACE
-            {
+            let since = self.0.entry(name.clone()).or_insert_with(Instant::now);
+            if since.elapsed() < GRACE {
                 continue;
             }
+
             for (kind, row) in &host.leftovers {
                 match remote
                     .transact("removing a mirrored row", [removal(&host.name, *kind, row)])

@@ -123,7 +123,7 @@ pub(super) async fn held_in_callboard(callboard: &Remote) -> Result<Vec<HeldLock
 }
 
 /// Blocks a key in Consul, unless it is locked there by another session than `from`. A new key gets
-/// `flags`.
+/// `flags`. Returns whether it is blocked, and so may be locked in Callboard.
 pub(super) async fn claim(
     context: &Context<'_>,
     key: &str,
@@ -140,6 +140,9 @@ pub(super) async fn claim(
             flags,
             value: String::new(),
         });
+
+    // One transaction releases and blocks the key, so that no contender gets it in between. It
+    // writes the value back, and its guard fails if that has changed since the read.
     let release = from
         .filter(|_| keys.holder(key) == from)
         .map(|session| value.operation("unlock", key, session));
@@ -148,21 +151,24 @@ pub(super) async fn claim(
         release,
         Some(value.operation("lock", key, &blocker)),
     ];
-    match context
+    let blocked = context
         .consul()
         .transact("blocking a lock", operations.into_iter().flatten())
-        .await
-    {
-        Ok(()) => row::change(context.callboard(), BridgeCommand::Claim(key.to_owned()))
-            .await
-            .map(|()| true),
-        Err(error) if error.status() == Some(StatusCode::CONFLICT) => {
-            row::change(context.callboard(), BridgeCommand::Unclaim(key.to_owned()))
-                .await
-                .map(|()| false)
-        }
-        Err(error) => Err(error),
-    }
+        .await;
+
+    // The claim is stored after the block: it is what lets a server give out the lock.
+    let is_blocked = match blocked {
+        Ok(()) => true,
+        Err(error) if error.status() == Some(StatusCode::CONFLICT) => false,
+        Err(error) => return Err(error),
+    };
+    let command = if is_blocked {
+        BridgeCommand::Claim(key.to_owned())
+    } else {
+        BridgeCommand::Unclaim(key.to_owned())
+    };
+    row::change(context.callboard(), command).await?;
+    Ok(is_blocked)
 }
 
 /// Claims again the keys whose block was removed in Consul.
@@ -175,10 +181,8 @@ pub(super) async fn repair(context: &Context<'_>, keys: &[Keys; 2]) -> Result<()
             .map(|(key, _)| key)
             .chain(&claimed),
     ) {
-        if blocker.is_none()
-            || keys[Side::Consul].holder(key) != blocker.as_deref()
-            || !claimed.contains(key)
-        {
+        let is_blocked = blocker.is_some() && keys[Side::Consul].holder(key) == blocker.as_deref();
+        if !is_blocked || !claimed.contains(key) {
             claim(context, key, 0, None).await?;
         }
     }
@@ -194,6 +198,8 @@ pub(super) async fn carry_over(
     open_blocker(context.consul()).await?;
     let hosts = hosts::read(context.consul()).await?;
     let sessions = of_moved_hosts(context.consul(), &hosts).await?;
+
+    // An interrupted cutover may have carried sessions that have ended in Consul since.
     let present = of_applications(own).await?;
     for outdated in present
         .iter()
@@ -201,38 +207,19 @@ pub(super) async fn carry_over(
     {
         destroy_session(own, &outdated.id).await?;
     }
+
     let nodes = hosts::read(own).await?;
     let mut carried = Vec::new();
     for session in sessions {
         let id = &session.id;
-        let has_agent = nodes
-            .get(&session.node.as_str().to_lowercase())
-            .is_some_and(|host| host.has_agent);
-        let carry = async {
-            if present.iter().all(|old| old.id != *id) {
-                let target = Target::new("/v1/session/create").parameter("import", id);
-                own.put_json(
-                    "creating it",
-                    target,
-                    &json!(unmirrored(&session, has_agent)),
-                )
-                .await?;
-            }
-            for (key, _) in in_consul.locked().filter(|(_, holder)| holder == id) {
-                let value = Keys::default()
-                    .fetch(own, &[key])
-                    .await?
-                    .remove(key)
-                    .unwrap_or_default();
-                own.transact("locking its key", [value.operation("lock", key, id)])
-                    .await?;
-                if !claim(context, key, value.flags, Some(id)).await? {
-                    return Err(Error::Conflict(format!("it has lost the lock of {key}")));
-                }
-            }
-            Ok(())
-        };
-        match carry.await {
+        let node = nodes.get(&session.node.as_str().to_lowercase());
+        let has_agent = node.is_some_and(|host| host.has_agent);
+        let exists = present.iter().any(|old| old.id == *id);
+        let request = (!exists).then(|| unmirrored(&session, has_agent));
+
+        // A session that cannot keep all of its locks ends on both sides, so that its holder
+        // notices. It does not stop the cutover.
+        match carry_session(context, id, request, in_consul).await {
             Ok(()) => carried.push(id.clone()),
             Err(error) if error.is_transient() => return Err(error),
             Err(error) => {
@@ -244,6 +231,35 @@ pub(super) async fn carry_over(
     Ok(carried)
 }
 
+/// Gives the session `id` the locks in Callboard that it has in Consul. `request` creates it first,
+/// unless it exists.
+async fn carry_session(
+    context: &Context<'_>,
+    id: &str,
+    request: Option<SessionRequest>,
+    in_consul: &Keys,
+) -> Result<(), Error> {
+    let own = context.callboard();
+    if let Some(request) = request {
+        let target = Target::new("/v1/session/create").parameter("import", id);
+        own.put_json("creating it", target, &json!(request)).await?;
+    }
+
+    // The session locks the key here before it gives it up there, so that it never loses it.
+    for (key, _) in in_consul.locked().filter(|(_, holder)| *holder == id) {
+        let mut values = Keys::default().fetch(own, &[key]).await?;
+        let value = values.remove(key).unwrap_or_default();
+        own.transact("locking its key", [value.operation("lock", key, id)])
+            .await?;
+        if !claim(context, key, value.flags, Some(id)).await? {
+            return Err(Error::Conflict(format!("it has lost the lock of {key}")));
+        }
+    }
+    Ok(())
+}
+
+/// The request that creates a session of a moved host in Callboard. In Consul it depended on the
+/// check of the mirror, and here it depends on that of the agent.
 fn unmirrored(session: &Session, has_agent: bool) -> SessionRequest {
     let checks = session
         .node_checks

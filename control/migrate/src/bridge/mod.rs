@@ -1,12 +1,20 @@
 //! Keeps Consul and Callboard in step while hosts move from one to the other.
 //!
-//! `run` holds the `lease` of the active bridge, `begin` checks the two sides, and `work` repeats a
-//! round whenever `changes` reports one. `catalog` mirrors each host to the side on which it does
-//! not run, with a `stand_in` while it moves, and a `watchdog` for the case that the bridge dies. A
-//! `copier` copies the other rows from the leading side as `decide` says. `cutover` changes the
-//! leader and hands over the `locks`; `end` removes the bridge's rows, at an abort after the
-//! `eviction` of holders. Commands reach the running bridge through a `request`. All state is in
+//! One side *leads*: keys, rules and access control are written there, and copied to the side that
+//! *follows*. Hosts may run on both, and the other side has a *mirror* of each. All state is in
 //! Callboard, so that another process can take over.
+//!
+//! | Step | Files |
+//! | --- | --- |
+//! | Become the active bridge | `run`, with a `lease`; `begin` and `servers` check the two sides |
+//! | Repeat a round after each change | `work`, woken by `changes`; `report` has the results |
+//! | Copy keys, rules and access control | `copier`, as `decide` says |
+//! | Mirror the hosts | `catalog`, `leftovers`; a `watchdog` for the case that the bridge dies |
+//! | Move one host | a `stand_in` is shown in its place by a `mask` |
+//! | Change the leading side | `cutover`, which hands over the `locks` |
+//! | Finish or abort | `end`, with the `eviction` of lock holders and each `errand` in Consul |
+//!
+//! Commands reach the running bridge through a `request`.
 
 mod begin;
 mod catalog;

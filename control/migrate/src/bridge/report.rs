@@ -42,6 +42,16 @@ impl Round {
     }
 }
 
+/// The text of one metric, from the label and the value of each sample.
+fn family(name: &str, kind: &str, samples: [(&str, String); 2]) -> String {
+    let samples =
+        samples.map(|(label, value)| format!("callboard_bridge_{name}{{{label}}} {value}\n"));
+    format!(
+        "# TYPE callboard_bridge_{name} {kind}\n{}",
+        samples.concat()
+    )
+}
+
 fn line((finding, text): &(Finding, String)) -> String {
     format!("{}: {text}", format!("{finding:?}").to_lowercase())
 }
@@ -199,13 +209,6 @@ impl Report {
     /// The metrics, in the text format of Prometheus.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let by_part = |value: &dyn Fn(&[Part]) -> String| {
-            [
-                ("part=\"catalog\"", value(CATALOG)),
-                ("part=\"data\"", value(DATA)),
-            ]
-        };
-        let written = |parts: &[Part]| self.rounds(parts).map(|round| round.written).sum::<usize>();
         let by_side = |value: &dyn Fn(Side) -> usize| {
             [
                 ("side=\"consul\"", Side::Consul),
@@ -213,46 +216,30 @@ impl Report {
             ]
             .map(|(label, side)| (label, value(side).to_string()))
         };
-        let families = [
-            (
-                "leading",
-                "gauge",
-                by_side(&|side| usize::from(self.leader == Some(side))),
-            ),
-            (
-                "hosts",
-                "gauge",
-                by_side(&|side| self.parts[Part::Catalog as usize].round.counts[side]),
-            ),
-            (
-                "lag_seconds",
-                "gauge",
-                by_part(&|parts| self.lag(parts).to_string()),
-            ),
-            (
-                "conflicts",
-                "gauge",
-                by_part(&|parts| self.count(parts, Finding::Conflict).to_string()),
-            ),
-            (
-                "refused",
-                "gauge",
-                by_part(&|parts| self.count(parts, Finding::Refused).to_string()),
-            ),
-            (
-                "writes_total",
-                "counter",
-                by_part(&|parts| written(parts).to_string()),
-            ),
-        ];
-        let texts = families.map(|(name, kind, samples)| {
-            let samples = samples
-                .map(|(label, value)| format!("callboard_bridge_{name}{{{label}}} {value}\n"));
-            format!(
-                "# TYPE callboard_bridge_{name} {kind}\n{}",
-                samples.concat()
-            )
-        });
-        texts.concat()
+        let leading = by_side(&|side| usize::from(self.leader == Some(side)));
+        let hosts = by_side(&|side| self.parts[Part::Catalog as usize].round.counts[side]);
+
+        // Access control, rules and keys are shown together, as data.
+        let by_part = |value: &dyn Fn(&[Part]) -> String| {
+            [
+                ("part=\"catalog\"", value(CATALOG)),
+                ("part=\"data\"", value(DATA)),
+            ]
+        };
+        let lag = by_part(&|parts| self.lag(parts).to_string());
+        let conflicts = by_part(&|parts| self.count(parts, Finding::Conflict).to_string());
+        let refused = by_part(&|parts| self.count(parts, Finding::Refused).to_string());
+        let written = |parts: &[Part]| self.rounds(parts).map(|round| round.written).sum::<usize>();
+        let writes = by_part(&|parts| written(parts).to_string());
+
+        [
+            family("leading", "gauge", leading),
+            family("hosts", "gauge", hosts),
+            family("lag_seconds", "gauge", lag),
+            family("conflicts", "gauge", conflicts),
+            family("refused", "gauge", refused),
+            family("writes_total", "counter", writes),
+        ]
+        .concat()
     }
 }

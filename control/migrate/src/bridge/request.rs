@@ -18,7 +18,7 @@ const POLL: Duration = Duration::from_millis(200);
 /// How long a command waits for a bridge to become active.
 const START: Duration = Duration::from_secs(10);
 /// How long a command waits for the response.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The text for the user, of a success or a refusal.
 pub type Response = Result<String, String>;
@@ -66,7 +66,7 @@ pub(super) async fn exchange(
         response = form.ask(own, &lease.session, request) => response.map(Some),
         stopped = stop => stopped.map(|()| None),
         _ = lease.keep() => Ok(None),
-        () = sleep(PATIENCE) => Err(Error::Silent),
+        () = sleep(RESPONSE_TIMEOUT) => Err(Error::Silent),
     };
     lease.release().await?;
     response

@@ -45,7 +45,7 @@ pub async fn run(
         has_seen_move: false,
     };
     let result = tokio::select! {
-        result = Box::pin(bridge.persist()) => result,
+        result = Box::pin(bridge.run_with_retries()) => result,
         never = show_progress(report) => match never {},
         _ = stop => Ok(()),
     };
@@ -77,12 +77,14 @@ impl Bridge<'_> {
         (self.report.borrow().print)(line);
     }
 
-    async fn persist(&mut self) -> Result<(), Error> {
+    /// Begins again after each failure. Only wrong settings or tokens at the start end the process.
+    async fn run_with_retries(&mut self) -> Result<(), Error> {
         let mut last = String::new();
         while let Err(error) = Box::pin(self.attempt()).await {
             if self.is_first && (error.is_denial() || matches!(error, Error::Settings(_))) {
                 return Err(error);
             }
+            // A bridge that waits for the same reason says so once.
             if self.report.borrow().leader.is_some() || last != error.to_string() {
                 last = error.to_string();
                 self.say(&format!("waiting: {last}"));
@@ -108,6 +110,8 @@ impl Bridge<'_> {
         let mut board = begin::stored(own).await?;
         row::require_own(&board)?;
         self.has_seen_move |= board.state.is_some();
+
+        // A standby checks its settings before it waits, so that a mistake shows at its start.
         if board.active.is_some() {
             let state = board.state.as_deref();
             if state.is_some_and(|state| state.phase.leader().is_some()) {
@@ -119,6 +123,8 @@ impl Bridge<'_> {
             board = row::until(own, |board| board.active.is_none().then_some(board)).await?;
         }
 
+        // A move that has ended only needs its rows removed. One that has vanished must not begin
+        // anew by itself: Consul would lead again.
         match board.state.as_deref() {
             Some(state) if state.phase.leader().is_none() => {
                 row::open(own).await?;
@@ -132,42 +138,17 @@ impl Bridge<'_> {
             state => self.remotes = begin::connect(&self.remotes, state).await?,
         }
 
+        // Only one bridge can activate its session.
         let own = &self.remotes[Side::Callboard];
         row::open(own).await?;
         let lease = &*self.lease.insert(Lease::open(own, ACTIVE).await?);
         row::change(own, BridgeCommand::Activate(lease.session.clone())).await?;
-        let work = async {
-            let mut state = match row::board(own).await?.state.map(Arc::unwrap_or_clone) {
-                Some(state) if state.phase.leader().is_none() => return Ok(state),
-                Some(state) => state,
-                None => begin::pair(&self.remotes).await?,
-            };
-            let [token, _] = management_tokens(&self.remotes)
-                .await?
-                .map(|token| token.map(|(_, secret)| secret));
-            state.consul = Some(Connection {
-                addresses: self.remotes[Side::Consul].urls(),
-                token,
-                ..self.tls.clone()
-            });
-            state.agents = own.urls();
-            row::change(own, BridgeCommand::Put(state.clone().into())).await?;
-            self.has_seen_move = true;
-            // From here on, the row has the id.
-            store::erase(own, PAIRING).await?;
+        let lease = lease.clone();
+        let own = own.clone();
+        let work = self.work();
 
-            let id = state.id.clone();
-            let context = Context::new(self.remotes.clone(), state, self.report);
-            context.verify().await?;
-            mark_consul(context.consul(), &id).await?;
-            servers::start_forwarding(&context).await?;
-            self.is_first = false;
-            let phase = Box::pin(work::run(&context, &mut self.stand_ins)).await?;
-            context.update(|state| state.phase = phase).await?;
-            Ok::<_, Error>(context.state.borrow().clone())
-        };
         // A restore takes the role away, even if the snapshot has the session.
-        let deposed = row::until(own, |board| {
+        let deposed = row::until(&own, |board| {
             (board.active.as_ref() != Some(&lease.session)).then_some(())
         });
         let state = tokio::select! {
@@ -179,6 +160,43 @@ impl Bridge<'_> {
             ended = Box::pin(work) => ended?,
         };
         self.end(&state).await
+    }
+
+    /// Begins or continues the move as the active bridge, and returns its state once it has ended.
+    async fn work(&mut self) -> Result<Move, Error> {
+        // The state is read again, since another bridge may have changed it before the activation.
+        let own = &self.remotes[Side::Callboard];
+        let mut state = match row::board(own).await?.state.map(Arc::unwrap_or_clone) {
+            Some(state) if state.phase.leader().is_none() => return Ok(state),
+            Some(state) => state,
+            None => begin::pair(&self.remotes).await?,
+        };
+
+        // The servers get the addresses and the token with which they forward requests to Consul.
+        let [token, _] = management_tokens(&self.remotes)
+            .await?
+            .map(|token| token.map(|(_, secret)| secret));
+        state.consul = Some(Connection {
+            addresses: self.remotes[Side::Consul].urls(),
+            token,
+            ..self.tls.clone()
+        });
+        state.agents = own.urls();
+        row::change(own, BridgeCommand::Put(state.clone().into())).await?;
+        self.has_seen_move = true;
+        // From here on, the row has the id.
+        store::erase(own, PAIRING).await?;
+
+        let id = state.id.clone();
+        let context = Context::new(self.remotes.clone(), state, self.report);
+        context.verify().await?;
+        mark_consul(context.consul(), &id).await?;
+        servers::start_forwarding(&context).await?;
+        self.is_first = false;
+
+        let phase = Box::pin(work::run(&context, &mut self.stand_ins)).await?;
+        context.update(|state| state.phase = phase).await?;
+        Ok(context.state.borrow().clone())
     }
 
     async fn end(&self, state: &Move) -> Result<(), Error> {

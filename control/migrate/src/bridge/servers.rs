@@ -62,6 +62,7 @@ pub(super) async fn with_known(
         .chain(known)
         .filter(|url| is_https(url) == is_https(&urls[0]))
         .cloned();
+
     for (url, result) in at_each(given, BTreeSet::from_iter(all), async |agent| {
         verify_pairing(agent, id, side).await
     })
@@ -84,6 +85,7 @@ pub(super) async fn with_known(
 pub(super) async fn with_peers(remote: &Remote) -> Result<Remote, Error> {
     let all = peers(remote).await?;
     let mut urls = remote.urls();
+
     let first = &remote.client.servers()[0];
     let scheme = if first.is_https() { "https" } else { "http" };
     let port = first.authority().rsplit(':').next().unwrap_or_default();
@@ -91,6 +93,7 @@ pub(super) async fn with_peers(remote: &Remote) -> Result<Remote, Error> {
     let guesses = hosts
         .map(|host| format!("{scheme}://{host}:{port}"))
         .filter(|url| !urls.contains(url));
+
     // The token is sent only after an address has proved to be one of this cluster.
     let results = at_each(&remote.with_token(""), BTreeSet::from_iter(guesses), peers).await;
     urls.extend(
@@ -108,6 +111,8 @@ pub(super) async fn start_forwarding(context: &Context<'_>) -> Result<Option<Str
     if context.state.borrow().forwards {
         return Ok(None);
     }
+
+    // A loopback address leads to Consul only from the host of the bridge.
     let own = context.callboard();
     let all = peers(own).await?;
     let is_spread = all.len() > 1 && !all.iter().all(|peer| is_loopback(peer));
@@ -116,30 +121,40 @@ pub(super) async fn start_forwarding(context: &Context<'_>) -> Result<Option<Str
             "Consul is known only by a loopback address; add another to -from".to_owned(),
         ));
     }
-    let target = Target::of("/v1/kv/", PAIRING).parameter(PARAMETER, Side::Consul);
-    let probe = async |agent: &Remote| {
-        let response = agent
-            .client
-            .raw()
-            .request(Method::GET, target.as_str(), "")
-            .await?
-            .success("asking Consul")?;
-        let outdated = || {
-            Error::Settings(
-                "a Callboard server runs an earlier release; upgrade it first".to_owned(),
-            )
-        };
-        response.header(FORWARDED).map(drop).ok_or_else(outdated)
-    };
-    for (_, result) in at_each(own, own.urls(), probe).await {
+
+    // An agent that is down does not hold up the move.
+    for (_, result) in at_each(own, own.urls(), probe_forwarding).await {
         match result {
             Ok(()) | Err(Error::Request(callboard::Error::Unreachable { .. })) => {}
             Err(error @ Error::Settings(_)) => return Err(error),
             Err(error) => return Ok(Some(error.to_string())),
         }
     }
+
     context
         .update(|state| state.forwards = true)
         .await
         .map(|()| None)
+}
+
+/// Has an agent of Callboard forward one read to Consul.
+async fn probe_forwarding(agent: &Remote) -> Result<(), Error> {
+    let target = Target::of("/v1/kv/", PAIRING).parameter(PARAMETER, Side::Consul);
+    let response = agent
+        .client
+        .raw()
+        .request(Method::GET, target.as_str(), "")
+        .await?;
+
+    // An earlier release ignores the parameter, and responds from its own keys.
+    if response
+        .success("asking Consul")?
+        .header(FORWARDED)
+        .is_none()
+    {
+        return Err(Error::Settings(
+            "a Callboard server runs an earlier release; upgrade it first".to_owned(),
+        ));
+    }
+    Ok(())
 }

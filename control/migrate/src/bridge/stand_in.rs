@@ -77,6 +77,8 @@ impl StandIn {
             let Some(new) = arrived.checks.get(id) else {
                 continue;
             };
+
+            // A check that has not run yet is critical without an output. It keeps its old result.
             if new["Status"] == "critical"
                 && new["Output"].is_null()
                 && check["Status"] != "critical"

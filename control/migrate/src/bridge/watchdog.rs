@@ -76,6 +76,9 @@ impl Cover {
                     .map(|node| mask::operation("delete", node)),
             ),
         );
+
+        // The guards make a transaction fail while a bridge is alive, and after it has succeeded
+        // once, because it deletes the key that arms it.
         let transaction = |writes: &[Value]| {
             let id = format!(
                 "{:016x}",
@@ -109,13 +112,17 @@ pub(super) async fn arm(
         alive.hold(ALIVE, &true).await?;
         store::save(remote, &format!("{ARMED}{id}"), &true).await?;
     }
+
     let register =
         async |agent: &Remote| register(agent, cover.secret.as_deref(), &transactions).await;
     let results = servers::at_each(remote, remote.urls(), register).await;
+
     // This disarms the watchdogs at agents that were not reached.
     for id in armed.keys().filter(|id| !transactions.contains_key(*id)) {
         store::erase(remote, &format!("{ARMED}{id}")).await?;
     }
+
+    // One working watchdog is enough.
     let finding = if results.iter().any(|(_, result)| result.is_ok()) {
         Finding::Note
     } else {
@@ -130,6 +137,7 @@ pub(super) async fn arm(
             format!("the watchdog in {side} does not work at {url}: {error}"),
         );
     }
+
     if results.len() == 1 && servers::peers(remote).await?.len() > 1 {
         let flag = ["-from", "-http-addr"][side];
         round.add(
@@ -140,6 +148,7 @@ pub(super) async fn arm(
     Ok(())
 }
 
+/// Gives one agent a check for each transaction. Fails if it has them, and one does not work.
 async fn register(
     agent: &Remote,
     secret: Option<&str>,
@@ -149,6 +158,9 @@ async fn register(
         Target::new("/v1/agent/checks").parameter("filter", format!("ServiceID == \"{BRIDGE}\""));
     let present: BTreeMap<String, Value> = agent.json(DOING, own).await?;
     let check_id = |id: &String| format!("{BRIDGE}:{id}");
+
+    // While a bridge is alive, the transaction fails at one of its keys. Any other output says that
+    // the check does not get that far.
     if present
         .keys()
         .cloned()
@@ -159,6 +171,7 @@ async fn register(
             .find(|output| !output.is_empty() && !output.contains(BRIDGE))
             .map_or(Ok(()), |output| Err(Error::Failed(output)));
     }
+
     let url = format!(
         "{}{}",
         agent.urls()[0],
@@ -178,6 +191,7 @@ async fn register(
             "TLSSkipVerify": true,
         })
     });
+
     let target =
         Target::new("/v1/agent/service/register").parameter("replace-existing-checks", true);
     agent
@@ -193,6 +207,7 @@ async fn register(
 /// Removes the watchdogs of a side. Returns those that are left.
 pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<String>, Error> {
     let doing = "removing it";
+    // Without these keys, a watchdog that cannot be removed does nothing.
     store::erase(remote, ARMED).await?;
     let remove = async |agent: &Remote| {
         let removed = agent
@@ -212,6 +227,8 @@ pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<Str
         }
     };
     let results = servers::at_each(remote, urls, remove).await;
+
+    // An agent that was not reached has left its service in the catalog.
     for row in rows(
         remote
             .json(doing, Target::of("/v1/catalog/service/", BRIDGE))

@@ -54,10 +54,14 @@ pub(super) async fn run<'a>(
         alive: watch::Sender::new(None),
         guarding: Mutex::new(()),
     };
+
     context
         .report
         .send_modify(|report| report.leader = Some(context.leader()));
     context.say(&format!("The bridge is active; {} leads", context.leader()));
+
+    // The rounds never end: each repeats its own failures. Only a command, or a failure to serve
+    // the requests, ends the work.
     let endless = async {
         let watches = join_all(Side::BOTH.map(|side| changes::watch(context, side)));
         let copies = join_all([Part::Access, Part::Rules, Part::Keys].map(|part| work.copy(part)));
@@ -88,17 +92,12 @@ impl Work<'_> {
     /// `last`.
     async fn next_round(&self, part: Part, last: Instant) -> bool {
         sleep(PAUSE).await;
-        let interval = if self
+        let refused = self
             .context
             .report
             .borrow()
-            .count(&[part], Finding::Refused)
-            > 0
-        {
-            REVIEW
-        } else {
-            RESYNC
-        };
+            .count(&[part], Finding::Refused);
+        let interval = if refused > 0 { REVIEW } else { RESYNC };
         let Some(left) = interval.checked_sub(last.elapsed()) else {
             return false;
         };
@@ -107,6 +106,7 @@ impl Work<'_> {
             .is_ok()
     }
 
+    /// Repeats the round of one part of the data.
     async fn copy(&self, part: Part) -> Infallible {
         let mut scope = Scope::Everything;
         let mut compared = Instant::now();
@@ -118,6 +118,8 @@ impl Work<'_> {
             if scope == Scope::Everything {
                 compared = Instant::now();
             }
+
+            // Only Callboard can name the keys that have changed.
             let has_changed = self.next_round(part, compared).await;
             scope = if has_changed && self.context.leader() == Side::Callboard {
                 Scope::Changes
@@ -240,9 +242,12 @@ impl Work<'_> {
         }
     }
 
+    /// Carries out the requests of commands, one at a time, until one ends the move.
     async fn serve_commands(&self) -> Result<Phase, Error> {
         let context = self.context;
+        // Requests at Callboard wait during a cutover, so an interrupted one is completed first.
         cutover::resume(context, &self.copiers).await?;
+
         loop {
             let (id, request) = request::next(context.callboard()).await?;
             let response = match request {
@@ -255,6 +260,7 @@ impl Work<'_> {
                         .begin_move(&name.to_lowercase())
                         .await
                 }
+                // After an error of a cutover the phase is unknown, so it ends this attempt.
                 Request::Cutover { to, force } => {
                     Ok(Box::pin(cutover::run(context, &self.copiers, to, force)).await?)
                 }
@@ -263,6 +269,7 @@ impl Work<'_> {
                     Err(error) => Err(error),
                 },
             };
+
             request::respond(
                 context.callboard(),
                 &id,
@@ -272,6 +279,7 @@ impl Work<'_> {
         }
     }
 
+    /// Compares everything now, and returns the report. It is a refusal if there are problems.
     async fn status(&self, scope: Scope) -> Result<Response, Error> {
         self.copiers.rounds(scope).await?;
         self.catalog.lock().await.round().await?;
@@ -292,6 +300,7 @@ impl Work<'_> {
         })
     }
 
+    /// Fails if the move cannot end in this way, or if finishing it would lose writes in Consul.
     async fn prepare_end(&self, phase: Phase, force: bool) -> Result<(), Error> {
         let state = self.context.state.borrow().clone();
         let consul = WayToConsul::Direct(self.context.consul());
