@@ -26,6 +26,7 @@ pub(crate) fn begin(
     validate(&plan, service)?;
     let refuse = |cause: &str| Error::Conflict(format!("{service} cannot be released: {cause}"));
 
+    // A service has one release at a time, and the release must own the split of its calls.
     let last = registry.release(service).map(|last| &**last);
     if let Some(last) = last.filter(|last| repeats(registry, last, &plan, state)) {
         return Ok(last.clone());
@@ -68,9 +69,11 @@ pub(crate) fn begin(
         release.earlier.clone_from(&prepared.earlier);
     }
 
+    // The release begins by holding its new instances back. That must not send their calls to
+    // instances that the last release has retired.
     let mut members = registry.release_members(&release);
     members.retain(|member| !member.is_proxy);
-    // The tag of a promoted release is about to name other instances.
+    // Reusing the tag of the last release is allowed: it is about to name other instances.
     let is_reused = last.is_some_and(|last| last.plan.selector() == release.plan.selector());
     if !is_reused && let Some(held) = revived_instance(registry, &members) {
         return Err(refuse(&format!(
@@ -89,6 +92,7 @@ pub(crate) fn begin(
             "the DefaultSubset of its resolver excludes the new instances; remove it first",
         ));
     }
+
     // The first step must not be the one to find that the service cannot have a split.
     registry
         .check_split(&release)
@@ -181,6 +185,7 @@ fn old_filter(registry: &Registry, release: &Release, last: Option<&Release>) ->
         Some(last) => format!("{} and {not_new}", last.old),
     };
 
+    // That filter is kept only while it leaves some instances out, and not all.
     let fleet = Fleet::read(
         registry,
         &Release {

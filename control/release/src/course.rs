@@ -6,7 +6,7 @@ use callboard_proto::duration::GoDuration;
 use callboard_registry::{Figures, Tally};
 
 use crate::crashes::Crashes;
-use crate::evidence::{Both, Calls, Evidence};
+use crate::evidence::{BothVersions, Calls, Evidence};
 use crate::fleet::Fleet;
 use crate::judge::{Fault, Judgment, judge};
 use crate::pace::{CALLS_MIN, Pace, least_time, pace, seconds_more, skip};
@@ -29,6 +29,7 @@ struct Course<'a> {
     now: Instant,
 }
 
+/// What a release that is running or paused does now.
 pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: Instant) -> Next {
     let course = Course {
         release,
@@ -36,9 +37,12 @@ pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: I
         evidence,
         now,
     };
+
+    // A paused release can fail too. A doubt only keeps a step from ending.
     let judgment = judge(&release.plan, evidence, now);
     let may_skip = matches!(judgment, Judgment::Sound | Judgment::Suspected(_));
     let doubt = match judgment {
+        // At 100 % a fault of both versions looks the same. The release goes back once, to tell.
         Judgment::WorseThanBefore(fault) if !evidence.has_retreated && fleet.old.usable > 0 => {
             return course.compare_again(&format!("at 100 %, the new version {}", fault.text));
         }
@@ -52,6 +56,7 @@ pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: I
         return Next::Wait("a request to resume".to_owned());
     }
 
+    // The deadline fails only a release that would have to wait further.
     let deadline = deadline(&release.plan);
     match course.advance(doubt, may_skip) {
         Next::Wait(what) if now.saturating_duration_since(evidence.started) >= deadline => {
@@ -68,7 +73,7 @@ pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: I
 
 /// The calls of the present step, and the crashes of all steps.
 pub(crate) fn figures(evidence: &Evidence) -> Figures {
-    let Both { mut old, new } = evidence.step.calls;
+    let BothVersions { mut old, new } = evidence.step.calls;
     // At 100 % the new version is compared with the earlier calls of the old one.
     if evidence.step.percent == 100 {
         old = evidence.total().old;
@@ -89,6 +94,8 @@ fn tally(calls: Calls, crashes: &Crashes) -> Tally {
 }
 
 impl Course<'_> {
+    /// Takes the next step if the present one is over. `doubt` is what the judge waits for, and
+    /// `may_skip` whether a step that is too small to get its calls may be left anyway.
     fn advance(&self, doubt: Option<String>, may_skip: bool) -> Next {
         let Release { plan, percent, .. } = self.release;
         let Fleet { old, new, .. } = self.fleet;
@@ -103,10 +110,13 @@ impl Course<'_> {
         if old.usable == 0 {
             return self.advance_alone(doubt);
         }
+
         if *percent == 0 {
             let reason = format!("usable instances: {} new, {} old", new.usable, old.usable);
             return self.step_to(plan.step_after(0), reason);
         }
+        // A new leader has no evidence of the earlier steps, and 100 % gives it none of the old
+        // version.
         if *percent == 100 && !self.evidence.has_baseline() {
             return self.compare_again("this leader has seen no calls to the old version");
         }
@@ -179,6 +189,8 @@ impl Course<'_> {
         self.fail(*cause, format!("at {percent} %, the new version {text}"))
     }
 
+    /// Aborts the release. It is held at its share instead if the plan asks for that, or if there
+    /// is no old instance to take the calls back.
     fn fail(&self, cause: Cause, reason: String) -> Next {
         let failed = if self.release.plan.hold {
             self.release.becoming(Held, reason)

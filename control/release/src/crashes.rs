@@ -12,12 +12,12 @@ const SAME_CRASH: Duration = Duration::from_secs(10);
 const KEPT: usize = 1000;
 
 /// The node and the ID of an instance.
-pub(crate) type Place = (String, String);
+pub(crate) type InstanceKey = (String, String);
 
 /// An instance as the registry has it now.
 #[derive(Debug, Clone)]
-pub(crate) struct Sighting {
-    pub(crate) place: Place,
+pub(crate) struct InstanceStatus {
+    pub(crate) key: InstanceKey,
     /// The index of its registration, which reveals a restart between two looks.
     pub(crate) created: u64,
     pub(crate) health: Health,
@@ -35,11 +35,11 @@ pub(crate) enum Health {
 
 #[derive(Debug, Default)]
 pub(crate) struct Crashes {
-    instances: BTreeMap<Place, Instance>,
+    instances: BTreeMap<InstanceKey, Instance>,
     /// Oldest first.
     times: VecDeque<Instant>,
     /// The instance of the last one.
-    pub(crate) last: Option<Place>,
+    pub(crate) last: Option<InstanceKey>,
     /// Since when half of the instances are dead.
     pub(crate) dead_since: Option<Instant>,
 }
@@ -62,9 +62,9 @@ enum Life {
     Crashed,
     /// It was deregistered while it served. That is a crash if it is started again, and otherwise
     /// the service may have been scaled down.
-    Vanished,
+    Deregistered,
     /// It was deregistered after its crash.
-    Buried,
+    DeregisteredAfterCrash,
 }
 
 impl Crashes {
@@ -72,31 +72,34 @@ impl Crashes {
     /// has changed its version.
     pub(crate) fn observe(
         &mut self,
-        present: &[Sighting],
-        is_registered: impl Fn(&Place) -> bool,
+        present: &[InstanceStatus],
+        is_registered: impl Fn(&InstanceKey) -> bool,
         now: Instant,
     ) {
+        // What is left after the present instances are taken out has been deregistered. It is kept
+        // if it has served.
         let mut absent = std::mem::take(&mut self.instances);
         let known: Vec<_> = present
             .iter()
-            .map(|sighting| absent.remove(&sighting.place))
+            .map(|status| absent.remove(&status.key))
             .collect();
-        absent.retain(|place, instance| instance.life != Life::Idle && !is_registered(place));
+        absent.retain(|key, instance| instance.life != Life::Idle && !is_registered(key));
         for instance in absent.values_mut() {
             instance.life = match instance.life {
-                Life::Serving | Life::Vanished => Life::Vanished,
-                _ => Life::Buried,
+                Life::Serving | Life::Deregistered => Life::Deregistered,
+                _ => Life::DeregisteredAfterCrash,
             };
         }
 
-        for (sighting, known) in present.iter().zip(known) {
+        for (status, known) in present.iter().zip(known) {
             // A scheduler gives the successor of a crashed instance another ID.
             let before = known.or_else(|| absent.pop_first().map(|(_, gone)| gone));
-            self.follow(sighting, before, now);
+            self.follow(status, before, now);
         }
         self.instances.append(&mut absent);
 
-        let crashed = self.count_of(Life::Crashed) + self.count_of(Life::Buried);
+        // The version is dead once half of its instances have crashed, or more than half are gone.
+        let crashed = self.count_of(Life::Crashed) + self.count_of(Life::DeregisteredAfterCrash);
         let serving = self.count_of(Life::Serving);
         let is_dead = crashed >= serving.max(1) || self.dead() > serving;
         self.dead_since = is_dead.then(|| self.dead_since.unwrap_or(now));
@@ -104,14 +107,14 @@ impl Crashes {
 
     /// Notes that an instance has refused a connection. A process that is restarted at once shows
     /// in no other way.
-    pub(crate) fn refused_at(&mut self, place: &Place, now: Instant) {
-        let Some(instance) = self.instances.get_mut(place) else {
+    pub(crate) fn refused_at(&mut self, key: &InstanceKey, now: Instant) {
+        let Some(instance) = self.instances.get_mut(key) else {
             return;
         };
         if instance.life == Life::Serving && now >= instance.settling_until {
             instance.settling_until = now + SAME_CRASH;
             instance.refused = Some(now);
-            self.record(place, now);
+            self.record(key, now);
         }
     }
 
@@ -137,26 +140,27 @@ impl Crashes {
         self.instances.len() - self.count_of(Life::Idle)
     }
 
-    fn follow(&mut self, sighting: &Sighting, before: Option<Instance>, now: Instant) {
+    /// Updates an instance from what the registry has now, and counts its crash if it has had one.
+    fn follow(&mut self, status: &InstanceStatus, before: Option<Instance>, now: Instant) {
         let mut instance = before.unwrap_or(Instance {
-            created: sighting.created,
+            created: status.created,
             life: Life::Idle,
             settling_until: now,
             refused: None,
         });
+
         let has_crashed = match instance.life {
-            Life::Serving => {
-                sighting.health == Health::Failing || sighting.created != instance.created
-            }
-            Life::Vanished => true,
-            Life::Idle | Life::Crashed | Life::Buried => false,
+            Life::Serving => status.health == Health::Failing || status.created != instance.created,
+            Life::Deregistered => true,
+            Life::Idle | Life::Crashed | Life::DeregisteredAfterCrash => false,
         };
+        // A caller may have reported the same crash already, as a refused connection.
         let is_counted = instance.refused.is_some_and(|at| now < at + SAME_CRASH);
         if has_crashed && !is_counted {
-            self.record(&sighting.place, now);
+            self.record(&status.key, now);
         }
 
-        let life = match (sighting.health, instance.life) {
+        let life = match (status.health, instance.life) {
             (Health::Usable, _) => Life::Serving,
             (Health::Excused, _) | (Health::Failing, Life::Idle) => Life::Idle,
             (Health::Failing, _) => Life::Crashed,
@@ -166,16 +170,16 @@ impl Crashes {
             instance.settling_until = now + SAME_CRASH;
         }
         instance.life = life;
-        instance.created = sighting.created;
-        self.instances.insert(sighting.place.clone(), instance);
+        instance.created = status.created;
+        self.instances.insert(status.key.clone(), instance);
     }
 
-    fn record(&mut self, place: &Place, now: Instant) {
+    fn record(&mut self, key: &InstanceKey, now: Instant) {
         if self.times.len() == KEPT {
             self.times.pop_front();
         }
         self.times.push_back(now);
-        self.last = Some(place.clone());
+        self.last = Some(key.clone());
     }
 
     fn count_of(&self, life: Life) -> usize {

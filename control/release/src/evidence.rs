@@ -52,7 +52,7 @@ pub(crate) struct Step {
     /// Whether the step before it was at 100 %.
     follows_full_load: bool,
     pub(crate) first_report: Option<Instant>,
-    pub(crate) calls: Both,
+    pub(crate) calls: BothVersions,
 }
 
 /// Who has reported calls.
@@ -111,7 +111,7 @@ pub(crate) struct Times {
 
 /// The totals of both versions.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Both {
+pub(crate) struct BothVersions {
     pub(crate) old: Calls,
     pub(crate) new: Calls,
 }
@@ -179,6 +179,7 @@ impl Evidence {
             Source::Callers => &mut self.of_callers,
             Source::Servers => &mut self.of_servers,
         };
+        // The first reports after a step at 100 % still have calls of that step.
         if !windows.front().is_some_and(|last| last.is_open(step, now)) {
             windows.push_front(Window {
                 began: now,
@@ -220,8 +221,8 @@ impl Evidence {
     }
 
     /// The calls of all steps.
-    pub(crate) fn total(&self) -> Both {
-        Both::of(self.all_windows())
+    pub(crate) fn total(&self) -> BothVersions {
+        BothVersions::of(self.all_windows())
     }
 
     /// The doubtful cause, such as `status 404`, with which most calls to the new version end in
@@ -255,7 +256,7 @@ impl Step {
             began,
             follows_full_load: false,
             first_report: None,
-            calls: Both::default(),
+            calls: BothVersions::default(),
         }
     }
 
@@ -342,7 +343,7 @@ impl Times {
     }
 }
 
-impl Both {
+impl BothVersions {
     pub(crate) fn of<'a>(windows: impl IntoIterator<Item = &'a Window>) -> Self {
         let mut sum = Self::default();
         for window in windows {
@@ -353,7 +354,7 @@ impl Both {
     }
 }
 
-impl fmt::Display for Both {
+impl fmt::Display for BothVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "new: {}; old: {}", self.new, self.old)
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use callboard_proto::api::traffic::{EndpointCalls, FailureCount};
 
-use crate::crashes::Place;
+use crate::crashes::InstanceKey;
 
 /// From this many failures in a row on, an instance counts as failing.
 const FAILURES_MIN: u64 = 2;
@@ -16,7 +16,7 @@ const FAILURES_MIN: u64 = 2;
 const UNTRIED: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
-pub(crate) struct Failing(BTreeMap<Place, Streak>);
+pub(crate) struct Failing(BTreeMap<InstanceKey, Streak>);
 
 /// The failures of an instance since it last served any caller.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct Streak {
 
 impl Failing {
     /// Takes what a summary says about an instance.
-    pub(crate) fn note(&mut self, place: &Place, row: &EndpointCalls, now: Instant) {
+    pub(crate) fn note(&mut self, key: &InstanceKey, row: &EndpointCalls, now: Instant) {
         let mut failures = row.errors.saturating_add(row.unanswered);
         let is_ejected = row.ejected.is_some();
 
@@ -38,7 +38,7 @@ impl Failing {
         // report only a moving average.
         let is_timed = row.typical_us.is_some() || row.latency_us.is_some() && !is_ejected;
         if row.calls > failures && is_timed {
-            self.0.remove(place);
+            self.0.remove(key);
             // Only an ejection tells that failures came after the good calls.
             failures = failures.min(if is_ejected { FAILURES_MIN } else { 0 });
         }
@@ -46,7 +46,7 @@ impl Failing {
             return;
         }
 
-        let streak = self.0.entry(place.clone()).or_insert(Streak {
+        let streak = self.0.entry(key.clone()).or_insert(Streak {
             began: now,
             failures: 0,
             cause: None,
@@ -58,8 +58,8 @@ impl Failing {
     }
 
     /// Keeps the instances that the registry still offers to callers.
-    pub(crate) fn retain(&mut self, is_offered: impl Fn(&Place) -> bool) {
-        self.0.retain(|place, _| is_offered(place));
+    pub(crate) fn retain(&mut self, is_offered: impl Fn(&InstanceKey) -> bool) {
+        self.0.retain(|key, _| is_offered(key));
     }
 
     /// Forgets the instances that no caller tries any more.
@@ -67,7 +67,7 @@ impl Failing {
         self.0.retain(|_, streak| now < streak.reported + UNTRIED);
     }
 
-    pub(crate) fn instances(&self) -> impl Iterator<Item = (&Place, &Streak)> {
+    pub(crate) fn instances(&self) -> impl Iterator<Item = (&InstanceKey, &Streak)> {
         self.0.iter().filter(|(_, it)| it.failures >= FAILURES_MIN)
     }
 }

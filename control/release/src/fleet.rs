@@ -15,18 +15,18 @@ pub(crate) struct Group {
     /// Node and ID of each.
     pub(crate) instances: Vec<(String, String)>,
     /// Node and ID of each, and of their proxies.
-    pub(crate) places: HashSet<(String, String)>,
+    pub(crate) keys: HashSet<(String, String)>,
 }
 
 impl Group {
     fn add(&mut self, member: &ReleaseMember) {
-        let place = (member.node.name.to_string(), member.instance.id.to_string());
+        let key = (member.node.name.to_string(), member.instance.id.to_string());
         if !member.is_proxy {
             self.registered += 1;
             self.usable += usize::from(member.is_usable);
-            self.instances.push(place.clone());
+            self.instances.push(key.clone());
         }
-        self.places.insert(place);
+        self.keys.insert(key);
     }
 }
 

@@ -20,7 +20,7 @@ use crate::upgrade;
 use crate::watch::{Watches, now_ms};
 
 /// How long a request waits to learn that all servers can store releases.
-const STATEMENTS_PATIENCE: Duration = Duration::from_secs(2);
+const UPGRADE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the record of releases outlasts the last decision, if the service has no instances.
 const RECORD_KEPT_MS: u64 = 24 * 3600 * 1000;
 
@@ -29,7 +29,7 @@ pub struct Releases {
     cluster: Cluster,
     watches: Watches,
     /// Held from reading a release until it is written.
-    turn: tokio::sync::Mutex<()>,
+    deciding: tokio::sync::Mutex<()>,
 }
 
 impl Releases {
@@ -39,7 +39,7 @@ impl Releases {
         Self {
             cluster,
             watches: Watches::default(),
-            turn: tokio::sync::Mutex::default(),
+            deciding: tokio::sync::Mutex::default(),
         }
     }
 
@@ -91,10 +91,12 @@ impl Releases {
         id: Option<u64>,
         action: Action,
     ) -> Result<Option<u64>, Error> {
-        if !self.cluster.reads_releases(STATEMENTS_PATIENCE).await {
+        if !self.cluster.reads_releases(UPGRADE_CHECK_TIMEOUT).await {
             return Err(Error::NeedsUpgrade);
         }
-        let _turn = self.turn.lock().await;
+
+        // The lock keeps the leader's own decisions from coming between this read and its write.
+        let _deciding = self.deciding.lock().await;
         let registry = self.upgraded(service).await?;
         let Some(release) = act(&registry, service, id, action)? else {
             return Ok(None);
@@ -115,7 +117,7 @@ impl Releases {
         if !self.cluster.reads_releases(Duration::ZERO).await {
             return Ok(None);
         }
-        let _turn = self.turn.lock().await;
+        let _deciding = self.deciding.lock().await;
         let registry = self.upgraded(service).await?;
         let Some(release) = registry.release(service) else {
             return Ok(None);

@@ -1,11 +1,26 @@
 //! Releases that guard themselves: a new version of a service gets a growing share of the calls
 //! while it is as good as the old.
 //!
-//! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it.
-//! `watch` collects the `evidence` about both versions of the `fleet`: the calls in each `summary`,
-//! `crashes` and `failing` instances. `judge` compares the versions, and `pace` says when a step is
-//! over. `begin`, `request` and `course` have the transitions, which are pure. `leader` runs them
-//! and writes the results, and `report` shows them.
+//! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it. This
+//! crate decides what that row becomes next. It does not know HTTP, and does not steer calls itself.
+//!
+//! # Invariants
+//!
+//! - Only `leader` writes. The transitions are pure, and take the time as an argument.
+//! - Decisions are in the registry, and the evidence only in the leader's memory. So a new leader
+//!   goes on with the present step, and collects its evidence again.
+//!
+//! # The way of a release
+//!
+//! 1. An operator's `request` makes it: `begin` refuses a plan that cannot work.
+//! 2. `watch` collects the `evidence` about both versions of the `fleet`: the calls in each
+//!    `summary`, `crashes`, and `failing` instances.
+//! 3. `judge` compares the versions, and `pace` says when a step has had enough calls and time.
+//! 4. `course` makes the next state of that: another step, the promotion, or a failure.
+//! 5. `leader` writes it, and `report` shows it with its `notes`.
+//!
+//! A call is *bad* if it has failed or is *doubtful*. A doubtful call has a response that may be the
+//! right one, such as status 404.
 
 mod begin;
 mod course;

@@ -29,6 +29,8 @@ pub(crate) fn notes(registry: &Registry, release: &Release, fleet: &Fleet) -> Ve
                 .to_owned(),
         );
     }
+
+    // The remaining notes are about steps, of which a decided release has none left.
     match release.state {
         ReleaseState::Promoted => {
             notes.push("It holds the other instances back until they are deregistered.".to_owned());

@@ -9,7 +9,7 @@ use crate::plan::{ReleasePlan, last_comparison};
 /// The good calls that each version needs in any step.
 pub(crate) const CALLS_MIN: f64 = 10.0;
 /// After this time, or the plan's if that is longer, a step is content with [`CALLS_MIN`].
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5 * 60);
+pub(crate) const CALLS_WAIT: Duration = Duration::from_secs(5 * 60);
 /// A step is too small if it does not get [`CALLS_MIN`] in this time, or the plan's if that is
 /// longer.
 const SMALL_STEP: Duration = Duration::from_secs(60);
@@ -24,13 +24,14 @@ pub(crate) enum Pace {
     Wait(String),
 }
 
-/// For a step at which nothing speaks against the new version.
+/// Says whether a step is over, or what it still lacks. Nothing speaks against the new version.
 pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pace {
     let step = &evidence.step;
     let Step { percent, calls, .. } = *step;
     let elapsed = now.saturating_duration_since(step.began);
 
-    let needed = if elapsed >= PATIENCE.max(plan.step_time.to_std()) {
+    // A service with few calls must be able to finish, so after a long step fewer calls suffice.
+    let needed = if elapsed >= CALLS_WAIT.max(plan.step_time.to_std()) {
         CALLS_MIN
     } else {
         needed_calls(plan, percent)
@@ -38,30 +39,39 @@ pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pac
     let missing = needed - answered(evidence);
     let left = least_time(plan, percent).saturating_sub(elapsed);
 
-    Pace::Wait(if step.first_report.is_none() && elapsed >= SETTLED {
-        silence(evidence)
-    } else if calls.new.all == 0.0 && is_missed(step) && has_settled(step, now) {
-        format!(
+    // A wait for calls that do not come at all gets an explanation.
+    if step.first_report.is_none() && elapsed >= SETTLED {
+        return Pace::Wait(silence(evidence));
+    }
+    if calls.new.all == 0.0 && is_missed(step) && has_settled(step, now) {
+        return Pace::Wait(format!(
             "a call to the new version: all {} went to the old one, so the callers hash on few \
              keys or do not follow the split",
             calls.old.all
-        )
-    } else if missing > 0.0 {
-        format!("{missing} more of {needed} good calls to the new version")
-    } else if percent < 100 && calls.old.all < CALLS_MIN && !evidence.total().old.is_down() {
-        // Callers avoid an old version that is down, and the new one may be its fix.
-        format!(
-            "{} more calls to the old version",
-            CALLS_MIN - calls.old.all
-        )
-    } else if !left.is_zero() {
-        seconds_more(left)
-    } else if percent == 100 {
+        ));
+    }
+
+    if missing > 0.0 {
+        return Pace::Wait(format!(
+            "{missing} more of {needed} good calls to the new version"
+        ));
+    }
+    // Callers avoid an old version that is down, and the new one may be its fix.
+    if percent < 100 && calls.old.all < CALLS_MIN && !evidence.total().old.is_down() {
+        let missing = CALLS_MIN - calls.old.all;
+        return Pace::Wait(format!("{missing} more calls to the old version"));
+    }
+    if !left.is_zero() {
+        return Pace::Wait(seconds_more(left));
+    }
+
+    if percent == 100 {
         return Pace::Advance(100, format!("passed 100 % (new: {})", calls.new));
-    } else {
-        let reason = format!("passed {percent} % ({calls})");
-        return Pace::Advance(plan.step_after(percent), reason);
-    })
+    }
+    Pace::Advance(
+        plan.step_after(percent),
+        format!("passed {percent} % ({calls})"),
+    )
 }
 
 pub(crate) fn seconds_more(left: Duration) -> String {
@@ -77,13 +87,16 @@ pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) ->
         Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
     };
 
+    // The present step has had some of its time and calls, and each later one begins with none.
     let mut total = Duration::ZERO;
     let mut percent = step.percent.max(plan.step_after(0));
     let mut elapsed = now.saturating_duration_since(step.began);
     let mut had = answered(evidence);
     loop {
         if !is_too_small(plan, percent, rate) {
-            let patience = PATIENCE
+            // As in `pace`: a step waits for its calls only so long, but always for the minimum of
+            // calls and for its time.
+            let patience = CALLS_WAIT
                 .max(plan.step_time.to_std())
                 .saturating_sub(elapsed);
             let time = time_for(needed_calls(plan, percent) - had, percent)
@@ -151,6 +164,7 @@ fn needed_calls(plan: &ReleasePlan, percent: u8) -> f64 {
         .max(CALLS_MIN)
 }
 
+/// The shortest time of a step. The last one lasts until reports of its own calls have arrived.
 pub(crate) fn least_time(plan: &ReleasePlan, percent: u8) -> Duration {
     if percent == 100 {
         plan.step_time.to_std().max(SETTLED)

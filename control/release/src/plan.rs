@@ -30,14 +30,17 @@ pub(crate) fn deadline(plan: &ReleasePlan) -> Duration {
     plan.step_time.to_std() * (comparisons + 1) + SPARE_TIME
 }
 
+/// Fails with the `rule` unless it `holds`.
+fn require(holds: bool, rule: &str) -> Result<(), Error> {
+    if holds {
+        Ok(())
+    } else {
+        Err(Error::Invalid(rule.to_owned()))
+    }
+}
+
+/// Checks each field of a plan, and names the first rule that it breaks.
 pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
-    let require = |holds: bool, rule: &str| {
-        if holds {
-            Ok(())
-        } else {
-            Err(Error::Invalid(rule.to_owned()))
-        }
-    };
     let selectors = [&plan.version, &plan.tag, &plan.filter];
     let given = selectors
         .iter()
@@ -52,6 +55,7 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
         is_short,
         &format!("a version, tag or filter has at most {SELECTOR_MAX} bytes"),
     )?;
+
     require(
         (1..=STEPS_MAX).contains(&plan.steps.len()),
         &format!("there must be 1 to {STEPS_MAX} steps"),
@@ -63,6 +67,7 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
         plan.steps[0] < 100,
         "the first step must be below 100 %, because the old version needs calls to compare",
     )?;
+
     require(
         plan.step_time.0 >= 0,
         "the time of a step must not be negative",
@@ -71,6 +76,7 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
         plan.warm_up.0 >= 0 && plan.deadline.0 >= 0,
         "the warm-up and the deadline must not be negative",
     )?;
+
     require(
         (0.01..=100.0).contains(&plan.max_errors),
         "the maximum of errors must be 0.01 to 100 %",
@@ -79,6 +85,7 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
         plan.max_slowdown > 1.0,
         "the maximum slowdown must be above 1",
     )?;
+
     // Callers evaluate the filter, and know fewer fields than the registry.
     let subset = Subset {
         filter: plan.selector(),

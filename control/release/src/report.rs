@@ -15,7 +15,7 @@ use crate::notes::notes;
 use crate::pace::{estimate, least_time};
 use crate::plan::{ReleasePlan, deadline};
 use crate::release::{Cause, Release, ReleaseState};
-use crate::watch::Watched;
+use crate::watch::ReleaseWatch;
 
 /// A release of a service.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -103,10 +103,11 @@ impl ReleaseReport {
     pub(crate) fn new(
         registry: &Registry,
         release: &Release,
-        watched: Option<&Watched>,
+        watched: Option<&ReleaseWatch>,
         now: Instant,
     ) -> Self {
-        let present = Watched::new(registry, release, now);
+        // The instances are read now. Evidence exists only for the release that the leader watches.
+        let present = ReleaseWatch::new(registry, release, now);
         let seen = watched
             .filter(|it| it.release.id == release.id)
             .unwrap_or(&present);
@@ -154,7 +155,7 @@ impl ReleaseDecision {
 }
 
 impl ReleaseClock {
-    fn new(watched: &Watched, now: Instant) -> Self {
+    fn new(watched: &ReleaseWatch, now: Instant) -> Self {
         let plan = &watched.release.plan;
         let elapsed = now.saturating_duration_since(watched.evidence.started);
         let is_sound = judge(plan, &watched.evidence, now) == Judgment::Sound;
@@ -200,7 +201,7 @@ fn earlier(registry: &Registry, release: &Release) -> Vec<ReleaseDecision> {
 }
 
 /// The figures of a guarded release are live. Any other keeps those by which it was last judged.
-fn shown_figures(release: &Release, watched: &Watched) -> Figures {
+fn shown_figures(release: &Release, watched: &ReleaseWatch) -> Figures {
     if release.state.is_guarded() {
         return figures(&watched.evidence);
     }
@@ -211,7 +212,7 @@ fn shown_figures(release: &Release, watched: &Watched) -> Figures {
         .unwrap_or_default()
 }
 
-fn notes_on_callers(release: &Release, watched: &Watched) -> Vec<String> {
+fn notes_on_callers(release: &Release, watched: &ReleaseWatch) -> Vec<String> {
     let mut notes = Vec::new();
     if !release.in_effect {
         return notes;

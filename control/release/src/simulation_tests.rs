@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::course::{Next, next};
-use crate::crashes::{Health, Sighting};
+use crate::crashes::{Health, InstanceStatus};
 use crate::evidence::{BadCalls, Calls, Evidence, RouteSample, Side, Source, Times};
 use crate::fleet::{Fleet, Group};
 use crate::release::Release;
@@ -177,11 +177,11 @@ impl Version {
 }
 
 /// The new instances at a time. Their lives begin at different seconds.
-fn sightings(behavior: Behavior, second: u64, phase: u64) -> Vec<Sighting> {
-    let sighting = |number: u64| {
+fn sightings(behavior: Behavior, second: u64, phase: u64) -> Vec<InstanceStatus> {
+    let status_of = |number: u64| {
         let is_dead = behavior == Behavior::Crashes && (second + phase + 3 * number) % 30 >= 25;
-        Sighting {
-            place: (number.to_string(), "web".to_owned()),
+        InstanceStatus {
+            key: (number.to_string(), "web".to_owned()),
             created: 1,
             health: if is_dead {
                 Health::Failing
@@ -190,7 +190,7 @@ fn sightings(behavior: Behavior, second: u64, phase: u64) -> Vec<Sighting> {
             },
         }
     };
-    (0..INSTANCES).map(sighting).collect()
+    (0..INSTANCES).map(status_of).collect()
 }
 
 fn fleet() -> Fleet {

@@ -4,6 +4,51 @@ use callboard_proto::api::traffic::{BOUNDS_US, EndpointCalls, FailureCount, Rout
 
 use crate::evidence::{BadCalls, Calls, RouteSample, Side, Times};
 
+/// How calls have ended, as far as a release tells the causes apart. A summary names the cause as a
+/// text, in a form that all releases of the SDK share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CallEnd {
+    HttpStatus(u16),
+    GrpcStatus(u16),
+    /// The process of the instance was not listening.
+    Refused,
+    /// The causes that have found no row of their own in the summary.
+    Unlisted,
+    OtherFailure,
+}
+
+impl CallEnd {
+    fn of(row: &FailureCount) -> Self {
+        let cause = row.cause.as_str();
+        let number = |prefix| cause.strip_prefix(prefix)?.parse().ok();
+        if let Some(status) = number("status ") {
+            Self::HttpStatus(status)
+        } else if let Some(status) = number("gRPC status ") {
+            Self::GrpcStatus(status)
+        } else if [FailureCount::NO_CONNECTION, FailureCount::UNREACHABLE].contains(&cause) {
+            Self::Refused
+        } else if cause == FailureCount::OTHER {
+            Self::Unlisted
+        } else {
+            Self::OtherFailure
+        }
+    }
+
+    /// Whether the response may be the right one. A balancer holds it against an endpoint only if
+    /// its peers do not have it.
+    fn is_doubtful(self) -> bool {
+        match self {
+            Self::HttpStatus(status) => status < 500,
+            // UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
+            Self::GrpcStatus(status) => !matches!(status, 2 | 4 | 8 | 13..=15),
+            // The causes without a row are mostly those that come last, which are the doubtful.
+            Self::Unlisted => true,
+            Self::Refused | Self::OtherFailure => false,
+        }
+    }
+}
+
+/// The calls to one instance.
 pub(crate) fn side(row: &EndpointCalls) -> Side {
     let failed = row.errors.saturating_add(row.unanswered) as f64;
     let mut bad: Vec<_> = row.bad_calls.iter().map(named).collect();
@@ -33,6 +78,7 @@ pub(crate) fn side(row: &EndpointCalls) -> Side {
     }
 }
 
+/// The calls to a route, with the bounds that the buckets of its histogram put on their times.
 pub(crate) fn route_sample(row: &RouteCalls) -> RouteSample {
     let mut sample = RouteSample {
         calls: row.calls as f64,
@@ -50,29 +96,16 @@ pub(crate) fn route_sample(row: &RouteCalls) -> RouteSample {
 
 /// Whether the process of the instance was not listening.
 pub(crate) fn was_refused(row: &EndpointCalls) -> bool {
-    let causes = [FailureCount::NO_CONNECTION, FailureCount::UNREACHABLE];
-    row.bad_calls
-        .iter()
-        .any(|bad| causes.contains(&bad.cause.as_str()))
+    let mut ends = row.bad_calls.iter().map(CallEnd::of);
+    ends.any(|end| end == CallEnd::Refused)
 }
 
 fn named(row: &FailureCount) -> BadCalls {
     BadCalls {
         route: row.route.clone(),
         cause: row.cause.clone(),
-        is_doubtful: is_doubtful(&row.cause),
+        is_doubtful: CallEnd::of(row).is_doubtful(),
         calls: row.calls as f64,
-    }
-}
-
-/// Whether a balancer holds a cause against an endpoint only if its peers do not have it.
-fn is_doubtful(cause: &str) -> bool {
-    let number = |prefix| cause.strip_prefix(prefix)?.parse::<u16>().ok();
-    match (number("status "), number("gRPC status ")) {
-        (Some(status), _) => status < 500,
-        (_, Some(status)) => !matches!(status, 2 | 4 | 8 | 13..=15),
-        // The causes that found no row are mostly those that come last, which are the doubtful.
-        (None, None) => cause == FailureCount::OTHER,
     }
 }
 

@@ -64,6 +64,8 @@ pub(crate) fn in_resolver(registry: &Registry, service: &str) -> Option<Release>
 pub(crate) fn commands(registry: &Registry, service: &str) -> Option<Vec<Command>> {
     let resolver = resolver(registry, service)?;
     let stored = Stored::read(resolver)?;
+
+    // Each change of an entry is tried on a copy, which also has the changes before it.
     let mut copy = registry.clone();
     let mut commands = Vec::new();
 
@@ -88,6 +90,7 @@ pub(crate) fn commands(registry: &Registry, service: &str) -> Option<Vec<Command
         let entry = (resolver != empty).then(|| ConfigEntry::Resolver(resolver.into()));
         tried(&mut copy, EntryKind::ServiceResolver, service, entry)
     }));
+
     if let Some(defaults) = without_protocol(registry, service, &stored.protocol) {
         let empty = ServiceDefaults {
             name: defaults.name.clone(),

@@ -13,7 +13,7 @@ use callboard_proto::{CheckStatus, Instance, InstanceId, NodeName, ports};
 use callboard_registry::Registry;
 use parking_lot::Mutex;
 
-use crate::crashes::{Crashes, Health, Place, Sighting};
+use crate::crashes::{Crashes, Health, InstanceKey, InstanceStatus};
 use crate::evidence::{Evidence, Side, Source, WINDOW};
 use crate::fleet::{Fleet, Group};
 use crate::release::{Release, ReleaseState};
@@ -26,10 +26,10 @@ const NAMED_CALLERS: usize = 8;
 
 /// The releases in effect, by the lower-case name of their service.
 #[derive(Default)]
-pub(crate) struct Watches(Mutex<HashMap<String, Watched>>);
+pub(crate) struct Watches(Mutex<HashMap<String, ReleaseWatch>>);
 
 /// A release as the leader saw it last.
-pub(crate) struct Watched {
+pub(crate) struct ReleaseWatch {
     pub(crate) release: Release,
     pub(crate) fleet: Fleet,
     pub(crate) evidence: Evidence,
@@ -42,10 +42,11 @@ pub(crate) struct Watched {
 impl Watches {
     /// Brings the memory up to date with a release and its instances.
     pub(crate) fn follow(&self, registry: &Registry, release: &Release, now: Instant) {
-        let mut fresh = Watched::new(registry, release, now);
+        let mut fresh = ReleaseWatch::new(registry, release, now);
         let key = release.service.folded().to_string();
         let mut watches = self.0.lock();
 
+        // What was collected for this same release is carried over.
         if let Some(last) = watches
             .remove(&key)
             .filter(|it| it.release.id == release.id)
@@ -61,19 +62,20 @@ impl Watches {
             }
         }
 
-        let Watched {
+        // The instances are compared with the last look, which shows their crashes.
+        let ReleaseWatch {
             fleet, evidence, ..
         } = &mut fresh;
         if evidence.step.percent != release.percent {
             evidence.begin_step(release.percent, now);
         }
-        look_at(registry, &fleet.old, &mut evidence.old_crashes, now);
-        look_at(registry, &fleet.new, &mut evidence.new_crashes, now);
+        observe_crashes(registry, &fleet.old, &mut evidence.old_crashes, now);
+        observe_crashes(registry, &fleet.new, &mut evidence.new_crashes, now);
         for (group, failing) in [
             (&fleet.old, &mut evidence.old_failing),
             (&fleet.new, &mut evidence.new_failing),
         ] {
-            failing.retain(|place| group.places.contains(place) && is_usable(registry, place));
+            failing.retain(|key| group.keys.contains(key) && is_usable(registry, key));
         }
         // Those of the old version stay, because it is not tried at 100 %.
         evidence.new_failing.forget_untried(now);
@@ -121,7 +123,11 @@ impl Watches {
     }
 
     /// Reads what is known about the release of a service.
-    pub(crate) fn with<T>(&self, service: &str, read: impl FnOnce(Option<&Watched>) -> T) -> T {
+    pub(crate) fn with<T>(
+        &self,
+        service: &str,
+        read: impl FnOnce(Option<&ReleaseWatch>) -> T,
+    ) -> T {
         read(self.0.lock().get(&key_of(service)))
     }
 
@@ -135,7 +141,7 @@ impl Watches {
     }
 }
 
-impl Watched {
+impl ReleaseWatch {
     /// A release without evidence.
     pub(crate) fn new(registry: &Registry, release: &Release, now: Instant) -> Self {
         // The start of a release that an earlier server has stored is not known.
@@ -176,7 +182,9 @@ impl Watched {
             .any(|(name, last)| now < *last + UNMARKED && caller.is_none_or(|it| it == name))
     }
 
+    /// Divides the calls of one row of a summary between the two versions.
     fn count(&mut self, source: Source, calls: &ServiceCalls, now: Instant) {
+        // At 0 % there is nothing to compare, and a decided release needs no evidence.
         let Release { state, percent, .. } = self.release;
         if percent == 0 || !state.is_guarded() && state != ReleaseState::Held {
             return;
@@ -185,15 +193,15 @@ impl Watched {
         let mut old = Side::default();
         let mut new = Side::default();
         for row in &calls.endpoints {
-            let place = (row.node.clone(), row.id.clone());
+            let key = (row.node.clone(), row.id.clone());
             let evidence = &mut self.evidence;
-            let (side, crashes, failing) = if self.fleet.new.places.contains(&place) {
+            let (side, crashes, failing) = if self.fleet.new.keys.contains(&key) {
                 (
                     &mut new,
                     &mut evidence.new_crashes,
                     &mut evidence.new_failing,
                 )
-            } else if self.fleet.old.places.contains(&place) {
+            } else if self.fleet.old.keys.contains(&key) {
                 (
                     &mut old,
                     &mut evidence.old_crashes,
@@ -202,10 +210,11 @@ impl Watched {
             } else {
                 continue;
             };
+
             side.add(summary::side(row));
-            failing.note(&place, row, now);
+            failing.note(&key, row, now);
             if summary::was_refused(row) {
-                crashes.refused_at(&place, now);
+                crashes.refused_at(&key, now);
             }
         }
         if old.calls.all + new.calls.all == 0.0 {
@@ -230,26 +239,26 @@ pub(crate) fn now_ms() -> u64 {
     u64::try_from(callboard_cluster::acl::now().as_millis()).unwrap_or(u64::MAX)
 }
 
-fn look_at(registry: &Registry, group: &Group, crashes: &mut Crashes, now: Instant) {
+fn observe_crashes(registry: &Registry, group: &Group, crashes: &mut Crashes, now: Instant) {
     let present: Vec<_> = group
         .instances
         .iter()
-        .filter_map(|place| sighting(registry, place))
+        .filter_map(|key| status_of(registry, key))
         .collect();
-    crashes.observe(&present, |place| sighting(registry, place).is_some(), now);
+    crashes.observe(&present, |key| status_of(registry, key).is_some(), now);
 }
 
-fn is_usable(registry: &Registry, place: &Place) -> bool {
-    sighting(registry, place).is_some_and(|it| it.health == Health::Usable)
+fn is_usable(registry: &Registry, key: &InstanceKey) -> bool {
+    status_of(registry, key).is_some_and(|it| it.health == Health::Usable)
 }
 
 /// Returns none for an instance that is not registered.
-fn sighting(registry: &Registry, place: &Place) -> Option<Sighting> {
-    let (node, id) = place;
+fn status_of(registry: &Registry, key: &InstanceKey) -> Option<InstanceStatus> {
+    let (node, id) = key;
     let node = NodeName::parse(node).ok()?;
     let instance = registry.instance(&node, id)?;
-    Some(Sighting {
-        place: place.clone(),
+    Some(InstanceStatus {
+        key: key.clone(),
         created: instance.created.0,
         health: health(registry, &node, instance),
     })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::finding::{Against, CERTAIN, Fault, Finding, SUSPICIOUS};
 use super::scope::{Counts, Scope, Share, scopes};
-use crate::evidence::{BASELINE_CALLS, Both, Evidence, Source};
+use crate::evidence::{BASELINE_CALLS, BothVersions, Evidence, Source};
 use crate::plan::ReleasePlan;
 use crate::release::Cause;
 
@@ -47,6 +47,7 @@ struct Comparison<'a> {
     old_total: Share,
 }
 
+/// Tests the bad calls that one `source` reports, once for each scope.
 pub(super) fn findings(
     plan: &ReleasePlan,
     evidence: &Evidence,
@@ -64,6 +65,7 @@ pub(super) fn findings(
 
     let mut findings = Vec::new();
     for (scope, counts) in scopes(evidence, &windows) {
+        // At 100 %, the present step is tested, and the steps before it are the baseline.
         let (windows, baseline) = match against {
             Against::SameTime => (&counts[..], &counts[..]),
             Against::Earlier => counts.split_at(in_step),
@@ -118,7 +120,8 @@ impl Comparison<'_> {
         })
     }
 
-    /// Tries the stretches that begin at window `first`.
+    /// The stretch with the highest score, among those that begin at window `first` and reach back
+    /// in time.
     fn worst_stretch(&self, first: usize) -> (f64, Stretch) {
         let mut worst = (0.0, Stretch::default());
         let mut stretch = Stretch::default();
@@ -133,6 +136,8 @@ impl Comparison<'_> {
             stretch.expected += new.all * old.rate();
             stretch.windows = index + 1;
             stretch.bad_windows += usize::from(new.bad > 0.0);
+            // Each window has a baseline of its own, or all share one. The fewer calls it has, the
+            // less certain its rate is.
             match self.against {
                 Against::SameTime => {
                     stretch.old.add(old);
@@ -171,6 +176,8 @@ impl Comparison<'_> {
         }
     }
 
+    /// How strongly a stretch says that the new version has more bad calls than it may: the
+    /// logarithm of a likelihood ratio, and 0 within its limit.
     fn score(&self, stretch: &Stretch) -> f64 {
         let Stretch { new, old, .. } = *stretch;
         let tolerated = new.all * self.tolerance;
@@ -181,6 +188,7 @@ impl Comparison<'_> {
         }
 
         let score = if self.scope.route.is_none() {
+            // The bad calls are taken as a Poisson process: seen against allowed.
             let poisson = new.bad * (new.bad / allowed).ln() - (new.bad - allowed);
             poisson / (1.0 + stretch.uncertainty / new.all)
         } else {
@@ -198,6 +206,7 @@ impl Comparison<'_> {
             f64::min(2.0 * at_same_time, in_all)
         };
 
+        // Too little evidence makes a step wait, but fails no release.
         let is_brief = self.scope.with_doubtful && stretch.bad_windows < DOUBTFUL_WINDOWS;
         let is_few = self.scope.route.is_some() && new.bad < ROUTE_CALLS;
         if is_brief || is_few {
@@ -237,7 +246,7 @@ impl Comparison<'_> {
             let text = format!("fails more often ({counts}){mostly}");
             (Cause::Errors, text)
         } else {
-            let calls = Both::of(windows.iter().map(|counts| counts.window));
+            let calls = BothVersions::of(windows.iter().map(|counts| counts.window));
             (Cause::Errors, format!("fails more often ({calls}){mostly}"))
         };
         Fault { cause, text }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::bad_calls::COMMON_MARGIN;
 use super::finding::{Fault, Judgment};
 use crate::crashes::Crashes;
-use crate::evidence::{BASELINE_CALLS, Both, Evidence, WINDOW};
+use crate::evidence::{BASELINE_CALLS, BothVersions, Evidence, WINDOW};
 use crate::failing::Failing;
 use crate::plan::ReleasePlan;
 use crate::release::Cause;
@@ -16,6 +16,7 @@ const BROKEN_AFTER: Duration = Duration::from_secs(30);
 /// If the old version fails this share of its calls, chance explains failures in a row.
 const COMMON_FAILURES: f64 = 0.05;
 
+/// Judges the new instance with the longest series of failures.
 pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Judgment {
     let failing = evidence.new_failing.instances();
     let Some(((node, id), worst)) = failing.max_by_key(|(_, streak)| streak.failures) else {
@@ -28,7 +29,7 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
     let meanwhile = evidence
         .all_windows()
         .filter(|window| window.began + WINDOW >= worst.began);
-    let old = Both::of(meanwhile).old;
+    let old = BothVersions::of(meanwhile).old;
     if of_new <= COMMON_MARGIN * of_old + plan.max_errors / 100.0
         || old.failed > COMMON_FAILURES * old.all
     {
@@ -45,6 +46,8 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         cause: Cause::Errors,
         text: format!("fails more often ({id} on {node} {failed}){cause}"),
     };
+
+    // It fails the release only if the old version has shown meanwhile that it works.
     let is_broken = worst.failures >= BROKEN_CALLS && now >= worst.began + BROKEN_AFTER;
     if is_broken && evidence.step.percent == 100 {
         Judgment::WorseThanBefore(fault)

@@ -4,7 +4,7 @@
 //! percentile at ten times the median.
 
 use super::finding::{Against, Fault, Finding, SUSPICIOUS};
-use crate::evidence::{Both, Evidence, Source, Times, Window};
+use crate::evidence::{BothVersions, Evidence, Source, Times, Window};
 use crate::plan::{ReleasePlan, last_comparison};
 use crate::release::Cause;
 
@@ -37,6 +37,7 @@ struct Slowdown {
     slow_windows: usize,
 }
 
+/// Tests the latencies that one `source` reports.
 pub(super) fn finding(
     plan: &ReleasePlan,
     evidence: &Evidence,
@@ -56,6 +57,7 @@ pub(super) fn finding(
         }
     };
 
+    // The stretches begin with the newest window, and reach back in time.
     let mut worst = (0.0, Slowdown::default());
     let mut stretch = Slowdown::default();
     for slowdown in slowdowns {
@@ -72,6 +74,7 @@ pub(super) fn finding(
     if score < SUSPICIOUS {
         return None;
     }
+    // A version that is still getting faster is only suspected.
     if against == Against::SameTime && !plan.warm_up.to_std().is_zero() {
         let timed: Vec<_> = same_time(plan, windows.iter()).collect();
         if is_improving(&timed) {
@@ -126,6 +129,7 @@ pub(super) fn warming_up(plan: &ReleasePlan, evidence: &Evidence) -> Option<Stri
         })
 }
 
+/// The newest windows, as far back as they are needed for a present latency.
 fn recent(plan: &ReleasePlan, evidence: &Evidence, source: Source) -> Slowdown {
     let mut recent = Slowdown::default();
     for (slowdown, count) in same_time(plan, evidence.windows(source).iter()).zip(1..) {
@@ -152,6 +156,7 @@ fn warm_slowdowns(plan: &ReleasePlan, evidence: &Evidence, source: Source) -> Ve
         return same_time(plan, windows.iter()).collect();
     }
 
+    // The windows are visited from the oldest on, counting the calls that have warmed the version.
     let needed_calls = WARM_CALLS * evidence.new_crashes.started().max(1) as f64;
     let mut calls = 0.0;
     let mut first_call = None;
@@ -201,7 +206,7 @@ fn earlier_times(evidence: &Evidence, source: Source) -> Times {
     let present = evidence.step.number;
     let in_steps = |steps: std::ops::Range<u32>| {
         let windows = evidence.windows(source).iter();
-        Both::of(windows.filter(|window| steps.contains(&window.step)))
+        BothVersions::of(windows.filter(|window| steps.contains(&window.step)))
             .old
             .times
     };
@@ -219,6 +224,7 @@ impl Slowdown {
     fn new(plan: &ReleasePlan, old: Times, new: Times) -> Option<Self> {
         let ratio = (new.typical_ms()? + FLOOR_MS) / (old.typical_ms()? + FLOOR_MS);
         let beyond_limit = (ratio / plan.max_slowdown).ln();
+        // The inverse of the variance of a difference of two means.
         let weight = old.count * new.count / (old.count + new.count);
         Some(Self {
             old,
@@ -237,6 +243,7 @@ impl Slowdown {
         self.slow_windows += other.slow_windows;
     }
 
+    /// The logarithm of the likelihood ratio for a normal mean, against one at the limit.
     fn score(&self) -> f64 {
         self.excess.max(0.0).powi(2) / self.weights / 2.0
     }

@@ -18,15 +18,16 @@ use finding::{Against, CERTAIN, Finding};
 pub(crate) use finding::{Fault, Judgment};
 
 use crate::evidence::{Evidence, Source, Window};
-use crate::pace::PATIENCE;
+use crate::pace::CALLS_WAIT;
 use crate::plan::ReleasePlan;
 
-/// From this score on, a step waits longer than [`PATIENCE`].
+/// From this score on, a step waits longer than [`CALLS_WAIT`].
 const LIKELY: f64 = 4.0;
 /// At 100 % the old version gets no further calls, so waiting may never settle a suspicion. This
 /// long after the time of the step, it is reason enough to compare again.
 const UNSETTLED: Duration = Duration::from_secs(60);
 
+/// Judges the new version. A certain fault comes before any doubt.
 pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Judgment {
     let stability = stability::judge(evidence, now);
     if matches!(stability, Judgment::Worse(_)) {
@@ -38,6 +39,8 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         // At 100 % no further calls to the old version would settle it.
         weaker => weaker.filter(|_| evidence.step.percent < 100),
     };
+
+    // At 100 % it is compared with the earlier calls of the old version.
     let elapsed = now.saturating_duration_since(evidence.step.began);
     let is_unsettled = elapsed >= plan.step_time.to_std() + UNSETTLED;
     let doubt = match worst_finding(plan, evidence, Against::Earlier) {
@@ -49,10 +52,13 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         }
         weaker => doubt.or(weaker),
     };
-    let is_patient = elapsed < plan.step_time.to_std() + PATIENCE;
+
+    // A weak suspicion holds a step up only for a while.
+    let is_patient = elapsed < plan.step_time.to_std() + CALLS_WAIT;
     let doubt = doubt.filter(|finding| is_patient || finding.score >= LIKELY);
     let instances = instances::judge(plan, evidence, now);
 
+    // The order decides which of several reasons is shown.
     if stability != Judgment::Sound {
         stability
     } else if let Some(outage) = common_outage(evidence) {
@@ -72,6 +78,7 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
     }
 }
 
+/// The result with the highest score among the tests of bad calls and of latency.
 fn worst_finding(plan: &ReleasePlan, evidence: &Evidence, against: Against) -> Option<Finding> {
     if against == Against::Earlier && evidence.step.percent < 100 {
         return None;
@@ -92,6 +99,7 @@ fn worst_finding(plan: &ReleasePlan, evidence: &Evidence, against: Against) -> O
         .min_by(|one, other| other.score.min(CERTAIN).total_cmp(&one.score.min(CERTAIN)))
 }
 
+/// The newest window with calls to the new version, if both versions fail most calls in it.
 fn common_outage(evidence: &Evidence) -> Option<&Window> {
     let newest = evidence
         .all_windows()

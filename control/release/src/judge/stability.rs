@@ -19,6 +19,7 @@ const QUIET: Duration = Duration::from_secs(60);
 /// How long half of the new instances may be dead.
 const RESTART: Duration = Duration::from_secs(30);
 
+/// Judges the crashes of the last 15 minutes, and the instances that have not come back.
 pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
     let old = &evidence.old_crashes;
     let new = &evidence.new_crashes;
@@ -33,6 +34,7 @@ pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
         })
     };
 
+    // The crashes of the old version explain some of the new one, in proportion to its instances.
     let of_old = old.count(Duration::ZERO..FORGOTTEN, now);
     let of_new = new.count(Duration::ZERO..FORGOTTEN, now);
     let explained = COMMON_MARGIN * (of_old * new.started()) as f64 / old.started().max(1) as f64;
@@ -42,6 +44,7 @@ pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
         ));
     }
 
+    // A dead version crashes no further, so it is judged by how long it stays dead.
     if let Some(since) = new.dead_since {
         let dead = format!("{} of {}", new.dead(), new.started());
         let is_common = old.dead_since.is_some() && of_old > 0;
