@@ -39,6 +39,8 @@ impl Client {
         } else {
             ClientKind::Grpc
         };
+
+        // An empty field counts as missing.
         let mut metadata = node.metadata.unwrap_or_default().fields;
         let mut text = |key: &str| {
             metadata
@@ -51,6 +53,7 @@ impl Client {
             .and_then(|token| token.to_str().ok());
         let token =
             text("token").or_else(|| header.filter(|token| !token.is_empty()).map(str::to_owned));
+
         Client {
             kind,
             id: node.id,

@@ -31,7 +31,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tracing::warn;
 
 use crate::build::{self, Backend, ClientKind, Input, Resource};
-use crate::ignored::{Held, IgnoredRules};
+use crate::ignored::{IgnoredRules, IgnoredRulesGuard};
 use crate::message::Cluster as ClusterMessage;
 use crate::remote::{Expiry, RemoteKey, Triggers};
 use crate::removal;
@@ -51,8 +51,8 @@ pub(crate) struct FeedKey {
     pub(crate) zone: String,
     /// Limits and ejection, as JSON.
     pub(crate) settings: String,
-    /// See [`rights`].
-    pub(crate) rights: Option<String>,
+    /// See [`permissions`].
+    pub(crate) permissions: Option<String>,
     pub(crate) remote: RemoteKey,
 }
 
@@ -70,7 +70,7 @@ impl FeedKey {
 
 /// The fingerprint of a client's permissions; `None` if it may read every instance, so that all
 /// such clients share feeds.
-pub(crate) fn rights(access: &Access) -> Option<String> {
+pub(crate) fn permissions(access: &Access) -> Option<String> {
     let reads_all = |resource| access.may_all_under(resource, "", Level::Read);
     let is_limited = !reads_all(AclResource::Node) || !reads_all(AclResource::Service);
     access
@@ -117,7 +117,7 @@ pub(crate) struct Feed {
     key: FeedKey,
     feeds: Weak<Mutex<HashMap<FeedKey, Weak<Feed>>>>,
     ignored: Arc<IgnoredRules>,
-    built: Mutex<Option<Arc<Built>>>,
+    built: Mutex<Option<Arc<FeedResources>>>,
     removals: Arc<Mutex<Removals>>,
     denial_logged: Once,
 }
@@ -138,20 +138,20 @@ impl Drop for Feed {
     }
 }
 
-/// The state of the registry that resources were built from.
+/// The version of everything that resources were built from. While it is equal, they are current.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Age {
+struct Revision {
     restore_generation: u64,
     rules: Index,
     /// The newest change of an instance of any target.
     instances: Index,
-    /// How many withheld updates are to be passed on.
+    /// How many removals have been verified, and are to be passed on.
     confirmed: usize,
 }
 
 /// The resources in one state of the registry.
-pub(crate) struct Built {
-    age: Age,
+pub(crate) struct FeedResources {
+    revision: Revision,
     pub(crate) chain: Chain,
     pub(crate) listener: Option<Arc<Resource>>,
     pub(crate) routes: Option<Arc<Resource>>,
@@ -165,10 +165,10 @@ pub(crate) struct Built {
     backends: BTreeMap<String, Vec<Backend>>,
     shares: Shares,
     expiry: Option<Expiry>,
-    _ignored: Held,
+    _ignored: IgnoredRulesGuard,
 }
 
-impl Built {
+impl FeedResources {
     /// The topics that can change the resources.
     pub(crate) fn topics(&self) -> impl Iterator<Item = Topic> {
         let services = self
@@ -189,8 +189,31 @@ impl Built {
     }
 }
 
+/// The instances of one target.
+#[derive(Default)]
+struct TargetInstances {
+    /// Those that can be called, and that the client may read.
+    callable: Vec<Backend>,
+    /// The addresses of all registered ones.
+    listed: Addresses,
+    capacity: Capacity,
+}
+
+/// The instances of all targets of a chain, by the ID of the target.
+#[derive(Default)]
+struct ChainInstances {
+    backends: BTreeMap<String, Vec<Backend>>,
+    capacities: BTreeMap<String, Capacity>,
+    /// Whether any instance is registered.
+    is_known: bool,
+    /// The changes of remote instances.
+    triggers: Triggers,
+    /// The remote targets that the client cannot have, each with the reason.
+    unavailable: Vec<String>,
+}
+
 /// The inputs of a feed.
-pub(crate) struct Source<'a> {
+pub(crate) struct FeedSource<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) datacenter: &'a Text,
     /// The permissions that the key of the feed stands for.
@@ -202,17 +225,19 @@ pub(crate) struct Source<'a> {
 impl Feed {
     /// The resources in the current state. `None` if the config entries contradict each other,
     /// which writes prevent.
-    pub(crate) fn read(&self, source: &Source<'_>) -> Option<Arc<Built>> {
+    pub(crate) fn read(&self, source: &FeedSource<'_>) -> Option<Arc<FeedResources>> {
         let mut built = self.built.lock();
         // Read under the lock, so that an older state never replaces a newer one.
         let registry = source.cluster.registry();
         if let Some(built) = built
             .as_ref()
-            .filter(|built| built.age == self.age(&registry, &built.chain))
+            .filter(|built| built.revision == self.revision(&registry, &built.chain))
             && !built.expiry.as_ref().is_some_and(Expiry::is_over)
         {
             return Some(built.clone());
         }
+
+        // After a failure, clients keep the last resources.
         match self.build(source, &registry, built.as_deref()) {
             Ok(new) => *built = Some(Arc::new(new)),
             Err(error) => warn!(
@@ -223,7 +248,7 @@ impl Feed {
         built.clone()
     }
 
-    fn age(&self, registry: &Registry, chain: &Chain) -> Age {
+    fn revision(&self, registry: &Registry, chain: &Chain) -> Revision {
         let services = chain
             .targets
             .values()
@@ -232,7 +257,7 @@ impl Feed {
             ClientKind::Envoy => registry.mesh_index(&name),
             _ => registry.service_index(&name),
         };
-        Age {
+        Revision {
             restore_generation: registry.restore_generation(),
             rules: CHAIN_KINDS
                 .into_iter()
@@ -243,66 +268,37 @@ impl Feed {
         }
     }
 
+    /// Builds the resources from one state of the registry. `before` are the last ones, whose
+    /// shares and removed instances carry over.
     fn build(
         &self,
-        source: &Source<'_>,
+        source: &FeedSource<'_>,
         registry: &Arc<Registry>,
-        before: Option<&Built>,
-    ) -> Result<Built, String> {
-        let trust_domain = domain(registry.trust_domain());
+        before: Option<&FeedResources>,
+    ) -> Result<FeedResources, String> {
         let settings: UpstreamConfig =
             serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
-        let override_protocol = if self.key.client == ClientKind::Envoy {
-            settings.protocol.clone()
-        } else {
-            String::new()
-        };
-        let service = self.key.called().0;
-        let request = &ChainRequest {
-            override_protocol,
-            ..ChainRequest::default()
-        };
-        let (service, datacenter) = spill::split(service);
+        let (service, datacenter) = spill::split(self.key.called().0);
         let datacenter = datacenter.unwrap_or(source.datacenter);
-        let asked = CompileRequest {
-            service,
-            datacenter,
-            trust_domain: &trust_domain,
-            request,
-        };
-        let mut chain = registry.chain(asked).map_err(|error| error.to_string())?;
+        let mut chain = self.compile(registry, service, datacenter, &settings)?;
+
+        // One rule that a client would reject must not cost it all the others.
         let mut ignored = match self.key.client {
             ClientKind::Envoy => Vec::new(),
             _ => ignored_by_grpc(&chain),
         };
         ignored.extend(remove_unusable(&mut chain));
-        let mut backends = BTreeMap::new();
-        let mut is_known = false;
-        let mut capacities = BTreeMap::new();
-        let mut triggers = Triggers::default();
-        for target in chain.targets.values() {
-            let mut copy = None;
-            if !target.datacenter.eq_ignore_ascii_case(source.datacenter) {
-                match triggers.read(source.copies, &self.key.remote, source.token, target) {
-                    Ok(view) => copy = view,
-                    Err(reason) => ignored.push(format!("target {}: {reason}", target.id)),
-                }
-                if copy.is_none() {
-                    continue;
-                }
-            }
-            let (mut now, listed, mut capacity) =
-                self.backends(registry, copy.as_ref(), target, source)?;
-            is_known |= !listed.is_empty();
-            if let Some(old) = before.and_then(|before| before.backends.get(&target.id)) {
-                for kept in self.kept(source.cluster, target, old, &now, &listed) {
-                    capacity.add(kept.weight, kept.weight);
-                    now.push(kept);
-                }
-            }
-            backends.insert(target.id.clone(), now);
-            capacities.insert(target.id.clone(), capacity);
-        }
+
+        let ChainInstances {
+            backends,
+            capacities,
+            is_known,
+            mut triggers,
+            unavailable,
+        } = self.instances(source, registry, &chain, before)?;
+        ignored.extend(unavailable);
+
+        // Calls return to a recovered target in steps, each of which needs new resources.
         let shares = before
             .map_or(&Shares::default(), |before| &before.shares)
             .next(registry, &mut chain, &capacities);
@@ -310,6 +306,7 @@ impl Feed {
         if !shares.returning.is_empty() {
             triggers.after(shares::STEP);
         }
+
         let input = Input {
             service: &self.key.service,
             chain: &chain,
@@ -322,8 +319,8 @@ impl Feed {
         let resources = build::build(&input);
         let encode =
             |cluster: &ClusterMessage| Arc::new(Resource::new(cluster.name.clone(), cluster));
-        Ok(Built {
-            age: self.age(registry, &chain),
+        Ok(FeedResources {
+            revision: self.revision(registry, &chain),
             listener: resources.listener.map(Arc::new),
             routes: resources.routes.map(Arc::new),
             encoded: resources.clusters.iter().map(encode).collect(),
@@ -338,34 +335,99 @@ impl Feed {
         })
     }
 
-    /// The callable instances of a target that the client may read, the addresses of all registered
-    /// ones, and their capacity. Those of a remote target are in `copy`.
-    fn backends(
+    /// The discovery chain of a service. Only a proxy can choose the protocol of an upstream.
+    fn compile(
+        &self,
+        registry: &Registry,
+        service: &str,
+        datacenter: &str,
+        settings: &UpstreamConfig,
+    ) -> Result<Chain, String> {
+        let mut request = ChainRequest::default();
+        if self.key.client == ClientKind::Envoy {
+            request.override_protocol.clone_from(&settings.protocol);
+        }
+        let asked = CompileRequest {
+            service,
+            datacenter,
+            trust_domain: &domain(registry.trust_domain()),
+            request: &request,
+        };
+        registry.chain(asked).map_err(|error| error.to_string())
+    }
+
+    /// Collects the instances of each target of a chain.
+    fn instances(
+        &self,
+        source: &FeedSource<'_>,
+        registry: &Arc<Registry>,
+        chain: &Chain,
+        before: Option<&FeedResources>,
+    ) -> Result<ChainInstances, String> {
+        let mut all = ChainInstances::default();
+        for target in chain.targets.values() {
+            // A remote target is left out until its copy has arrived.
+            let mut copy = None;
+            if !target.datacenter.eq_ignore_ascii_case(source.datacenter) {
+                match all
+                    .triggers
+                    .read(source.copies, &self.key.remote, source.token, target)
+                {
+                    Ok(view) => copy = view,
+                    Err(reason) => all
+                        .unavailable
+                        .push(format!("target {}: {reason}", target.id)),
+                }
+                if copy.is_none() {
+                    continue;
+                }
+            }
+
+            let mut found = self.target_instances(registry, copy.as_ref(), target, source)?;
+            all.is_known |= !found.listed.is_empty();
+
+            // Instances that clients keep after a mass removal count as healthy.
+            if let Some(old) = before.and_then(|before| before.backends.get(&target.id)) {
+                for kept in self.kept(source.cluster, target, old, &found.callable, &found.listed) {
+                    found.capacity.add(kept.weight, kept.weight);
+                    found.callable.push(kept);
+                }
+            }
+            all.backends.insert(target.id.clone(), found.callable);
+            all.capacities.insert(target.id.clone(), found.capacity);
+        }
+        Ok(all)
+    }
+
+    /// The instances of a target: from the registry or, for a remote one, from its `copy`.
+    fn target_instances(
         &self,
         registry: &Arc<Registry>,
         copy: Option<&CopyView>,
         target: &Target,
-        source: &Source<'_>,
-    ) -> Result<(Vec<Backend>, Addresses, Capacity), String> {
+        source: &FeedSource<'_>,
+    ) -> Result<TargetInstances, String> {
         let (registry, access) = copy.map_or((registry, source.access), |copy| {
             (&copy.registry, &copy.access)
         });
         let datacenter = &Text::from(target.datacenter.as_str());
         let translates = copy.is_some() && self.key.remote.translates_addresses;
-        let mut capacity = Capacity::default();
-        capacity.is_cut_off = copy.is_some_and(|copy| !copy.is_live);
+
         // A stored rule may name a service that cannot exist, which must not stop the other rules.
         let Ok(name) = ServiceName::parse(&target.service) else {
-            return Ok(Default::default());
+            return Ok(TargetInstances::default());
         };
         let filter = Filter::<ServiceEntry>::parse(&target.subset.filter)
             .map_err(|error| error.to_string())?;
+
+        // Envoy calls the proxies of a service, and a gRPC client the service itself.
         let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match self.key.client {
             ClientKind::Envoy => registry.mesh_service(&name).collect(),
             _ => registry.service(&name).collect(),
         };
-        let mut callable = Vec::new();
-        let mut listed = Addresses::new();
+
+        let mut found = TargetInstances::default();
+        found.capacity.is_cut_off = copy.is_some_and(|copy| !copy.is_live);
         for (node, instance) in rows {
             let translated = translates.then(|| {
                 (
@@ -376,59 +438,52 @@ impl Feed {
             let (node, instance) = translated
                 .as_ref()
                 .map_or((node, instance), |(node, instance)| (node, instance));
-            // Both gRPC and Envoy need an IP address.
-            let address = if instance.address.is_empty() {
-                &node.address
-            } else {
-                &instance.address
-            };
-            let Ok(address) = address.parse::<IpAddr>() else {
+            let Some((address, port)) = socket(node, instance, self.key.called().1) else {
                 continue;
             };
-            let Some(port) = instance.port_of(self.key.called().1) else {
-                continue;
-            };
-            listed.insert((address, port));
-            let permitted = access.permit(AclResource::Service, &target.service, Level::Read);
-            if let Err(denial) = permitted
-                .and_then(|()| access.permit(AclResource::Node, node.name.as_str(), Level::Read))
-            {
-                self.denial_logged.call_once(|| {
-                    warn!(
-                        service = self.key.service,
-                        %denial,
-                        "an xDS client does not get all instances"
-                    );
-                });
+
+            // It is listed whatever follows: an instance that is hidden or critical is not removed.
+            found.listed.insert((address, port));
+            if !self.may_read(access, &target.service, node) {
                 continue;
             }
-            let weight = weight(registry, node, instance, target.subset.only_passing);
-            let is_meant = target.subset.filter.is_empty()
+            let is_in_subset = target.subset.filter.is_empty()
                 || filter.matches(&service_entry(registry, node, instance, datacenter));
-            if port == 0 || !is_meant {
+            if port == 0 || !is_in_subset {
                 continue;
             }
-            capacity.add(weight, instance.weights.passing.into());
+
+            // One that must not be called still counts towards the capacity that the target lacks.
+            let weight = weight(registry, node, instance, target.subset.only_passing);
+            found.capacity.add(weight, instance.weights.passing.into());
             if weight > 0 {
-                let zone = instance
-                    .meta
-                    .get(ZONE)
-                    .or_else(|| node.meta.get(ZONE))
-                    .cloned()
-                    .unwrap_or_default();
-                let is_suspect = registry
-                    .checks_of(&node.name, &instance.id)
-                    .any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
-                callable.push(Backend {
+                found.callable.push(Backend {
                     address,
                     port,
                     weight,
-                    zone,
-                    is_suspect,
+                    zone: zone(node, instance),
+                    is_suspect: has_verdict(registry, node, instance),
                 });
             }
         }
-        Ok((callable, listed, capacity))
+        Ok(found)
+    }
+
+    /// Whether the client may read the instances of a service on a node. The first denial is logged.
+    fn may_read(&self, access: &Access, service: &str, node: &Node) -> bool {
+        let permitted = access
+            .permit(AclResource::Service, service, Level::Read)
+            .and_then(|()| access.permit(AclResource::Node, node.name.as_str(), Level::Read));
+        if let Err(denial) = &permitted {
+            self.denial_logged.call_once(|| {
+                warn!(
+                service = self.key.service,
+                %denial,
+                "an xDS client does not get all instances"
+                );
+            });
+        }
+        permitted.is_ok()
     }
 
     /// The removed instances of a target that clients keep, because nearly all disappeared at once.
@@ -440,6 +495,7 @@ impl Feed {
         now: &[Backend],
         listed: &Addresses,
     ) -> Vec<Backend> {
+        // A removal that has been verified is passed on, and one that is being verified is not.
         let missing = removal::missing(before, listed);
         let mut removals = self.removals.lock();
         if removals.confirmed.remove(&target.id) || missing.is_empty() {
@@ -451,6 +507,8 @@ impl Feed {
         if !removal::is_suspicious(before, now, missing.len()) {
             return Vec::new();
         }
+
+        // This is a new mass removal.
         removals.checked.insert(target.id.clone());
         let service = target.service.as_str();
         let instances = missing.len();
@@ -460,6 +518,8 @@ impl Feed {
             "nearly all instances disappeared at once; clients keep them while they accept \
              connections"
         );
+
+        // Its verification ends without a change of the registry, so it wakes the streams itself.
         let removals = self.removals.clone();
         let hub = cluster.hub().clone();
         let id = target.id.clone();
@@ -492,6 +552,29 @@ struct Removals {
     confirmed: HashSet<String>,
 }
 
+/// The address of an instance, and its port of this name; none without an IP address, which both
+/// gRPC and Envoy need.
+fn socket(node: &Node, instance: &Instance, port_name: Option<&str>) -> Option<(IpAddr, u16)> {
+    let address = if instance.address.is_empty() {
+        &node.address
+    } else {
+        &instance.address
+    };
+    Some((address.parse().ok()?, instance.port_of(port_name)?))
+}
+
+/// The zone of an instance, or else of its node; empty if neither has one.
+fn zone(node: &Node, instance: &Instance) -> Text {
+    let zone = instance.meta.get(ZONE).or_else(|| node.meta.get(ZONE));
+    zone.cloned().unwrap_or_default()
+}
+
+/// Whether the leader has found that several callers fail at an instance.
+fn has_verdict(registry: &Registry, node: &Node, instance: &Instance) -> bool {
+    let mut checks = registry.checks_of(&node.name, &instance.id);
+    checks.any(|check| check.id.as_str().starts_with(CALLERS_VERDICT))
+}
+
 /// The weight of an instance; 0 if it must not be called.
 fn weight(registry: &Registry, node: &Node, instance: &Instance, only_passing: bool) -> u32 {
     let checks = registry.checks_of(&node.name, &InstanceId::none());
@@ -517,11 +600,14 @@ pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> Upst
         Some(ConfigEntry::Defaults(defaults)) => defaults.upstream_config.as_ref(),
         _ => None,
     };
+
     let Some(own) = of(caller).filter(|_| !caller.is_empty()) else {
         return of(service)
             .and_then(|called| called.defaults.clone())
             .unwrap_or_default();
     };
+
+    // The caller's override for this service replaces its defaults field by field.
     let common = own.defaults.clone().unwrap_or_default();
     let Some(special) = own
         .overrides

@@ -17,7 +17,7 @@ pub(crate) struct IgnoredRules {
 }
 
 /// A guard that counts a set of ignored rules until it is dropped.
-pub(crate) struct Held {
+pub(crate) struct IgnoredRulesGuard {
     all: Arc<IgnoredRules>,
     rules: Vec<String>,
 }
@@ -30,7 +30,7 @@ impl IgnoredRules {
         })
     }
 
-    pub(crate) fn hold(self: &Arc<Self>, service: &str, rules: Vec<String>) -> Held {
+    pub(crate) fn hold(self: &Arc<Self>, service: &str, rules: Vec<String>) -> IgnoredRulesGuard {
         let mut holders = self.holders.lock();
         for rule in &rules {
             let held = holders.entry(rule.clone()).or_default();
@@ -40,14 +40,14 @@ impl IgnoredRules {
                 warn!(service, rule, "xDS clients ignore a rule");
             }
         }
-        Held {
+        IgnoredRulesGuard {
             all: self.clone(),
             rules,
         }
     }
 }
 
-impl Drop for Held {
+impl Drop for IgnoredRulesGuard {
     fn drop(&mut self) {
         let mut holders = self.all.holders.lock();
         for rule in &self.rules {

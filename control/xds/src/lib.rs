@@ -1,13 +1,27 @@
 //! xDS: gRPC applications and Envoy get their services from this node without another library or
 //! proxy.
 //!
-//! A client opens one stream and names the resources that it wants; `stream` sends them, and again
-//! after each change. `feed` builds the resources of a service once for all clients that need the
-//! same ones, with `build`. `client` identifies the client, `proxy` builds what an Envoy in the
-//! mesh needs, and `serve` has the ports. A client agent without a copy of the registry forwards
-//! the streams to a server (`relay`).
+//! This crate owns the protocol and the translation of discovery chains into its resources. It only
+//! reads the registry, and does not know the HTTP API. Only the aggregated state-of-the-world stream
+//! is served, which all clients support.
 //!
-//! Only the aggregated state-of-the-world stream is served, which all clients support.
+//! # The way of a stream
+//!
+//! 1. `serve` accepts it. A client agent has no copy of the registry, and passes it on to a server
+//!    (`relay`).
+//! 2. `stream` identifies the `client` by its first request, and notes the names that it asks for.
+//! 3. `services`, for a gRPC client, or `proxy`, for an Envoy in the mesh, makes a `view`: the
+//!    resources that the client should have now.
+//! 4. Both take the resources of each called service from a `feed`, which all clients with the same
+//!    needs share. It collects the instances, and `build` turns them into the types of `message`.
+//! 5. `stream` sends what differs from that which the client has, and begins at step 3 again after
+//!    each change.
+//!
+//! # Invariants
+//!
+//! - All resources of a service come from one state of the registry.
+//! - Clients share a feed only if their tokens may read the same instances.
+//! - A node that is cut off ends its streams, so that clients go to another one.
 
 mod build;
 mod client;

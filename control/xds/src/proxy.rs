@@ -5,10 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::acl::Access;
 use callboard_node::connect::envoy::{Entries, ProxySettings, Socket, TlsLimits};
 use callboard_node::connect::service_uri;
 use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::decode::Unknown;
+use callboard_proto::api::discovery_chain::{Chain, Target};
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::config_entry::{EntryKind, UpstreamConfig};
 use callboard_proto::enforce::decisions;
@@ -23,8 +25,9 @@ use crate::build::{
     secrets, tcp_callers, upstream_listener, with_tls,
 };
 use crate::client::Client;
-use crate::feed::{Built, FeedKey, rights, settings};
+use crate::feed::{Feed, FeedKey, FeedResources, permissions, settings};
 use crate::message::Address;
+use crate::remote::RemoteKey;
 use crate::services::read;
 use crate::view::{Kind, View, Wanted};
 
@@ -73,47 +76,31 @@ fn inputs(
     ))
 }
 
+/// Builds the view of a proxy from one state of the registry.
 async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result<View, Status> {
     let found = registration(registry, client, &xds.identity.node_name)?;
     let service = found.proxy.destination_service_name.as_str();
+
+    // The proxy gets the private key of its service, so its token must be able to write that.
     let access = xds.acl.access(registry, client.token.as_ref());
     let access = access.map_err(|error| Status::permission_denied(error.to_string()))?;
     let permitted = access.permit(AclResource::Service, service, Level::Write);
     permitted.map_err(|denial| Status::permission_denied(denial.to_string()))?;
     let leaf = xds.authority.leaf(service, None, Duration::ZERO).await;
     let leaf = leaf.map_err(|error| Status::unavailable(error.to_string()))?;
-    let entry = |kind, name| json!(registry.config(kind, name).map(|row| &*row.entry));
-    let entries = Entries {
-        proxies: entry(EntryKind::ProxyDefaults, "global"),
-        service: entry(EntryKind::ServiceDefaults, service),
-        mesh: entry(EntryKind::Mesh, "mesh"),
-    };
-    let own = ProxySettings::read(&found.proxy, &entries, &xds.identity.datacenter);
+
+    let own = proxy_settings(xds, registry, &found.proxy);
     let notes = own
         .notes
         .iter()
         .map(|note| format!("proxy of {service}: {note}"));
     let ignored = Some(xds.feeds.ignored.hold(service, notes.collect()));
+
     let token = xds.acl.token_of(client.token.as_ref());
     let remote = xds.others.key(&token, client.translates_addresses);
-    let mut feeds = Vec::with_capacity(own.upstreams.len());
-    for upstream in &own.upstreams {
-        let settings = own_settings(
-            settings(registry, service, spill::split(&upstream.service).0),
-            upstream.config.clone(),
-        );
-        feeds.push(
-            xds.feeds.get(FeedKey {
-                service: upstream.service.clone(),
-                client: ClientKind::Envoy,
-                zone: client.zone.clone(),
-                rights: rights(&access),
-                remote: remote.clone(),
-                settings: serde_json::to_string(&settings)
-                    .map_err(|error| Status::internal(error.to_string()))?,
-            }),
-        );
-    }
+    let feeds = upstream_feeds(xds, registry, client, service, &own, &access, &remote)?;
+
+    // The feeds add the topics of the upstreams to those of the proxy itself.
     let topics = [
         Topic::Services,
         Topic::Checks,
@@ -125,6 +112,7 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
         .chain(KINDS.map(Topic::Config))
         .chain(Topic::PERMISSIONS);
     let (built, subscription) = read(xds, &access, &token, &feeds, topics);
+
     let mut wanted = Wanted::default();
     let id = |name: &str| service_uri(registry.trust_domain(), ANY_DATACENTER, name);
     for (upstream, built) in own.upstreams.iter().zip(&built) {
@@ -149,6 +137,46 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
         subscription,
         ignored,
     })
+}
+
+/// The settings of a proxy, from its registration and the config entries that apply to it.
+fn proxy_settings(xds: &Xds, registry: &Registry, proxy: &ProxyRequest) -> ProxySettings {
+    let entry = |kind, name| json!(registry.config(kind, name).map(|row| &*row.entry));
+    let entries = Entries {
+        proxies: entry(EntryKind::ProxyDefaults, "global"),
+        service: entry(EntryKind::ServiceDefaults, &proxy.destination_service_name),
+        mesh: entry(EntryKind::Mesh, "mesh"),
+    };
+    ProxySettings::read(proxy, &entries, &xds.identity.datacenter)
+}
+
+/// The feed of each upstream of the proxy of `service`, in their order.
+fn upstream_feeds(
+    xds: &Xds,
+    registry: &Registry,
+    client: &Client,
+    service: &str,
+    own: &ProxySettings,
+    access: &Access,
+    remote: &RemoteKey,
+) -> Result<Vec<Arc<Feed>>, Status> {
+    let mut feeds = Vec::with_capacity(own.upstreams.len());
+    for upstream in &own.upstreams {
+        let common = settings(registry, service, spill::split(&upstream.service).0);
+        let settings = own_settings(common, upstream.config.clone());
+        feeds.push(
+            xds.feeds.get(FeedKey {
+                service: upstream.service.clone(),
+                client: ClientKind::Envoy,
+                zone: client.zone.clone(),
+                permissions: permissions(access),
+                remote: remote.clone(),
+                settings: serde_json::to_string(&settings)
+                    .map_err(|error| Status::internal(error.to_string()))?,
+            }),
+        );
+    }
+    Ok(feeds)
 }
 
 /// All roots, in PEM.
@@ -185,6 +213,7 @@ fn registration(
             client.id
         )));
     };
+
     let proxy = serde_json::from_str::<Value>(&instance.proxy).map_err(|error| error.to_string());
     let proxy = proxy.and_then(|proxy| {
         ProxyRequest::read(&proxy, Unknown::Ignore).map_err(|error| error.to_string())
@@ -213,11 +242,30 @@ fn own_settings(common: UpstreamConfig, own: UpstreamConfig) -> UpstreamConfig {
     }
 }
 
+/// The SPIFFE ids that the cluster of a target accepts: its own, and those of its failover targets,
+/// whose instances are in the same cluster.
+fn peers_of(target: &Target, chain: &Chain, trust_domain: &str) -> Vec<String> {
+    let node = chain.nodes.get(&format!("resolver:{}", target.id));
+    let failover = node.and_then(|node| node.resolver.as_ref()?.failover.as_ref());
+    let others = failover.into_iter().flat_map(|failover| &failover.targets);
+    let others = others.filter_map(|target| chain.targets.get(target));
+
+    let mut peers: Vec<String> = std::iter::once(target)
+        .chain(others)
+        .map(|target| service_uri(trust_domain, &target.datacenter, &target.service))
+        .collect();
+    peers.sort_unstable();
+    peers.dedup();
+    peers
+}
+
+/// Adds the resources by which the application calls the upstream `name` at a `socket`. Those of
+/// the feed are shared, so the clusters get this proxy's TLS settings here.
 fn add_upstream(
     wanted: &mut Wanted,
     name: &str,
     socket: &Socket,
-    built: &Built,
+    built: &FeedResources,
     tls: &TlsLimits,
     trust_domain: &str,
 ) {
@@ -230,16 +278,7 @@ fn add_upstream(
         let Some(target) = built.chain.targets.get(target) else {
             continue;
         };
-        let node = built.chain.nodes.get(&format!("resolver:{}", target.id));
-        let failover = node.and_then(|node| node.resolver.as_ref()?.failover.as_ref());
-        let others = failover.into_iter().flat_map(|failover| &failover.targets);
-        let others = others.filter_map(|target| built.chain.targets.get(target));
-        let mut peers: Vec<String> = std::iter::once(target)
-            .chain(others)
-            .map(|target| service_uri(trust_domain, &target.datacenter, &target.service))
-            .collect();
-        peers.sort_unstable();
-        peers.dedup();
+        let peers = peers_of(target, &built.chain, trust_domain);
         let cluster = with_tls(
             cluster.clone(),
             tls,
@@ -252,14 +291,11 @@ fn add_upstream(
             Arc::new(Resource::new(cluster.name.clone(), &cluster)),
         );
     }
-    built
-        .endpoints
-        .iter()
-        .for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
-    built
-        .routes
-        .iter()
-        .for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
+
+    wanted.add_all(Kind::Endpoints, &built.endpoints);
+    wanted.add_all(Kind::Routes, &built.routes);
+
+    // A listener depends only on the chain, so the rest of its input is empty.
     let address = match socket {
         Socket::Port(address) => Address::of(address.ip(), address.port()),
         Socket::Unix(path, mode) => Address::unix(path, *mode),
@@ -293,7 +329,8 @@ fn add_inbound(
         proxy,
     } = found;
     let service = proxy.destination_service_name.as_str();
-    // A host name cannot be bound.
+
+    // A host name cannot be bound. All addresses of the node's family are bound then.
     let bind = settings
         .bind_address
         .or(instance.address.parse().ok())
@@ -305,6 +342,7 @@ fn add_inbound(
         0 => Address::unix(&instance.socket_path, 0),
         port => Address::of(bind, port),
     };
+
     let host = if proxy.local_service_address.is_empty() {
         "127.0.0.1"
     } else {
@@ -314,6 +352,8 @@ fn add_inbound(
         "" => Address::of(host, local_port(registry, node, proxy)),
         path => Address::unix(path, 0),
     };
+
+    // The proxy cannot verify a JWT, which an intention may require.
     let input = Inbound {
         service,
         settings,
@@ -327,6 +367,7 @@ fn add_inbound(
     };
     let (listener, application) = inbound(&input);
     let (listeners, clusters) = exposed(settings, bind, host);
+
     wanted.add(
         Kind::Secret,
         Arc::new(tcp_callers(input.allowed_callers(), &roots(registry))),
@@ -334,10 +375,9 @@ fn add_inbound(
     for filter in intention_filters(&input) {
         wanted.add(Kind::Filter, Arc::new(filter));
     }
-    listeners
-        .into_iter()
-        .chain([listener])
-        .for_each(|listener| wanted.add(Kind::Listener, Arc::new(listener)));
+    for listener in listeners.into_iter().chain([listener]) {
+        wanted.add(Kind::Listener, Arc::new(listener));
+    }
     for cluster in clusters.iter().chain([&application]) {
         wanted.add(
             Kind::Cluster,

@@ -58,10 +58,14 @@ impl Rejected {
             reason,
             "an xDS client refused resources"
         );
+
+        // Of several resources, the invalid one is found by sending each again by itself.
         let [name] = match <[String; 1]>::try_from(std::mem::take(&mut self.sent)) {
             Ok(one) => one,
             Err(several) => return self.suspects.extend(several),
         };
+
+        // These texts come from the client, and are shown to operators.
         let short = |text: &str| {
             text.trim()
                 .chars()

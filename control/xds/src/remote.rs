@@ -28,7 +28,7 @@ pub struct OtherDatacenters {
 /// How a client sees other datacenters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RemoteKey {
-    rights: BTreeMap<String, Option<String>>,
+    permissions: BTreeMap<String, Option<String>>,
     pub(crate) translates_addresses: bool,
 }
 
@@ -36,7 +36,7 @@ impl OtherDatacenters {
     /// `translates` is the setting of the client's agent.
     pub(crate) fn key(&self, token: &Secret, translates: Option<bool>) -> RemoteKey {
         RemoteKey {
-            rights: self.copies.fingerprints(token),
+            permissions: self.copies.fingerprints(token),
             translates_addresses: translates.unwrap_or(self.translates_addresses),
         }
     }
@@ -79,7 +79,10 @@ impl Triggers {
         let datacenter = target.datacenter.to_ascii_lowercase();
         let service =
             ServiceName::parse(&target.service).map_err(|_invalid_name| "its name is invalid")?;
-        let copy = match key.rights.get(&datacenter) {
+
+        // Asking again can help if the datacenter becomes known or room is made, but not with a
+        // local token.
+        let copy = match key.permissions.get(&datacenter) {
             None => Err("its datacenter is unknown"),
             Some(None) => return Err("a local token is not valid in its datacenter"),
             Some(Some(_)) => copies
@@ -87,6 +90,8 @@ impl Triggers {
                 .ok_or("the token may not read it, or there are too many copies"),
         };
         let copy = copy.inspect_err(|_| self.after(RETRY))?;
+
+        // Subscribed before the view is taken, so that no change after it is missed.
         let mut state = copy.subscribe();
         let view = copies.view(&copy, token);
         self.0.push(Box::pin(async move {
@@ -102,6 +107,7 @@ impl Triggers {
         if self.0.is_empty() {
             return None;
         }
+
         // Not the topic of the service itself, which would wake all its watchers.
         let topic = ServiceName::parse(&spill::in_datacenter(service, ALL))
             .map_or(Topic::Services, |name| Topic::Service(name.folded()));
@@ -113,6 +119,7 @@ impl Triggers {
             is_over: is_over.clone(),
             _task: end.clone().drop_guard(),
         };
+
         cluster.tasks().job(
             "expiry of remote instances",
             end.run_until_cancelled_owned(async move {

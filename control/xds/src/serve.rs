@@ -90,6 +90,7 @@ pub fn serve(
     })
 }
 
+/// Accepts the connections of one port, each into a task of its own.
 async fn accept(
     xds: &Arc<Xds>,
     listener: &GrpcListener,
@@ -117,6 +118,7 @@ async fn accept(
                 continue;
             }
         };
+
         // A client tries its next address only if the connection fails; after a failed stream it
         // would stay.
         if xds.cluster.is_cut_off() {
@@ -131,6 +133,7 @@ async fn accept(
                 "setting TCP_NODELAY failed"
             );
         }
+
         // Read for each connection, because certificates can be reloaded.
         let acceptor = match listener {
             GrpcListener::Plain(_) => None,
@@ -166,6 +169,8 @@ async fn connection(
     }
 }
 
+/// Serves HTTP/2 on a connection, until the client closes it, sends no first request in time, or
+/// this node is cut off.
 async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     xds: Arc<Xds>,
     stream: S,
@@ -186,6 +191,7 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
             Ok::<_, Infallible>(response)
         }
     });
+
     let serving = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
@@ -195,6 +201,8 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
+
+    // This one never ends once a request has arrived.
     let is_unused = async {
         if tokio::time::timeout(HANDSHAKE_MAX, begun.cancelled())
             .await
@@ -207,6 +215,7 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         cluster.until_cut_off().await;
         tokio::time::sleep(LAST_STATUS).await;
     };
+
     tokio::select! {
         () = is_cut_off => debug!(
             %from,

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use crate::Xds;
 use crate::build::api_listener;
 use crate::client::Client;
-use crate::feed::{Built, Feed, FeedKey, Source, rights, settings};
+use crate::feed::{Feed, FeedKey, FeedResources, FeedSource, permissions, settings};
 use crate::message::{ResourceError, ResourceName, RpcStatus};
 use crate::view::{Kind, Names, View, Wanted};
 
@@ -34,10 +34,86 @@ pub(crate) fn view(
         .acl
         .access(&registry, client.token.as_ref())
         .map_err(|error| denied(error.to_string()))?;
-    let mut errors = Vec::new();
+
+    // A service that the client may not have is an error of its listeners only. If that leaves no
+    // service, the stream ends with the reason.
+    let errors = remove_refused(&mut services, &access);
+    if services.is_empty()
+        && let Some(error) = errors.first().and_then(|error| error.error_detail.as_ref())
+    {
+        return Err(Status::new(
+            Code::from_i32(error.code),
+            error.message.clone(),
+        ));
+    }
+
+    let token = xds.acl.token_of(client.token.as_ref());
+    let remote = xds.others.key(&token, client.translates_addresses);
     let mut feeds = Vec::new();
+    for service in services.keys() {
+        let settings = settings(
+            &registry,
+            &client.service,
+            spill::split(ports::split(service).0).0,
+        );
+        feeds.push(
+            xds.feeds.get(FeedKey {
+                service: (*service).to_owned(),
+                client: client.kind,
+                zone: client.zone.clone(),
+                permissions: permissions(&access),
+                remote: remote.clone(),
+                settings: serde_json::to_string(&settings)
+                    .map_err(|error| Status::internal(error.to_string()))?,
+            }),
+        );
+    }
+    let (built, subscription) = read(xds, &access, &token, &feeds, Topic::PERMISSIONS);
+
+    known.retain(|service| services.contains_key(service.as_str()));
+    let is_foreign = names.has_foreign_endpoints(&xds.cluster.id());
+    let mut wanted = Wanted::default();
+    for (built, (service, listeners)) in built.iter().zip(&services) {
+        let Some(built) = built else { continue };
+        for listener in listeners {
+            // The shared listener has the name of the service, and one with a port needs its own.
+            let shared = built
+                .listener
+                .clone()
+                .filter(|shared| shared.name == *listener);
+            let resource = shared.unwrap_or_else(|| Arc::new(api_listener(listener, service)));
+            wanted.add(Kind::Listener, resource);
+        }
+        wanted.add_all(Kind::Cluster, &built.encoded);
+
+        // After a loss of data, the client keeps its endpoints until this registry has known an
+        // instance of the service.
+        if built.is_known && !known.contains(*service) {
+            known.insert((*service).to_owned());
+        }
+        if known.contains(*service) || !is_foreign {
+            wanted.add_all(Kind::Routes, &built.routes);
+            wanted.add_all(Kind::Endpoints, &built.endpoints);
+        }
+    }
+
+    Ok(View {
+        wanted,
+        errors,
+        feeds,
+        subscription,
+        ignored: None,
+    })
+}
+
+/// Removes the services that a client may not have, and returns an error for each of their listeners.
+fn remove_refused(
+    services: &mut BTreeMap<&str, BTreeSet<&str>>,
+    access: &Access,
+) -> Vec<ResourceError> {
+    let mut errors = Vec::new();
     services.retain(|service, listeners| {
-        let Some((code, message)) = refusal(&access, service) else {
+        let Some((code, message)) = refusal(access, service) else {
             return true;
         };
         errors.extend(listeners.iter().map(|name| ResourceError {
@@ -51,76 +127,7 @@ pub(crate) fn view(
         }));
         false
     });
-    if services.is_empty()
-        && let Some(error) = errors.first().and_then(|error| error.error_detail.as_ref())
-    {
-        return Err(Status::new(
-            Code::from_i32(error.code),
-            error.message.clone(),
-        ));
-    }
-    let token = xds.acl.token_of(client.token.as_ref());
-    let remote = xds.others.key(&token, client.translates_addresses);
-    for service in services.keys() {
-        let settings = settings(
-            &registry,
-            &client.service,
-            spill::split(ports::split(service).0).0,
-        );
-        feeds.push(
-            xds.feeds.get(FeedKey {
-                service: (*service).to_owned(),
-                client: client.kind,
-                zone: client.zone.clone(),
-                rights: rights(&access),
-                remote: remote.clone(),
-                settings: serde_json::to_string(&settings)
-                    .map_err(|error| Status::internal(error.to_string()))?,
-            }),
-        );
-    }
-    let (built, subscription) = read(xds, &access, &token, &feeds, Topic::PERMISSIONS);
-    known.retain(|service| services.contains_key(service.as_str()));
-    let is_foreign = names.has_foreign_endpoints(&xds.cluster.id());
-    let mut wanted = Wanted::default();
-    for (built, (service, listeners)) in built.iter().zip(&services) {
-        let Some(built) = built else { continue };
-        for listener in listeners {
-            match &built.listener {
-                Some(shared) if shared.name == *listener => {
-                    wanted.add(Kind::Listener, shared.clone());
-                }
-                _ => wanted.add(Kind::Listener, Arc::new(api_listener(listener, service))),
-            }
-        }
-        built
-            .encoded
-            .iter()
-            .for_each(|cluster| wanted.add(Kind::Cluster, cluster.clone()));
-        // After a loss of data, the client keeps its endpoints until this registry has known an
-        // instance of the service.
-        let was_known = known.contains(*service);
-        if built.is_known && !was_known {
-            known.insert((*service).to_owned());
-        }
-        if built.is_known || was_known || !is_foreign {
-            built
-                .routes
-                .iter()
-                .for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
-            built
-                .endpoints
-                .iter()
-                .for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
-        }
-    }
-    Ok(View {
-        wanted,
-        errors,
-        feeds,
-        subscription,
-        ignored: None,
-    })
+    errors
 }
 
 /// Returns the services that a client subscribes to, each with the names of its listeners.
@@ -171,8 +178,8 @@ pub(crate) fn read(
     token: &Secret,
     feeds: &[Arc<Feed>],
     more: impl IntoIterator<Item = Topic>,
-) -> (Vec<Option<Arc<Built>>>, Subscription) {
-    let source = Source {
+) -> (Vec<Option<Arc<FeedResources>>>, Subscription) {
+    let source = FeedSource {
         cluster: &xds.cluster,
         datacenter: &xds.identity.datacenter,
         access,
@@ -185,13 +192,15 @@ pub(crate) fn read(
             .map(|feed| feed.read(&source))
             .collect::<Vec<_>>()
     };
-    let topics_of = |built: &[Option<Arc<Built>>]| {
+    let topics_of = |built: &[Option<Arc<FeedResources>>]| {
         built
             .iter()
             .flatten()
             .flat_map(|built| built.topics())
             .collect::<Vec<_>>()
     };
+
+    // The topics are known only from the resources, which must be read again after subscribing.
     let mut topics: BTreeSet<Topic> = more.into_iter().collect();
     loop {
         let before = topics.len();
@@ -200,6 +209,7 @@ pub(crate) fn read(
             .cluster
             .hub()
             .subscribe(&topics.iter().cloned().collect::<Vec<_>>());
+
         // A change since the first reading may have led to other services.
         let built = read();
         if topics_of(&built).iter().all(|topic| topics.contains(topic)) || before == topics.len() {

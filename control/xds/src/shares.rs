@@ -34,36 +34,32 @@ impl Shares {
         let mut next = Shares::default();
         let now = Instant::now();
         for node in chain.nodes.values_mut() {
+            // The target of a resolver comes first, and then its failover targets.
             let Some(end) = &node.resolver else { continue };
             let ids = std::iter::once(&end.target)
                 .chain(end.failover.iter().flat_map(|failover| &failover.targets));
             let targets: Vec<&Target> = ids.filter_map(|id| chain.targets.get(id)).collect();
             let Some(own) = targets.first() else { continue };
+
             let resolver = resolver(registry, &own.service);
-            let leaves = targets
+            let leaves_datacenter = targets
                 .iter()
                 .any(|target| target.datacenter != own.datacenter);
             let spill = resolver
-                .map(|resolver| Spill::of(resolver, leaves))
+                .map(|resolver| Spill::of(resolver, leaves_datacenter))
                 .unwrap_or_default();
             let capacity =
                 |target: &Target| capacities.get(&target.id).copied().unwrap_or_default();
             let measured: Vec<Capacity> = targets.iter().copied().map(capacity).collect();
-            let before = self
-                .by_target
-                .get(&own.id)
-                .and_then(|shares| shares.iter().find(|(id, _)| *id == own.id));
-            let elapsed = self
-                .returning
-                .get(&own.id)
-                .map_or(Duration::ZERO, |then| now - *then);
-            let shares = spill.shares(
-                &measured,
-                before.map_or(1.0, |(_, share)| spill.ceiling(*share, elapsed)),
-            );
+
+            // A target that has recovered gets its calls back gradually. While that holds it below
+            // what it could take, it counts as returning.
+            let shares = spill.shares(&measured, self.ceiling(&own.id, &spill, now));
             if shares[0] < spill.shares(&measured, 1.0)[0] {
                 next.returning.insert(own.id.clone(), now);
             }
+
+            // Of targets with equal shares, the earlier one decides the policy.
             let mut shares: Vec<(&Target, f64)> = targets.iter().copied().zip(shares).collect();
             shares.sort_by_key(|(target, _)| capacity(target).is_cut_off);
             let largest = shares.iter().rev().max_by(|a, b| a.1.total_cmp(&b.1));
@@ -73,6 +69,7 @@ impl Shares {
             if let Some(policy) = policy.filter(|policy| !policy.is_empty()) {
                 policy.clone_into(&mut node.load_balancer.get_or_insert_default().policy);
             }
+
             next.by_target.insert(
                 own.id.clone(),
                 shares
@@ -84,6 +81,21 @@ impl Shares {
         next
     }
 
+    /// The largest share that a target may have now, given the one that it had before.
+    fn ceiling(&self, target: &str, spill: &Spill, now: Instant) -> f64 {
+        let shares = self.by_target.get(target);
+        let Some((_, before)) =
+            shares.and_then(|shares| shares.iter().find(|(id, _)| id == target))
+        else {
+            return 1.0;
+        };
+        let elapsed = self
+            .returning
+            .get(target)
+            .map_or(Duration::ZERO, |then| now - *then);
+        spill.ceiling(*before, elapsed)
+    }
+
     /// Gives the share of a subset without a usable instance to the other subsets of its service.
     pub(crate) fn move_unserved_splits(
         &self,
@@ -91,6 +103,7 @@ impl Shares {
         chain: &mut Chain,
         capacities: &BTreeMap<String, Capacity>,
     ) {
+        // The target that each resolver of the chain leads to.
         let end = |(name, node): (&String, &Node)| {
             Some((
                 name.clone(),
@@ -98,6 +111,8 @@ impl Shares {
             ))
         };
         let ends: BTreeMap<String, &Target> = chain.nodes.iter().filter_map(end).collect();
+
+        // A target is served if it or one of its failover targets has room for calls.
         let is_usable = |id: &String| {
             capacities
                 .get(id)
@@ -114,6 +129,8 @@ impl Shares {
             (&other.service, &other.datacenter) == (&target.service, &target.datacenter)
                 && !resolver(registry, &target.service).is_some_and(spill::has_strict_subsets)
         };
+
+        // A splitter with a branch that does not end at a resolver stays as it is.
         for node in chain.nodes.values_mut() {
             let parts = node
                 .splits

@@ -24,24 +24,24 @@ use tracing::debug;
 use crate::build::{ClientKind, Resource, plain_cluster};
 use crate::client::Client;
 use crate::feed::Feed;
-use crate::ignored::Held;
+use crate::ignored::IgnoredRulesGuard;
 use crate::message::{DiscoveryRequest, DiscoveryResponse, ResourceError};
 use crate::rejected::Rejected;
 use crate::view::{ByName, Kind, Names, Wanted};
 use crate::{Xds, services};
 
 /// Changes within this time are batched, because a change of one node affects many services.
-const GATHER: Duration = Duration::from_millis(50);
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of names that a client may ask for, of all types together.
 const NAMES_MAX: usize = 8192;
 /// How long Envoy keeps a cluster after the routes that named it. Requests that already chose it
 /// still find it.
-const RETIRE: Duration = Duration::from_secs(5);
+const RETIRE_DELAY: Duration = Duration::from_secs(5);
 /// How often the certificates of a proxy are checked; they are replaced long before they expire.
-const CERTIFICATES: Duration = Duration::from_secs(30);
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a client that knows another registry's endpoints keeps them after the start of this
 /// node. Instances register again within that time.
-const STARTING: Duration = Duration::from_secs(30);
+const STARTUP_HOLD: Duration = Duration::from_secs(30);
 
 /// The responses of a stream.
 pub(crate) type Responses = Pin<Box<dyn Stream<Item = Result<DiscoveryResponse, Status>> + Send>>;
@@ -49,11 +49,14 @@ pub(crate) type Responses = Pin<Box<dyn Stream<Item = Result<DiscoveryResponse, 
 /// A client's subscription to one resource type, and the resources sent for it.
 #[derive(Default)]
 struct Interest {
+    /// Whether the client has sent a request for this type.
     is_asked: bool,
     /// Whether it wants all resources.
     everything: bool,
     names: BTreeSet<String>,
+    /// The resources as the client has them, once it has accepted the last response.
     has: ByName,
+    /// The number of the last response; 0 before the first.
     nonce: u64,
     awaits_answer: bool,
     /// The version that it brought from an earlier stream.
@@ -62,6 +65,26 @@ struct Interest {
 }
 
 impl Interest {
+    /// Replaces the names that the client asks for. Returns whether they have changed.
+    fn subscribe(&mut self, kind: Kind, names: BTreeSet<String>, version: String) -> bool {
+        // Only in the first request does an empty list stand for all resources.
+        if !self.is_asked {
+            self.is_asked = true;
+            self.everything = kind.is_complete() && names.is_empty();
+            self.brought = version;
+        }
+        self.everything |= names.contains("*");
+
+        // The client drops what it no longer asks for, and must get it again if it asks later.
+        self.has
+            .retain(|name, _| self.everything || names.contains(name));
+        self.rejected.retain(&names);
+
+        let has_changed = names != self.names;
+        self.names = names;
+        has_changed
+    }
+
     /// Whether the client brought a version from another registry than the one with this ID.
     fn is_foreign(&self, registry: &str) -> bool {
         !self.brought.is_empty()
@@ -100,7 +123,7 @@ pub(crate) struct ClientStream {
     /// Keeps the feeds alive.
     feeds: Vec<Arc<Feed>>,
     /// Keeps the ignored settings counted.
-    ignored: Option<Held>,
+    ignored: Option<IgnoredRulesGuard>,
     /// Clusters that no route names any longer, with their endpoints, and their removal time.
     retiring: BTreeMap<String, Retiring>,
     subscription: Option<Subscription>,
@@ -135,6 +158,8 @@ pub(crate) fn open(
         _open: xds.telemetry.xds_stream(),
         xds,
     };
+
+    // An error is the last item of the stream.
     let responses = futures_util::stream::unfold(Some(stream), |stream| async move {
         let mut stream = stream?;
         let xds = stream.xds.clone();
@@ -158,17 +183,22 @@ impl ClientStream {
     async fn next(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
         let stop = self.xds.stop.clone();
         loop {
-            let held_until = self.knows_more().then(|| self.xds.started + STARTING);
+            // A client that brings the resources of another registry gets no response while this
+            // one is still being filled.
+            let held_until = self
+                .brings_foreign_resources()
+                .then(|| self.xds.started + STARTUP_HOLD);
             if held_until.is_none()
                 && let Some(response) = self.due()
             {
                 self.xds.telemetry.xds().responses.inc();
                 return Ok(Some(response));
             }
+
             let tick = held_until.unwrap_or_else(|| self.next_tick());
             tokio::select! {
                 request = self.requests.message() => match request {
-                    Ok(Some(request)) => self.take(request).await?,
+                    Ok(Some(request)) => self.handle_request(request).await?,
                     Ok(None) => return Ok(None),
                     Err(status) => {
                         debug!(
@@ -179,7 +209,7 @@ impl ClientStream {
                     }
                 },
                 () = changed(&mut self.subscription) => {
-                    tokio::time::sleep(GATHER).await;
+                    tokio::time::sleep(BATCH_DELAY).await;
                     self.refresh().await?;
                 }
                 () = tokio::time::sleep_until(tick) => self.refresh().await?,
@@ -191,8 +221,8 @@ impl ClientStream {
     /// When to refresh the resources even without a change.
     fn next_tick(&self) -> Instant {
         let far = match self.client.as_ref().map(|client| client.kind) {
-            Some(ClientKind::Envoy) => CERTIFICATES,
-            _ => STARTING,
+            Some(ClientKind::Envoy) => CERTIFICATE_INTERVAL,
+            _ => STARTUP_HOLD,
         };
         self.retiring
             .values()
@@ -201,7 +231,8 @@ impl ClientStream {
             .unwrap_or_else(|| Instant::now() + far)
     }
 
-    async fn take(&mut self, request: DiscoveryRequest) -> Result<(), Status> {
+    /// Handles a request, which subscribes to resources and also answers the last response.
+    async fn handle_request(&mut self, request: DiscoveryRequest) -> Result<(), Status> {
         let is_first = self.client.is_none();
         if is_first {
             let client = Client::of(request.node.unwrap_or_default(), &self.headers);
@@ -209,6 +240,7 @@ impl ClientStream {
             self.client = Some(client);
             self.until_ready().await?;
         }
+
         let Some(kind) = Kind::ALL
             .into_iter()
             .find(|kind| kind.url() == request.type_url)
@@ -219,14 +251,17 @@ impl ClientStream {
             );
             return Ok(());
         };
+
+        // A request with an earlier nonce was sent before the last response arrived. The client
+        // will repeat it.
         let interest = &mut self.interests[kind as usize];
-        if interest.is_asked
-            && request.response_nonce != interest.nonce.to_string()
+        let is_stale = interest.is_asked
             && interest.nonce > 0
-        {
-            // Ignore a stale request, sent before the client received the last response.
+            && request.response_nonce != interest.nonce.to_string();
+        if is_stale {
             return Ok(());
         }
+
         // Later requests with the same nonce only change the subscription.
         if std::mem::take(&mut interest.awaits_answer) {
             match request.error_detail.zip(self.client.as_ref()) {
@@ -238,31 +273,24 @@ impl ClientStream {
                 None => interest.rejected.ack(),
             }
         }
-        let names: BTreeSet<String> = request.resource_names.into_iter().collect();
-        if !interest.is_asked {
-            interest.is_asked = true;
-            interest.everything = kind.is_complete() && names.is_empty();
-            interest.brought = request.version_info;
-        }
-        interest.everything |= names.contains("*");
-        let is_new = names != interest.names || is_first;
-        interest
-            .has
-            .retain(|name, _| interest.everything || names.contains(name));
-        interest.rejected.retain(&names);
-        interest.names = names;
-        if self
+
+        let names = request.resource_names.into_iter().collect();
+        let has_other_names = interest.subscribe(kind, names, request.version_info);
+        let all_names: usize = self
             .interests
             .iter()
             .map(|interest| interest.names.len())
-            .sum::<usize>()
-            > NAMES_MAX
-        {
+            .sum();
+        if all_names > NAMES_MAX {
             return Err(Status::resource_exhausted(format!(
                 "one client may ask for at most {NAMES_MAX} resources"
             )));
         }
-        if is_new { self.refresh().await } else { Ok(()) }
+        if has_other_names || is_first {
+            self.refresh().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Waits until this node has applied its log and knows a leader, so that no client gets an
@@ -290,10 +318,12 @@ impl ClientStream {
                 "this node does not know the default policy yet",
             ));
         }
+
         let view = match client.kind {
             ClientKind::Envoy => crate::proxy::view(&self.xds, client).await?,
             _ => services::view(&self.xds, client, &self.interests, &mut self.known)?,
         };
+
         self.subscription = Some(view.subscription);
         self.feeds = view.feeds;
         self.ignored = view.ignored;
@@ -318,6 +348,8 @@ impl ClientStream {
                 until: None,
             });
         }
+
+        // A cluster that a route names again is not retired.
         let over = Instant::now();
         self.retiring.retain(|name, one| {
             !now.contains_key(name) && one.until.is_none_or(|until| until > over)
@@ -333,7 +365,9 @@ impl ClientStream {
         } else {
             [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints]
         };
-        // Clusters and listeners wait for these, and nothing may delay a denial.
+
+        // Secrets and filters are sent out of turn: clusters and listeners wait for them, and
+        // nothing may delay a denial.
         for kind in [Kind::Secret, Kind::Filter] {
             if !self.interests[kind as usize].awaits_answer
                 && let Some(response) = self.response(kind)
@@ -341,6 +375,8 @@ impl ClientStream {
                 return Some(response);
             }
         }
+
+        // Each type waits until the client has answered the responses of the types before it.
         for kind in order {
             if self.interests[kind as usize].awaits_answer {
                 // Envoy acknowledges a changed cluster only when it has its endpoints.
@@ -360,20 +396,20 @@ impl ClientStream {
                 return Some(response);
             }
         }
+
         // Envoy is up to date, so the replaced clusters can be retired.
-        let until = Some(Instant::now() + RETIRE);
-        self.retiring
-            .values_mut()
-            .filter(|one| one.until.is_none())
-            .for_each(|one| one.until = until);
+        let until = Instant::now() + RETIRE_DELAY;
+        for retiring in self.retiring.values_mut() {
+            retiring.until.get_or_insert(until);
+        }
         None
     }
 
     /// Whether the client has resources of another registry, while instances register again at this
     /// one after its start.
-    fn knows_more(&self) -> bool {
+    fn brings_foreign_resources(&self) -> bool {
         let registry = self.xds.cluster.id();
-        self.xds.started.elapsed() < STARTING
+        self.xds.started.elapsed() < STARTUP_HOLD
             && self
                 .interests
                 .iter()
@@ -406,6 +442,7 @@ impl ClientStream {
                 Kind::Listener | Kind::Routes | Kind::Secret | Kind::Filter => None,
             }
         };
+
         // A cluster from an earlier stream that no rule names any longer. The client calls it until
         // it has the new routes, and a response without the cluster would end these calls.
         let brought = |name: &String| {
@@ -413,6 +450,7 @@ impl ClientStream {
                 kind == Kind::Cluster && !interest.everything && !interest.brought.is_empty();
             is_brought.then(|| Arc::new(Resource::new(name.clone(), &plain_cluster(name))))
         };
+
         let names: BTreeSet<&String> = match interest.everything {
             true if kind == Kind::Cluster => wanted.keys().chain(self.retiring.keys()).collect(),
             true => wanted.keys().collect(),
@@ -429,6 +467,7 @@ impl ClientStream {
         found.collect()
     }
 
+    /// The response for one type, if the client lacks something of it. It is recorded as sent.
     fn response(&mut self, kind: Kind) -> Option<DiscoveryResponse> {
         if !self.interests[kind as usize].is_asked {
             return None;
@@ -436,6 +475,8 @@ impl ClientStream {
         let due = self.due_of(kind);
         let registry = self.xds.cluster.id();
         let interest = &mut self.interests[kind as usize];
+
+        // Without a change, it is the turn of a resource from a rejected response.
         let mut changed: Vec<&Arc<Resource>> = due
             .values()
             .filter(|new| {
@@ -451,6 +492,8 @@ impl ClientStream {
                     .find_map(|name| due.get(&name)),
             );
         }
+
+        // A response of a complete type also tells what was removed, or that there is nothing.
         let is_first = interest.nonce == 0;
         let is_due = if kind.is_complete() {
             is_first || !changed.is_empty() || due.len() != interest.has.len()
@@ -461,6 +504,7 @@ impl ClientStream {
             interest.has = due;
             return None;
         }
+
         let renewed: Vec<String> = changed
             .iter()
             .map(|resource| resource.name.clone())
@@ -470,6 +514,8 @@ impl ClientStream {
         } else {
             changed
         };
+
+        // The version covers all resources of the type, and names the registry that they are from.
         let version = due
             .values()
             .fold(0_u64, |sum, one| sum.rotate_left(7) ^ one.version);
@@ -491,6 +537,7 @@ impl ClientStream {
             },
         };
         interest.has = due;
+
         if kind == Kind::Cluster {
             // Envoy waits for the endpoints of a cluster that changed, even if it had them.
             let endpoints = &mut self.interests[Kind::Endpoints as usize];

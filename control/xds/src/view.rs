@@ -7,7 +7,7 @@ use callboard_cluster::watch::Subscription;
 
 use crate::build::Resource;
 use crate::feed::Feed;
-use crate::ignored::Held;
+use crate::ignored::IgnoredRulesGuard;
 use crate::message::{
     Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, TlsSecret,
     Typed as _, TypedExtension,
@@ -64,6 +64,16 @@ impl Wanted {
     pub(crate) fn add(&mut self, kind: Kind, resource: Arc<Resource>) {
         self.0[kind as usize].insert(resource.name.clone(), resource);
     }
+
+    pub(crate) fn add_all<'a>(
+        &mut self,
+        kind: Kind,
+        resources: impl IntoIterator<Item = &'a Arc<Resource>>,
+    ) {
+        for resource in resources {
+            self.add(kind, resource.clone());
+        }
+    }
 }
 
 /// The resources that a client should have in one state of the registry.
@@ -75,7 +85,7 @@ pub(crate) struct View {
     /// Wakes when the view may have changed.
     pub(crate) subscription: Subscription,
     /// Counts the settings of a proxy that do not take effect.
-    pub(crate) ignored: Option<Held>,
+    pub(crate) ignored: Option<IgnoredRulesGuard>,
 }
 
 /// The names that a client asks for, by type.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use callboard_proto::config_entry::{LoadBalancer, PassiveHealthCheck, UpstreamLimits};
 use callboard_proto::duration::GoDuration;
 
-use super::input::{ClientKind, End, Input};
+use super::input::{ChainEnd, ClientKind, Input};
 use crate::message::{
     CircuitBreakers, Cluster, CommonLbConfig, ConfigSource, EdsClusterConfig, ExplicitHttpConfig,
     HttpProtocolOptions, LeastRequest, LoadBalancingPolicy, OutlierDetection, Percent,
@@ -33,7 +33,8 @@ const CHOICES_MAX: u32 = 100;
 /// The longest duration that is sent, ten years. Clients reject or miscalculate much longer ones.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
+/// The cluster for the target of one resolver.
+pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
     let target = &end.resolver.target;
     let name = input.cluster_name(target);
     let settings = input.settings;
@@ -51,6 +52,7 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
         .get(target)
         .map(|target| target.name.clone())
         .unwrap_or_default();
+
     // gRPC clients avoid an instance that refuses connections by themselves; Envoy has to eject it.
     let check = settings
         .passive_health_check
@@ -62,6 +64,7 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     } else {
         EJECTED_SHARE
     };
+
     let cluster = Cluster {
         name,
         // The name under which Consul's users find a cluster in Envoy's metrics.
@@ -140,6 +143,7 @@ fn circuit_breakers(
     })
 }
 
+/// When a client ejects an instance. `ejected_share` applies unless the check names a maximum.
 fn outlier_detection(
     check: &PassiveHealthCheck,
     ejected_share: u32,
@@ -159,6 +163,7 @@ fn outlier_detection(
             ..common
         };
     }
+
     // gRPC clients do not count failures in a row.
     OutlierDetection {
         enforcing_success_rate: Some(0),
@@ -170,10 +175,14 @@ fn outlier_detection(
     }
 }
 
+/// Adds the balancing policy, or the nearest one that the client knows. Without one, clients use
+/// round robin.
 fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: ClientKind) -> Cluster {
     let Some(settings) = settings else {
         return cluster;
     };
+
+    // In an entry, 0 stands for the default.
     let given = |size: u64| Some(size).filter(|size| *size > 0);
     let ring = settings
         .ring_hash_config
@@ -191,6 +200,7 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
             choice_count: Some(least.choice_count.clamp(2, CHOICES_MAX))
                 .filter(|_| least.choice_count > 0),
         });
+
     match (settings.policy.as_str(), client) {
         ("ring_hash", _) | ("maglev", ClientKind::Grpc | ClientKind::GrpcCore) => Cluster {
             lb_policy: Cluster::RING_HASH,

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::input::{Backend, ClientKind, End, Input};
+use super::input::{Backend, ChainEnd, ClientKind, Input};
 use crate::message::{
     Address, ClusterLoadAssignment, Endpoint, LbEndpoint, Locality, LocalityLbEndpoints,
 };
@@ -28,7 +28,8 @@ enum Grouping {
     Together,
 }
 
-pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignment {
+/// The endpoints of the cluster of one resolver, in priorities.
+pub(super) fn assignment(input: &Input<'_>, end: &ChainEnd<'_>) -> ClusterLoadAssignment {
     let is_ring = end
         .policy
         .is_some_and(|policy| matches!(policy.policy.as_str(), "ring_hash" | "maglev"));
@@ -36,6 +37,8 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
         ClientKind::Grpc | ClientKind::GrpcCore if !is_ring => Grouping::ByWeight,
         _ => Grouping::Together,
     };
+
+    // Targets with a share of the calls come before those that only stand by.
     let targets = input.shares.get(&end.resolver.target).into_iter().flatten();
     let (called, standby): (Vec<_>, Vec<_>) = targets.partition(|(_, share)| *share > 0.0);
     let targets = called.iter().chain(&standby);
@@ -44,6 +47,8 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
             .clone()
             .map(|(id, _)| input.backends.get(id).map_or(&[][..], Vec::as_slice)),
     );
+
+    // `first` is the priority that several called targets share, and `later` has all others.
     let mut first = Vec::new();
     let mut later = Vec::new();
     for ((target, share), backends) in targets.zip(&found) {
@@ -52,6 +57,8 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
         } else {
             target.as_str()
         };
+
+        // Instances at which callers fail come after the others of their target.
         let (suspects, others): (Vec<_>, Vec<_>) = backends
             .iter()
             .cloned()
@@ -60,6 +67,8 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
         let mut levels = levels(&others, region, input.zone, grouping)
             .into_iter()
             .chain(suspects);
+
+        // In the shared priority, the weights carry the share of each target.
         if called.len() > 1
             && *share > 0.0
             && let Some(level) = levels.next()
@@ -75,6 +84,7 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
         }
         later.extend(levels);
     }
+
     let levels = std::iter::once(first)
         .filter(|level| !level.is_empty())
         .chain(later);
@@ -112,6 +122,8 @@ fn levels(
     let is_own = |backend: &&Backend| !zone.is_empty() && &*backend.zone == zone;
     let (own, others): (Vec<&Backend>, Vec<&Backend>) = backends.iter().partition(is_own);
     let share = own_share(&own, &others);
+
+    // A zone that is too small for all calls shares its priority with the others.
     if grouping == Grouping::ByWeight && share > 0.0 && share < 1.0 {
         let own = localities(&own, region, zone, grouping);
         let others = localities(&others, region, "", grouping);
@@ -121,6 +133,7 @@ fn levels(
                 .collect(),
         ];
     }
+
     let levels = [
         localities(&own, region, zone, grouping),
         localities(&others, region, "", grouping),
@@ -187,7 +200,8 @@ fn with_scaled_instances(mut locality: LocalityLbEndpoints, share: f64) -> Local
     locality
 }
 
-/// `zone` is the name of a locality that has all instances.
+/// Groups instances into localities, with the sums of their weights. `zone` is the name of a
+/// locality that has all instances.
 fn localities(
     backends: &[&Backend],
     region: &str,
@@ -202,28 +216,42 @@ fn localities(
         };
         groups.entry(group).or_default().push(backend);
     }
-    let locality = |((zone, class), members): ((&str, u32), Vec<&Backend>)| {
-        let weight = members
-            .iter()
-            .map(|backend| backend.weight)
-            .fold(0, u32::saturating_add);
-        let class = if class == 0 {
-            String::new()
-        } else {
-            format!("weight-{class}")
-        };
-        LocalityLbEndpoints {
-            locality: Some(Locality {
-                region: region.to_owned(),
-                zone: zone.to_owned(),
-                sub_zone: class,
-            }),
-            lb_endpoints: members.into_iter().map(endpoint).collect(),
-            load_balancing_weight: Some(weight.max(1)),
-            priority: 0,
-        }
+
+    groups
+        .into_iter()
+        .map(|((zone, weight), members)| locality(region, zone, weight, members))
+        .collect()
+}
+
+/// One locality. `common_weight` is that of each of its instances, or 0 if they are not grouped by
+/// weight.
+fn locality(
+    region: &str,
+    zone: &str,
+    common_weight: u32,
+    members: Vec<&Backend>,
+) -> LocalityLbEndpoints {
+    let weight = members
+        .iter()
+        .map(|backend| backend.weight)
+        .fold(0, u32::saturating_add);
+
+    // The localities of one zone need different names.
+    let sub_zone = if common_weight == 0 {
+        String::new()
+    } else {
+        format!("weight-{common_weight}")
     };
-    groups.into_iter().map(locality).collect()
+    LocalityLbEndpoints {
+        locality: Some(Locality {
+            region: region.to_owned(),
+            zone: zone.to_owned(),
+            sub_zone,
+        }),
+        lb_endpoints: members.into_iter().map(endpoint).collect(),
+        load_balancing_weight: Some(weight.max(1)),
+        priority: 0,
+    }
 }
 
 fn endpoint(backend: &Backend) -> LbEndpoint {

@@ -23,6 +23,7 @@ pub(crate) fn exposed(
     bind: IpAddr,
     host: &str,
 ) -> (Vec<Resource>, Vec<Cluster>) {
+    // Paths with the same port share a listener.
     let mut routes: BTreeMap<SocketAddr, Vec<Route>> = BTreeMap::new();
     let mut clusters = Vec::new();
     for path in &settings.exposed {
@@ -39,6 +40,8 @@ pub(crate) fn exposed(
             settings,
         ));
     }
+
+    // Of the admin page, only the metrics are served.
     if let Some(address) = settings.prometheus {
         let cluster = Some(ADMIN.to_owned());
         let prefix_rewrite = "/stats/prometheus".to_owned();
@@ -52,6 +55,7 @@ pub(crate) fn exposed(
             .or_default()
             .push(exactly("/metrics", action));
     }
+
     (
         routes
             .into_iter()
@@ -90,6 +94,7 @@ fn listener(address: SocketAddr, routes: Vec<Route>) -> Resource {
         http_filters: vec![router()],
         ..HttpConnectionManager::default()
     };
+
     let listener = Listener {
         name,
         address: Some(Address::of(address.ip(), address.port())),

@@ -79,21 +79,21 @@ pub(crate) struct Input<'a> {
 }
 
 /// The end of a chain: a resolver with its policy.
-pub(crate) struct End<'a> {
+pub(crate) struct ChainEnd<'a> {
     pub(super) resolver: &'a ResolverNode,
     pub(super) policy: Option<&'a LoadBalancer>,
 }
 
 impl<'a> Input<'a> {
-    fn end(node: &'a Node) -> Option<End<'a>> {
-        Some(End {
+    fn end(node: &'a Node) -> Option<ChainEnd<'a>> {
+        Some(ChainEnd {
             resolver: node.resolver.as_ref()?,
             policy: node.load_balancer.as_ref(),
         })
     }
 
     /// The resolvers that calls can reach.
-    pub(super) fn ends(&self) -> impl Iterator<Item = End<'a>> {
+    pub(super) fn ends(&self) -> impl Iterator<Item = ChainEnd<'a>> {
         self.chain.nodes.values().filter_map(Self::end)
     }
 

@@ -27,6 +27,8 @@ pub(super) fn rules(
     } else {
         RbacRules::DENY
     };
+
+    // An intention with the default action needs no policy.
     let names: Vec<&str> = callers.iter().map(|(name, _)| *name).collect();
     let mut policies = BTreeMap::new();
     for (place, (name, decision)) in callers.iter().enumerate() {
@@ -56,6 +58,7 @@ fn caller(source: &str, decided: &[&str], id: &dyn Fn(&str) -> String) -> RbacPr
             ..RbacPrincipal::default()
         }
     };
+
     if source != ANY {
         return named(Some(source));
     }
@@ -94,6 +97,7 @@ fn by_request(permissions: &[(Action, Condition)], default: Action) -> Option<Co
         .reduce(|earlier, later| Condition::Any(vec![earlier, later]))
 }
 
+/// A condition on requests, as Envoy's RBAC filter has it.
 fn translate(condition: &Condition) -> RbacPermission {
     let set = |conditions: &[Condition]| {
         Some(PermissionSet {
@@ -104,8 +108,11 @@ fn translate(condition: &Condition) -> RbacPermission {
         name: name.to_owned(),
         ..HeaderMatcher::default()
     };
+
+    // The message is a `oneof`: exactly one of its fields is set.
     let mut rule = RbacPermission::default();
     match condition {
+        // Envoy refuses an empty set of rules.
         Condition::All(all) if all.is_empty() => rule.any = Some(true),
         Condition::All(all) => rule.and_rules = set(all),
         Condition::Any(any) => rule.or_rules = set(any),
@@ -122,26 +129,12 @@ fn translate(condition: &Condition) -> RbacPermission {
             text,
             ignore_case,
         } => {
-            let mut matcher = StringMatcher {
-                ignore_case: *ignore_case,
-                ..StringMatcher::default()
-            };
-            match comparison {
-                Comparison::Exact => matcher.exact = Some(text.clone()),
-                Comparison::Prefix => matcher.prefix = Some(text.clone()),
-                Comparison::Suffix => matcher.suffix = Some(text.clone()),
-                Comparison::Contains => matcher.contains = Some(text.clone()),
-                Comparison::Regex => matcher.safe_regex = Some(text.as_str().into()),
-            }
+            let matcher = Some(string_matcher(comparison, text, *ignore_case));
             match part {
-                Part::Path => {
-                    rule.url_path = Some(PathMatcher {
-                        path: Some(matcher),
-                    });
-                }
+                Part::Path => rule.url_path = Some(PathMatcher { path: matcher }),
                 Part::Header(name) => {
                     rule.header = Some(HeaderMatcher {
-                        string_match: Some(matcher),
+                        string_match: matcher,
                         ..header(name)
                     });
                 }
@@ -149,6 +142,21 @@ fn translate(condition: &Condition) -> RbacPermission {
         }
     }
     rule
+}
+
+fn string_matcher(comparison: &Comparison, text: &str, ignore_case: bool) -> StringMatcher {
+    let mut matcher = StringMatcher {
+        ignore_case,
+        ..StringMatcher::default()
+    };
+    match comparison {
+        Comparison::Exact => matcher.exact = Some(text.to_owned()),
+        Comparison::Prefix => matcher.prefix = Some(text.to_owned()),
+        Comparison::Suffix => matcher.suffix = Some(text.to_owned()),
+        Comparison::Contains => matcher.contains = Some(text.to_owned()),
+        Comparison::Regex => matcher.safe_regex = Some(text.into()),
+    }
+    matcher
 }
 
 #[cfg(test)]

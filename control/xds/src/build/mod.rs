@@ -45,6 +45,8 @@ pub(crate) fn build(input: &Input<'_>) -> Resources {
         let assignment = endpoints::assignment(input, &end);
         Resource::new(assignment.cluster_name.clone(), &assignment)
     });
+
+    // A TCP listener names its cluster itself.
     let routes = input.is_http().then(|| {
         let host = VirtualHost {
             name: input.service.to_owned(),
@@ -58,6 +60,8 @@ pub(crate) fn build(input: &Input<'_>) -> Resources {
         };
         Resource::new(input.service, &routes)
     });
+
+    // The listener of an Envoy depends on its registration, and is built for each proxy.
     Resources {
         listener: input
             .client

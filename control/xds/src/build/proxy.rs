@@ -33,6 +33,7 @@ const CONNECTION_RBAC: &str = "envoy.filters.network.rbac";
 
 /// The socket for the application's calls to an upstream.
 pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
+    // The address is part of the name, because one upstream may have several listeners.
     let socket = address.socket_address.as_ref().map(|socket| {
         let port = socket.port_value.unwrap_or_default();
         format!("{}:{port}", socket.address)
@@ -40,6 +41,8 @@ pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
     let place = socket
         .or_else(|| address.pipe.as_ref().map(|pipe| pipe.path.clone()))
         .unwrap_or_default();
+
+    // HTTP follows the routes. TCP has no requests to route, and its chain has one resolver.
     let prefix = format!(
         "upstream.{}.default.default.{}",
         input.chain.service_name, input.chain.datacenter
@@ -61,6 +64,7 @@ pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
             idle_timeout: None,
         })
     };
+
     let listener = Listener {
         name: format!("{}:{place}", input.service),
         address: Some(address),
@@ -140,6 +144,7 @@ pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
     let requests = RequestRbac {
         rules: Some(rules(intentions, default, input.id)),
     };
+
     // TCP has no request to match, so an intention with permissions denies the connection.
     let whole = |decision: &Decision| match decision {
         Decision::Every(action) => Decision::Every(*action),
@@ -153,6 +158,7 @@ pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
         rules: Some(rules(&intentions, default, input.id)),
         stat_prefix: "connect_authz".to_owned(),
     };
+
     let filters = [
         TypedExtension::new(REQUEST_RBAC, &requests),
         TypedExtension::new(CONNECTION_RBAC, &connections),
@@ -163,6 +169,7 @@ pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
 /// The listener for callers, and the cluster of the application.
 pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
     let settings = input.settings;
+    // The filter of the intentions comes before the one that reaches the application.
     let filters = if matches!(settings.protocol.as_str(), "http" | "http2" | "grpc") {
         let rbac = Filter::discovered::<RequestRbac>(REQUEST_RBAC);
         vec![http(HttpConnectionManager {
@@ -183,6 +190,8 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
             tcp(proxy),
         ]
     };
+
+    // The limit comes first of all.
     let limit = settings.connections_max.map(|most| {
         let limit = ConnectionLimit {
             stat_prefix: "public_listener".to_owned(),
@@ -191,6 +200,7 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
         Filter::new("envoy.filters.network.connection_limit", &limit)
     });
     let filters = limit.into_iter().chain(filters).collect();
+
     let transport_socket = Some(for_callers(&settings.tls.incoming, &settings.protocol));
     let listener = Listener {
         name: format!("public_listener:{}", input.service),
@@ -252,12 +262,15 @@ pub(super) fn to_application(cluster: &str, settings: &ProxySettings) -> RouteAc
     }
 }
 
+/// The routes that lead every request of a caller to the application.
 fn all_requests(action: RouteAction) -> RouteConfiguration {
     let everything = RouteMatch {
         prefix: Some("/".to_owned()),
         ..RouteMatch::default()
     };
-    // CGI and its descendants read an underscore as a hyphen.
+
+    // Envoy sanitizes the header `x-forwarded-client-cert`. CGI and its descendants read an
+    // underscore as a hyphen, so a caller could forge it in seven other spellings.
     let sign = |bit: u8| if bit == 0 { '-' } else { '_' };
     let spelling = |bits: u8| {
         format!(
@@ -268,6 +281,7 @@ fn all_requests(action: RouteAction) -> RouteConfiguration {
         )
     };
     let request_headers_to_remove = (1..8).map(spelling).collect();
+
     let route = Route {
         matches: Some(everything),
         route: Some(action),
@@ -308,6 +322,8 @@ pub(super) fn application(
         lb_endpoints: vec![endpoint],
         ..LocalityLbEndpoints::default()
     };
+
+    // The application may be registered with a host name, which Envoy then resolves.
     Cluster {
         name: name.to_owned(),
         discovery_type: Some(if is_name {

@@ -40,6 +40,7 @@ pub(super) fn routes(input: &Input<'_>) -> Vec<Route> {
     rules.iter().filter_map(|rule| route(input, rule)).collect()
 }
 
+/// The route for one rule of a router; none if no request of this client can match it.
 fn route(input: &Input<'_>, rule: &RouteNode) -> Option<Route> {
     let http = rule
         .definition
@@ -49,13 +50,16 @@ fn route(input: &Input<'_>, rule: &RouteNode) -> Option<Route> {
     if input.client.is_grpc() && http.is_some_and(|http| !can_be_grpc(http)) {
         return None;
     }
+
     let mut route = Route {
         matches: Some(http.map_or_else(any_request, |http| matches(http, input.client))),
         route: Some(action(input, &rule.next_node)),
         ..Route::default()
     };
+
+    // The settings of the rule replace those of the resolver that it leads to.
     if let (Some(to), Some(action)) = (&rule.definition.destination, &mut route.route) {
-        follow(input.client, to, action);
+        apply_destination(input.client, to, action);
         if let Some(changes) = &to.request_headers {
             (
                 route.request_headers_to_add,
@@ -80,11 +84,13 @@ fn any_request() -> RouteMatch {
 }
 
 fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
+    // A route needs one condition on the path. The prefix `/` matches all.
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let path = given(&http.path_exact);
     let safe_regex = given(&http.path_regex).map(|regex| regex.as_str().into());
     let has_path = path.is_some() || safe_regex.is_some();
     let prefix = given(&http.path_prefix).or_else(|| (!has_path).then(|| "/".to_owned()));
+
     let mut headers: Vec<HeaderMatcher> = http.header.iter().map(header).collect();
     // Every gRPC request is a POST, and its method cannot be matched.
     if !http.methods.is_empty() && client == ClientKind::Envoy {
@@ -104,6 +110,7 @@ fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
             ..Default::default()
         });
     }
+
     RouteMatch {
         prefix,
         path,
@@ -161,9 +168,11 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
     if let Some(resolver) = &node.resolver {
         return RouteAction {
             cluster: Some(input.cluster_name(&resolver.target)),
-            ..common(input, resolver, node.load_balancer.as_ref())
+            ..resolver_action(input, resolver, node.load_balancer.as_ref())
         };
     }
+
+    // Otherwise it is a splitter, each of whose branches leads to a resolver.
     let ends = node.splits.iter().filter_map(|split| {
         let end = input.chain.nodes.get(&split.next_node)?;
         Some((split, end.resolver.as_ref()?, end.load_balancer.as_ref()))
@@ -173,6 +182,7 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
         .iter()
         .filter_map(|(split, resolver, _)| weighted(input, split, resolver))
         .collect();
+
     // A route has one hash for all its clusters.
     let policy = ends
         .iter()
@@ -180,7 +190,7 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
         .find(|policy| !policy.hash_policies.is_empty());
     let first = ends
         .first()
-        .map(|(_, resolver, _)| common(input, resolver, policy))
+        .map(|(_, resolver, _)| resolver_action(input, resolver, policy))
         .unwrap_or_default();
     RouteAction {
         weighted_clusters: Some(WeightedCluster { clusters }),
@@ -213,7 +223,7 @@ fn weighted(
 }
 
 /// Applies a resolver's settings for requests.
-fn common(
+fn resolver_action(
     input: &Input<'_>,
     resolver: &ResolverNode,
     policy: Option<&LoadBalancer>,
@@ -228,11 +238,14 @@ fn common(
         hash_policy: sources.map(hash_policy).collect(),
         ..RouteAction::default()
     };
+
     let timeout = time(resolver.request_timeout).map(Into::into);
     // Without a timeout, Envoy ends requests after 15 s, which would cut the streams of gRPC.
     let none =
         (input.client == ClientKind::Envoy && input.chain.protocol == "grpc").then(Span::default);
     limit(input.client, timeout.or(none), &mut action);
+
+    // Envoy learns only from a failed connection that a target is down.
     if input.client == ClientKind::Envoy && input.ends().any(|end| end.resolver.failover.is_some())
     {
         action.retry_policy = Some(failover_retries());
@@ -280,7 +293,7 @@ fn limit(client: ClientKind, timeout: Option<Span>, action: &mut RouteAction) {
 }
 
 /// Applies a route's settings for requests.
-fn follow(client: ClientKind, to: &RouteDestination, action: &mut RouteAction) {
+fn apply_destination(client: ClientKind, to: &RouteDestination, action: &mut RouteAction) {
     if let Some(timeout) = time(to.request_timeout) {
         limit(client, Some(timeout.into()), action);
     }
@@ -291,6 +304,7 @@ fn follow(client: ClientKind, to: &RouteDestination, action: &mut RouteAction) {
     }
 }
 
+/// The retries of a route, as far as the client knows their conditions; none without any.
 fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
     let given = to.retry_on.iter().map(String::as_str);
     let mut conditions: Vec<&str> = match client {
@@ -299,6 +313,7 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
             .filter(|condition| GRPC_RETRIES.contains(condition))
             .collect(),
     };
+
     let mut codes = Vec::new();
     if client == ClientKind::Envoy {
         if to.retry_on_connect_failure && !conditions.contains(&"connect-failure") {
@@ -316,6 +331,7 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
         // gRPC reports a failed connection with this status.
         conditions.push("unavailable");
     }
+
     let count = if client.is_grpc() {
         to.num_retries.min(GRPC_RETRY_COUNT)
     } else {

@@ -118,6 +118,7 @@ fn context(limits: &TlsLimits, roots: &str, peers: &[String], alpn: &[&str]) -> 
         name: name.to_owned(),
         sds_config: Some(ConfigSource::same_stream()),
     };
+
     CommonTlsContext {
         tls_params: Some(TlsParameters {
             tls_minimum_protocol_version: limits.min as i32,
