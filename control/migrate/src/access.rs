@@ -154,7 +154,7 @@ impl<'a> AccessReader<'a> {
         // The lists of policies and auth methods lack their rules and their settings.
         let mut policies = self.list("policies").await?;
         policies.retain(|policy| !is_built_in(policy));
-        for policy in self.completed("policy", "ID", policies).await? {
+        for policy in self.read_whole("policy", "ID", policies).await? {
             contents.put(
                 RowKind::Policy,
                 text(&policy, "Name"),
@@ -162,12 +162,13 @@ impl<'a> AccessReader<'a> {
             );
         }
         let methods = self.list("auth-methods").await?;
-        for method in self.completed("auth-method", "Name", methods).await? {
+        for method in self.read_whole("auth-method", "Name", methods).await? {
             let row = kept(&method, &AUTH_METHOD_FIELDS);
             contents.put(RowKind::AuthMethod, text(&method, "Name"), row);
         }
 
-        // A binding rule has no name, and its id differs between registries. So its contents name it.
+        // A binding rule has no name, and its id differs between registries. So its contents name
+        // it.
         for rule in self.list("binding-rules").await? {
             let row = kept(&rule, &BINDING_RULE_FIELDS);
             let name = without(row.clone(), &["ID"]).to_string();
@@ -191,7 +192,7 @@ impl<'a> AccessReader<'a> {
             ));
         }
 
-        for token in self.completed("token", "AccessorID", tokens).await? {
+        for token in self.read_whole("token", "AccessorID", tokens).await? {
             put_token(contents, &token);
         }
         Ok(())
@@ -204,9 +205,9 @@ impl<'a> AccessReader<'a> {
             .map(rows)
     }
 
-    /// The whole objects of a list. Rules of a legacy token are translated to the syntax of
-    /// policies.
-    async fn completed(
+    /// The whole objects of a list. `what` is their kind as in the path, and `id` the field that
+    /// identifies one. Rules of a legacy token are translated to the syntax of policies.
+    async fn read_whole(
         &mut self,
         what: &str,
         id: &str,

@@ -2,7 +2,8 @@
 //! while it is as good as the old.
 //!
 //! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it. This
-//! crate decides what that row becomes next. It does not know HTTP, and does not steer calls itself.
+//! crate decides what that row becomes next. It does not know HTTP, and does not steer calls
+//! itself.
 //!
 //! # Invariants
 //!
@@ -19,8 +20,8 @@
 //! 4. `course` makes the next state of that: another step, the promotion, or a failure.
 //! 5. `leader` writes it, and `report` shows it with its `notes`.
 //!
-//! A call is *bad* if it has failed or is *doubtful*. A doubtful call has a response that may be the
-//! right one, such as status 404.
+//! A call is *bad* if it has failed or is *doubtful*. A doubtful call has a response that may be
+//! the right one, such as status 404.
 
 mod begin;
 mod course;

@@ -114,8 +114,8 @@ pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) ->
     }
 }
 
-/// The share to go on with, and why, if a step cannot get enough calls. The last one before 100 % is
-/// never skipped.
+/// The share to go on with, and why, if a step cannot get enough calls. The last one before 100 %
+/// is never skipped.
 pub(crate) fn skip(plan: &ReleasePlan, step: &Step, now: Instant) -> Option<(u8, String)> {
     let Step { percent, calls, .. } = *step;
     if !has_settled(step, now) || percent >= last_comparison(plan) || calls.new.all >= CALLS_MIN {

@@ -1,8 +1,8 @@
 //! Seeded releases with the default plan, beside plain rolling deployments.
 //!
 //! Callers report every five seconds, and neither eject nor retry. Both versions fail 0.2 % of
-//! their calls anyway and answer 2 % with status 404, on six routes. Latencies are log-normal around
-//! 20 ms. The rolling deployment replaces one of ten instances every 24 s.
+//! their calls anyway and answer 2 % with status 404, on six routes. Latencies are log-normal
+//! around 20 ms. The rolling deployment replaces one of ten instances every 24 s.
 #![allow(clippy::print_stdout, reason = "the test prints its table")]
 
 use std::fmt::Write as _;

@@ -117,6 +117,7 @@ fn as_row(resolver: &ServiceResolver, stored: Stored) -> Option<Release> {
         ("stopped", _) => ReleaseState::Held,
         (name, _) => serde_json::from_value(name.into()).ok()?,
     };
+
     let scope = resolver.subsets.get(&stored.scope);
     Some(Release {
         service: ServiceName::parse(&resolver.name).ok()?,

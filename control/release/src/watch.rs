@@ -190,6 +190,7 @@ impl ReleaseWatch {
             return;
         }
 
+        // Calls to an instance of neither version do not count.
         let mut old = Side::default();
         let mut new = Side::default();
         for row in &calls.endpoints {

@@ -469,7 +469,8 @@ impl Feed {
         Ok(found)
     }
 
-    /// Whether the client may read the instances of a service on a node. The first denial is logged.
+    /// Whether the client may read the instances of a service on a node. The first denial is
+    /// logged.
     fn may_read(&self, access: &Access, service: &str, node: &Node) -> bool {
         let permitted = access
             .permit(AclResource::Service, service, Level::Read)

@@ -2,8 +2,8 @@
 //! proxy.
 //!
 //! This crate owns the protocol and the translation of discovery chains into its resources. It only
-//! reads the registry, and does not know the HTTP API. Only the aggregated state-of-the-world stream
-//! is served, which all clients support.
+//! reads the registry, and does not know the HTTP API. Only the aggregated state-of-the-world
+//! stream is served, which all clients support.
 //!
 //! # The way of a stream
 //!

@@ -47,15 +47,12 @@ pub(crate) fn view(
         ));
     }
 
+    // Streams whose keys are equal share a feed, which builds the resources of a service once.
     let token = xds.acl.token_of(client.token.as_ref());
     let remote = xds.others.key(&token, client.translates_addresses);
     let mut feeds = Vec::new();
     for service in services.keys() {
-        let settings = settings(
-            &registry,
-            &client.service,
-            spill::split(ports::split(service).0).0,
-        );
+        let settings = settings(&registry, &client.service, bare_name(service));
         feeds.push(
             xds.feeds.get(FeedKey {
                 service: (*service).to_owned(),
@@ -106,7 +103,8 @@ pub(crate) fn view(
     })
 }
 
-/// Removes the services that a client may not have, and returns an error for each of their listeners.
+/// Removes the services that a client may not have, and returns an error for each of their
+/// listeners.
 fn remove_refused(
     services: &mut BTreeMap<&str, BTreeSet<&str>>,
     access: &Access,
@@ -163,11 +161,18 @@ fn refusal(access: &Access, service: &str) -> Option<(Code, String)> {
         ));
     }
 
-    let name = spill::split(ports::split(service).0).0;
+    let name = bare_name(service);
     let denial = access
         .permit(AclResource::Service, name, Level::Read)
         .err()?;
     Some((Code::PermissionDenied, denial.to_string()))
+}
+
+/// The name of a service without the port and the datacenter that a client may add to it.
+fn bare_name(service: &str) -> &str {
+    let (without_port, _) = ports::split(service);
+    let (name, _) = spill::split(without_port);
+    name
 }
 
 /// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has

@@ -55,7 +55,7 @@ struct Interest {
     everything: bool,
     names: BTreeSet<String>,
     /// The resources as the client has them, once it has accepted the last response.
-    has: ByName,
+    at_client: ByName,
     /// The number of the last response; 0 before the first.
     nonce: u64,
     awaits_answer: bool,
@@ -76,7 +76,7 @@ impl Interest {
         self.everything |= names.contains("*");
 
         // The client drops what it no longer asks for, and must get it again if it asks later.
-        self.has
+        self.at_client
             .retain(|name, _| self.everything || names.contains(name));
         self.rejected.retain(&names);
 
@@ -424,10 +424,10 @@ impl ClientStream {
         let is_accepted =
             |name: &String| clusters.rejected.is_empty() || endpoints.names.contains(name);
         clusters
-            .has
+            .at_client
             .keys()
             .filter(|name| expected.contains_key(*name) && is_accepted(name))
-            .all(|name| endpoints.has.contains_key(name))
+            .all(|name| endpoints.at_client.contains_key(name))
     }
 
     /// The resources of a type that the client should have now.
@@ -461,7 +461,7 @@ impl ClientStream {
             let resource = wanted
                 .get(name)
                 .or_else(|| retired(name))
-                .or_else(|| interest.has.get(name));
+                .or_else(|| interest.at_client.get(name));
             Some((name.clone(), resource.cloned().or_else(|| brought(name))?))
         });
         found.collect()
@@ -481,7 +481,7 @@ impl ClientStream {
             .values()
             .filter(|new| {
                 interest
-                    .has
+                    .at_client
                     .get(&new.name)
                     .is_none_or(|old| old.version != new.version)
             })
@@ -496,12 +496,12 @@ impl ClientStream {
         // A response of a complete type also tells what was removed, or that there is nothing.
         let is_first = interest.nonce == 0;
         let is_due = if kind.is_complete() {
-            is_first || !changed.is_empty() || due.len() != interest.has.len()
+            is_first || !changed.is_empty() || due.len() != interest.at_client.len()
         } else {
             !changed.is_empty()
         };
         if !is_due {
-            interest.has = due;
+            interest.at_client = due;
             return None;
         }
 
@@ -536,13 +536,13 @@ impl ClientStream {
                 Vec::new()
             },
         };
-        interest.has = due;
+        interest.at_client = due;
 
         if kind == Kind::Cluster {
             // Envoy waits for the endpoints of a cluster that changed, even if it had them.
             let endpoints = &mut self.interests[Kind::Endpoints as usize];
             for name in &renewed {
-                drop(endpoints.has.remove(name));
+                drop(endpoints.at_client.remove(name));
             }
         }
         Some(response)

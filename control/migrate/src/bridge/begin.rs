@@ -80,7 +80,8 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     let former: Option<Side> = store::load(own, FORMER_LEADER).await?;
     let leader = former.unwrap_or(Side::Consul);
 
-    // While Consul leads, it alone gives out locks. One that is held here could get a second holder.
+    // While Consul leads, it alone gives out locks. One that is held here could get a second
+    // holder.
     if let Some(HeldLock { key, .. }) = locks::held_in_callboard(own)
         .await?
         .first()

@@ -461,8 +461,8 @@ impl<'a> Copier<'a> {
         writes
     }
 
-    /// Copies or deletes the keys of one piece, and returns how many writes were accepted. Keys that
-    /// the next round must look at again are added to `undecided`.
+    /// Copies or deletes the keys of one piece, and returns how many writes were accepted. Keys
+    /// that the next round must look at again are added to `undecided`.
     async fn copy_piece(
         &mut self,
         piece: &[KeyWrite<'_>],

@@ -38,7 +38,8 @@ struct Work<'a> {
     covered: watch::Sender<Option<[watchdog::Cover; 2]>>,
     /// The leases that hold them back.
     alive: watch::Sender<Option<[Lease; 2]>>,
-    guarding: Mutex<()>,
+    /// Held while the watchdogs are written, which a command does as well as the endless loop.
+    arming: Mutex<()>,
 }
 
 /// Works until a command ends the move, and returns its last phase.
@@ -52,7 +53,7 @@ pub(super) async fn run<'a>(
         catalog: Mutex::new(Catalog::new(context, stand_ins)),
         covered: watch::Sender::new(None),
         alive: watch::Sender::new(None),
-        guarding: Mutex::new(()),
+        arming: Mutex::new(()),
     };
 
     context
@@ -69,7 +70,7 @@ pub(super) async fn run<'a>(
             watches,
             copies,
             Box::pin(work.mirror()),
-            Box::pin(work.keep_guard())
+            Box::pin(work.keep_watchdogs_armed())
         )
         .2
     };
@@ -81,6 +82,7 @@ pub(super) async fn run<'a>(
 }
 
 impl Work<'_> {
+    /// Reports the failure of a round, and waits before the next.
     async fn failed(&self, part: Part, error: &Error) {
         self.context
             .report
@@ -129,6 +131,7 @@ impl Work<'_> {
         }
     }
 
+    /// Mirrors the catalog, and begins with new leases after each failure.
     async fn mirror(&self) -> Infallible {
         loop {
             let Err(error) = self.mirror_while_alive().await;
@@ -139,11 +142,13 @@ impl Work<'_> {
 
     /// Repeats the round of the catalog. The watchdogs are held back only while it succeeds.
     async fn mirror_while_alive(&self) -> Result<Infallible, Error> {
+        // The first round precedes the leases: a bridge that cannot mirror must not hold them.
         self.catalog.lock().await.round().await?;
         let [consul, callboard] =
             on_both(async |side| Lease::alive(&self.context.remotes[side]).await).await?;
         self.alive
             .send_replace(Some([consul.clone(), callboard.clone()]));
+
         let rounds = async {
             loop {
                 let cover = Some(self.catalog.lock().await.round().await?);
@@ -159,11 +164,11 @@ impl Work<'_> {
         }
     }
 
-    async fn keep_guard(&self) -> Infallible {
+    async fn keep_watchdogs_armed(&self) -> Infallible {
         let mut covered = self.covered.subscribe();
         loop {
-            match self.guard().await {
-                // The guard is reviewed at a change, and otherwise after the timeout.
+            match self.arm_watchdogs().await {
+                // They are reviewed at a change, and otherwise after the timeout.
                 Ok(()) => _ = timeout(REVIEW, covered.changed()).await,
                 Err(error) => {
                     self.failed(Part::Catalog, &error).await;
@@ -174,9 +179,11 @@ impl Work<'_> {
     }
 
     /// Brings the watchdogs up to date, and reports what a failure would find unprepared.
-    async fn guard(&self) -> Result<(), Error> {
-        let _guarding = self.guarding.lock().await;
+    async fn arm_watchdogs(&self) -> Result<(), Error> {
+        let _arming = self.arming.lock().await;
         let context = self.context;
+
+        // What to cover is unknown until the catalog is mirrored and the leases are taken.
         let Some(covers) = self.covered.borrow().clone() else {
             return Ok(());
         };
@@ -195,6 +202,8 @@ impl Work<'_> {
             )
             .await?;
         }
+
+        // The remaining findings are notes, and do not stop the bridge.
         if let Some(note) =
             defaults::unlinked_datacenters(context.consul(), context.callboard()).await?
         {
@@ -221,6 +230,8 @@ impl Work<'_> {
                 Some(board.tasks).filter(|tasks| !tasks.is_empty())
             })
             .await?;
+
+            // Many requests may wait for the same task, which is done once for all of them.
             for task in BTreeSet::from_iter(pending.values()) {
                 let done = match task {
                     Task::CopyAccess => self.copiers.round(Part::Access, Scope::Changes).await,
@@ -230,6 +241,8 @@ impl Work<'_> {
                         locks::claim(context, key, *flags, None).await.map(drop)
                     }
                 };
+
+                // A task that has failed stays in the row, and so is tried again.
                 if let Err(error) = done {
                     context.say(&format!("a request at Callboard has to wait: {error}"));
                     sleep(RETRY).await;
@@ -283,6 +296,8 @@ impl Work<'_> {
     async fn status(&self, scope: Scope) -> Result<Response, Error> {
         self.copiers.rounds(scope).await?;
         self.catalog.lock().await.round().await?;
+
+        // The watchdogs can be checked only once the task that mirrors the catalog has its leases.
         if timeout(REVIEW, self.covered.subscribe().wait_for(Option::is_some))
             .await
             .is_err()
@@ -291,7 +306,8 @@ impl Work<'_> {
                 "the bridge cannot take its leases; read its output",
             ));
         }
-        self.guard().await?;
+        self.arm_watchdogs().await?;
+
         let report = self.context.report.borrow();
         Ok(if report.has_problems() {
             Err(report.details())

@@ -132,10 +132,10 @@ impl AgentIssuer {
             let name = name.trim_end_matches('.').to_ascii_lowercase();
             if name.starts_with("server.") || name.ends_with(&mesh_domain) {
                 warn!(
-                %node,
-                name,
-                "auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
-                                     out"
+                    %node,
+                    name,
+                    "auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
+                     out"
                 );
             } else {
                 names.push(SanType::DnsName(name.try_into()?));

@@ -107,7 +107,8 @@ impl InstanceState {
 }
 
 impl CheckFacts<'_> {
-    /// What this check says about an instance. `is_young` says whether its process has just started.
+    /// What this check says about an instance. `is_young` says whether its process has just
+    /// started.
     fn state(&self, is_young: bool) -> InstanceState {
         if self.id.starts_with(RELEASE_HOLD) {
             return InstanceState::HeldBack;

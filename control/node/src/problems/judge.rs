@@ -1,7 +1,8 @@
 //! Finds the problems in the gathered facts. Pure.
 //!
 //! A problem is critical only if callers suffer, or soon will. So the loss of a member or of an
-//! instance is a warning, and what follows from it, such as a missing leader, is a problem of its own.
+//! instance is a warning, and what follows from it, such as a missing leader, is a problem of its
+//! own.
 
 use callboard_proto::api::operator::ServerHealth;
 

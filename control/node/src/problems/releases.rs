@@ -1,4 +1,5 @@
-//! Lists the releases, and finds the versions that get calls although their release would hold them back.
+//! Lists the releases, and finds the versions that get calls although their release would hold them
+//! back.
 
 use callboard_proto::api::release::ReleaseState;
 use serde::Deserialize;

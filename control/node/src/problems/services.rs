@@ -62,8 +62,8 @@ fn count(services: &mut Services, name: &str, instances: &[InstanceHealth]) {
     });
 }
 
-/// Adds a problem if no instance is usable, unless all only come or go. If calls fail meanwhile, that
-/// is a problem of the calls.
+/// Adds a problem if no instance is usable, unless all only come or go. If calls fail meanwhile,
+/// that is a problem of the calls.
 fn judge_outage(
     report: &mut Report,
     name: &str,

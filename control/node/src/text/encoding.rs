@@ -8,6 +8,7 @@ use std::io;
 /// # Errors
 /// When the bytes are neither UTF-8 nor UTF-16 with a byte-order mark.
 pub fn decode(mut bytes: Vec<u8>) -> io::Result<String> {
+    // The byte-order mark selects the encoding, and is no part of the text.
     let unit: fn([u8; 2]) -> u16 = match bytes.get(..2) {
         Some([0xff, 0xfe]) => u16::from_le_bytes,
         Some([0xfe, 0xff]) => u16::from_be_bytes,
@@ -26,6 +27,7 @@ pub fn decode(mut bytes: Vec<u8>) -> io::Result<String> {
             });
         }
     };
+
     let (pairs, rest) = bytes[2..].as_chunks::<2>();
     let text =
         char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>();

@@ -46,7 +46,8 @@ impl Counts {
     }
 }
 
-/// The last summaries of a caller about a service, oldest first: as few as hold [`SAMPLE_CALLS`] calls.
+/// The last summaries of a caller about a service, oldest first: as few as hold [`SAMPLE_CALLS`]
+/// calls.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LastCalls(VecDeque<(Instant, Counts)>);
 
@@ -70,8 +71,8 @@ impl LastCalls {
         calls >= SAMPLE_CALLS
     }
 
-    /// Adds up the newest summaries of several pairs until they hold [`SAMPLE_CALLS`] calls, or are a
-    /// minute old.
+    /// Adds up the newest summaries of several pairs until they hold [`SAMPLE_CALLS`] calls, or are
+    /// a minute old.
     pub(super) fn sample(pairs: &[&Self], now: Instant) -> Counts {
         let mut summaries: Vec<_> = pairs
             .iter()

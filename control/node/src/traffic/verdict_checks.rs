@@ -90,8 +90,8 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
 }
 
 /// The commands that bring the checks of the registry closer to those that are `wanted`. An
-/// instance leaves `published` only once the registry has no check for it, so that a failed write is
-/// repeated.
+/// instance leaves `published` only once the registry has no check for it, so that a failed write
+/// is repeated.
 fn next_batch(
     registry: &Registry,
     wanted: &BTreeSet<InstanceKey>,

@@ -201,7 +201,8 @@ impl Comparison<'_> {
             };
             let at_same_time = split_score(excess, rate, old.all);
             let in_all = split_score(excess, rate.max(self.old_total.rate()), self.old_total.all);
-            // Suspicion needs no allowance for the many routes, because it only asks for more calls.
+            // Suspicion needs no allowance for the many routes, because it only asks for more
+            // calls.
             let in_all = f64::max(in_all - MANY_ROUTES, in_all.min(SUSPICIOUS));
             f64::min(2.0 * at_same_time, in_all)
         };

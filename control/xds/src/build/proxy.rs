@@ -176,7 +176,7 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
             stat_prefix: "public_listener".to_owned(),
             route_config: Some(all_requests(to_application(LOCAL, settings))),
             http_filters: vec![rbac, router()],
-            ..preparing(settings.incoming_http)
+            ..request_normalization(settings.incoming_http)
         })]
     } else {
         let idle_timeout = settings.idle_timeout.map(Into::into);
@@ -219,7 +219,7 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
 }
 
 /// The settings that prepare a request before intentions decide about it.
-fn preparing(incoming: IncomingHttp) -> HttpConnectionManager {
+fn request_normalization(incoming: IncomingHttp) -> HttpConnectionManager {
     let headers_with_underscores_action = match incoming.underscores {
         Underscores::Allow => CommonHttpOptions::ALLOW,
         Underscores::Reject => CommonHttpOptions::REJECT_REQUEST,

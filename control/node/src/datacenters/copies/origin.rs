@@ -97,7 +97,7 @@ impl Origin {
             service,
             sent: BTreeMap::new(),
             version: None,
-            due: Instant::now(),
+            heartbeat_at: Instant::now(),
             _waiter,
         })
     }
@@ -113,7 +113,7 @@ struct Feed {
     sent: BTreeMap<RowKey, CopiedRow>,
     version: Option<Version>,
     /// When an update is sent even without a change.
-    due: Instant,
+    heartbeat_at: Instant,
     _waiter: GaugeGuard,
 }
 
@@ -135,11 +135,11 @@ impl Feed {
                 return None;
             }
             if let Some(update) = self.update(&cluster.registry()) {
-                self.due = Instant::now() + HEARTBEAT;
+                self.heartbeat_at = Instant::now() + HEARTBEAT;
                 return Some(update);
             }
 
-            if tokio::time::timeout_at(self.due, subscription.changed())
+            if tokio::time::timeout_at(self.heartbeat_at, subscription.changed())
                 .await
                 .is_ok()
             {
@@ -190,7 +190,7 @@ impl Feed {
             self.version = version;
         }
 
-        (!update.changed.is_empty() || !update.removed.is_empty() || Instant::now() >= self.due)
-            .then_some(update)
+        let has_changes = !update.changed.is_empty() || !update.removed.is_empty();
+        (has_changes || Instant::now() >= self.heartbeat_at).then_some(update)
     }
 }

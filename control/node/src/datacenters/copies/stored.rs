@@ -59,6 +59,7 @@ pub(super) fn load(folder: &Path) -> Vec<ServiceCopy> {
 }
 
 fn read(file: &Path) -> io::Result<ServiceCopy> {
+    // The file begins with a checksum of the rest.
     let bytes = std::fs::read(file)?;
     let whole = bytes
         .split_first_chunk()
@@ -72,6 +73,8 @@ fn read(file: &Path) -> io::Result<ServiceCopy> {
         head,
         rows,
     } = postcard::from_bytes(bytes).map_err(io::Error::other)?;
+
+    // The copy is not live until its datacenter has answered.
     let copy = ServiceCopy::new(&datacenter, &service);
     let content = Some(Content::new(
         head,

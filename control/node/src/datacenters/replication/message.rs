@@ -40,7 +40,7 @@ pub(super) struct SyncRequest {
 /// The row that the secondary has once it has applied the difference, or why it gets none.
 pub(super) type SyncResponse = Result<(PrimaryRow, Difference), String>;
 
-/// Follows an [`SyncRequest`] of a datacenter that records facts.
+/// Follows a [`SyncRequest`] of a datacenter that records facts.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FactsRequest {
     pub(super) hashes: Hashes,
@@ -58,8 +58,9 @@ pub(super) struct FactsResponse {
     pub(super) restored: Text,
 }
 
-/// Decodes a request: an [`SyncRequest`], a [`FactsRequest`] if there is one, and whether all servers of the
-/// secondary read releases. Earlier servers send only the first part or the first two.
+/// Decodes a request: a [`SyncRequest`], a [`FactsRequest`] if there is one, and whether all
+/// servers of the secondary read releases. Earlier servers send only the first part or the first
+/// two.
 pub(super) fn decode_request(
     bytes: &[u8],
 ) -> postcard::Result<(SyncRequest, Option<FactsRequest>, bool)> {

@@ -102,7 +102,8 @@ impl Replication {
                 self.accept_facts(secondary, std::mem::take(&mut facts.offered))
                     .await?;
             }
-            // The handover precedes the comparison too, so that the successor gets the last entries.
+            // The handover precedes the comparison too, so that the successor gets the last
+            // entries.
             if ask.purpose == Purpose::TakeOver {
                 row = self.hand_over(secondary, row).await?;
             }

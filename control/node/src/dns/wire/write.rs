@@ -232,6 +232,7 @@ impl Writer {
                 for word in [priority, weight, port] {
                     self.word(*word);
                 }
+                // RFC 2782 forbids compression of the target.
                 self.name(target, false);
             }
             RecordData::Txt(text) => {

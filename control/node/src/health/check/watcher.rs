@@ -363,6 +363,7 @@ impl Watcher {
             )
         };
 
+        // Only the leader lets checks expire. The output of an expiry quotes the last heartbeat's.
         let mut expired = Vec::new();
         for key in fired.iter().filter(|_| leads) {
             let Some(check) = registry.check(&key.0, key.1.as_str()) else {
@@ -398,6 +399,7 @@ impl Watcher {
             report(result.map(|_| ()));
         }
 
+        // A timer fires once, so one whose check has not become critical must start again.
         if restarted {
             let registry = cluster.registry();
             for (node, id) in &fired {
