@@ -99,7 +99,7 @@ async fn note_other_settings(
     match defaults::widening(source, target).await {
         Ok(None) => {}
         Ok(Some(setting)) => {
-            contents.lose(format!("{setting} = deny: the target allows by default"))
+            contents.lose(format!("{setting} = deny: the target allows by default"));
         }
         Err(error) if error.is_denial() => contents.leave(format!("the default policy: {error}")),
         Err(error) => return Err(error),
