@@ -16,7 +16,8 @@
 //!
 //! # Invariants
 //!
-//! - A copy grants no right that the original denies. An intention that cannot be copied denies.
+//! - A copied row grants no right that the original denies. An intention that cannot be copied
+//!   denies. A laxer default policy of the target stops a bridge, and an import reports it.
 //! - A row that the target refuses does not stop the others. A cluster that fails stops the step.
 //! - The values of keys may not fit into memory, so they pass through it in pieces.
 //!

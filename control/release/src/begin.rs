@@ -185,7 +185,7 @@ fn old_filter(registry: &Registry, release: &Release, last: Option<&Release>) ->
         Some(last) => format!("{} and {not_new}", last.old),
     };
 
-    // That filter is kept only while it leaves some instances out, and not all.
+    // That filter is kept if it leaves out some instances, or those that are awaited, but not all.
     let fleet = Fleet::read(
         registry,
         &Release {

@@ -179,12 +179,12 @@ impl Evidence {
             Source::Callers => &mut self.of_callers,
             Source::Servers => &mut self.of_servers,
         };
-        // The first reports after a step at 100 % still have calls of that step.
         if !windows.front().is_some_and(|last| last.is_open(step, now)) {
             windows.push_front(Window {
                 began: now,
                 step: step.number,
                 percent: step.percent,
+                // The first reports after a step at 100 % still have calls of that step.
                 has_full_load: step.percent == 100
                     || step.follows_full_load && now < step.began + WINDOW,
                 old: Side::default(),

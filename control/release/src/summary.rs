@@ -39,7 +39,8 @@ impl CallEnd {
     fn is_doubtful(self) -> bool {
         match self {
             Self::HttpStatus(status) => status < 500,
-            // UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
+            // All but UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and
+            // DATA_LOSS.
             Self::GrpcStatus(status) => !matches!(status, 2 | 4 | 8 | 13..=15),
             // The causes without a row are mostly those that come last, which are the doubtful.
             Self::Unlisted => true,

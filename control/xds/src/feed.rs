@@ -478,9 +478,9 @@ impl Feed {
         if let Err(denial) = &permitted {
             self.denial_logged.call_once(|| {
                 warn!(
-                service = self.key.service,
-                %denial,
-                "an xDS client does not get all instances"
+                    service = self.key.service,
+                    %denial,
+                    "an xDS client does not get all instances"
                 );
             });
         }

@@ -1,9 +1,9 @@
 //! xDS: gRPC applications and Envoy get their services from this node without another library or
 //! proxy.
 //!
-//! This crate owns the protocol and the translation of discovery chains into its resources. It only
-//! reads the registry, and does not know the HTTP API. Only the aggregated state-of-the-world
-//! stream is served, which all clients support.
+//! This crate owns the protocol and the translation of discovery chains into its resources. It
+//! reads the registry, asks the CA for the certificates of proxies, and does not know the HTTP API.
+//! Only the aggregated state-of-the-world stream is served, which all clients support.
 //!
 //! # The way of a stream
 //!

@@ -76,7 +76,7 @@ fn inputs(
     ))
 }
 
-/// Builds the view of a proxy from one state of the registry.
+/// Builds the view of a proxy from `registry`. The feeds of its upstreams read the current state.
 async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result<View, Status> {
     let found = registration(registry, client, &xds.identity.node_name)?;
     let service = found.proxy.destination_service_name.as_str();

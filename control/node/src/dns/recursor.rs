@@ -113,7 +113,7 @@ async fn resolve(
         RecordType::A
     };
 
-    // A name of the zone may be an alias of another one. The chain ends outside the zone.
+    // A name of the zone may be an alias of another one. A name outside it ends the chain.
     let mut found = Vec::new();
     let mut host = Text::from(host);
     for _ in 0..DEPTH_MAX {

@@ -395,8 +395,8 @@ impl Entries {
             .map(|instance| Key::Service(instance.id.clone()))
             .collect();
 
-        // The checks of an unknown service go with it. The leader and the bridge keep the first two
-        // checks, and operators those that stand for their decisions.
+        // The checks of an unknown service go with it. The leader keeps `SERF_HEALTH`, the bridge
+        // keeps `MASK`, and operators keep the checks that stand for their decisions.
         let known: HashSet<&CheckId> = self
             .registered()
             .flat_map(|(_, entry)| &entry.checks)
@@ -474,8 +474,8 @@ impl Entries {
     }
 
     /// Adopts the services that the registry has in a newer version: the agent was killed after the
-    /// registry had the write, and before it was stored here. An entry that the registry lacks is
-    /// safe from this, because its index is higher than that of the row. Returns the changed keys.
+    /// registry had the write, and before it was stored here. A write that the registry lacks is
+    /// not undone, because its index is higher than that of the row. Returns the changed keys.
     pub(super) fn take_over_newer(&mut self, registry: &Registry) -> Vec<Key> {
         let mut changed = Vec::new();
         for (key, entry) in &mut self.by_key {

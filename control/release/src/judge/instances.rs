@@ -47,7 +47,7 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         text: format!("fails more often ({id} on {node} {failed}){cause}"),
     };
 
-    // It fails the release only if the old version has shown meanwhile that it works.
+    // Below 100 %, it fails the release only if the old version has shown meanwhile that it works.
     let is_broken = worst.failures >= BROKEN_CALLS && now >= worst.began + BROKEN_AFTER;
     if is_broken && evidence.step.percent == 100 {
         Judgment::WorseThanBefore(fault)

@@ -245,7 +245,7 @@ fn resolver_action(
         (input.client == ClientKind::Envoy && input.chain.protocol == "grpc").then(Span::default);
     limit(input.client, timeout.or(none), &mut action);
 
-    // Envoy learns only from a failed connection that a target is down.
+    // Envoy can then fail over before the registry knows that a target is down.
     if input.client == ClientKind::Envoy && input.ends().any(|end| end.resolver.failover.is_some())
     {
         action.retry_policy = Some(failover_retries());

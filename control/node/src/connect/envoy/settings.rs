@@ -272,7 +272,7 @@ impl ProxySettings {
     }
 
     /// No extension is supported. One that may protect traffic closes the direction that it names,
-    /// or both if it names none.
+    /// or both if it names none. For `builtin/ext-authz`, the default is inbound.
     fn read_extension(&mut self, extension: &Value) {
         let mut extension = Fields::of(extension);
         let name: String = extension.parsed("Name").unwrap_or_default();
