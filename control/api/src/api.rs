@@ -40,7 +40,7 @@ use crate::placement::consul_link::ConsulLinks;
 use crate::query::feed::ChangeFeeds;
 use crate::response::cache::ResponseCache;
 use crate::response::gzip::GzipCache;
-use crate::response::last_answers::LastAnswers;
+use crate::response::last_answers::LastResponses;
 use crate::response::long_work::LongWork;
 use crate::response::reply::Failure;
 
@@ -124,7 +124,7 @@ pub struct Api {
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
     pub(crate) long_work: LongWork,
     pub(crate) answers: ResponseCache,
-    pub(crate) last_answers: LastAnswers,
+    pub(crate) last_answers: LastResponses,
     pub(crate) feeds: ChangeFeeds,
     pub(crate) releases: Releases,
     pub(crate) zipped: GzipCache,
@@ -153,7 +153,7 @@ impl Api {
             sidecar_turn: tokio::sync::Mutex::default(),
             long_work: LongWork::default(),
             answers: ResponseCache::default(),
-            last_answers: LastAnswers::default(),
+            last_answers: LastResponses::default(),
             feeds: ChangeFeeds::default(),
             zipped: GzipCache::default(),
         })

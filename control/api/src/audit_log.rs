@@ -26,7 +26,7 @@ const WAIT: Duration = Duration::from_secs(1);
 
 /// Passes lines to the thread that writes them.
 pub struct AuditLog {
-    queue: mpsc::Sender<Queued>,
+    queue: mpsc::Sender<QueuedLine>,
     /// The free bytes of the queue.
     space: Arc<Semaphore>,
     /// The number of lines that did not fit since the last one that did.
@@ -35,8 +35,8 @@ pub struct AuditLog {
     is_behind: AtomicBool,
 }
 
-struct Queued {
-    line: Stamped,
+struct QueuedLine {
+    line: StampedLine,
     _space: OwnedSemaphorePermit,
     /// Dropping it ends the wait.
     _done: oneshot::Sender<()>,
@@ -80,7 +80,7 @@ pub(crate) struct AuditLine {
 }
 
 #[derive(Serialize)]
-struct Stamped {
+struct StampedLine {
     time: String,
     #[serde(flatten)]
     line: AuditLine,
@@ -120,15 +120,19 @@ impl AuditLog {
 
     /// Queues a line, or counts it as lost. The receiver completes after the attempt to write it.
     pub(crate) fn enqueue(&self, line: AuditLine) -> Option<oneshot::Receiver<()>> {
+        // An empty queue means that the disk has caught up.
         if self.space.available_permits() == QUEUE_MAX {
             self.is_behind.store(false, Ordering::Relaxed);
         }
+
+        // The size is an estimate: it counts only the texts that a request can make long.
         let texts = line
             .operations
             .iter()
             .chain([&line.target])
             .map(|text| size_of::<String>() + text.len());
-        let size = u32::try_from(size_of::<Queued>() + texts.sum::<usize>()).unwrap_or(u32::MAX);
+        let size =
+            u32::try_from(size_of::<QueuedLine>() + texts.sum::<usize>()).unwrap_or(u32::MAX);
         let Ok(space) = self.space.clone().try_acquire_many_owned(size) else {
             if self.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
                 error!(
@@ -138,10 +142,12 @@ impl AuditLog {
             }
             return None;
         };
+
+        // The first line after a gap says how many are missing.
         let lost = NonZeroU64::new(self.dropped.swap(0, Ordering::Relaxed));
         let (done, waiting) = oneshot::channel();
-        let queued = Queued {
-            line: Stamped {
+        let queued = QueuedLine {
+            line: StampedLine {
                 time: timestamp(now()),
                 line,
                 lost,
@@ -156,7 +162,7 @@ impl AuditLog {
     }
 }
 
-fn write_lines(lines: mpsc::Receiver<Queued>, mut to: impl Write) {
+fn write_lines(lines: mpsc::Receiver<QueuedLine>, mut to: impl Write) {
     // The lost lines that the last attempt failed to report, including its own.
     let mut failed = 0;
     for mut queued in lines {
@@ -167,6 +173,7 @@ fn write_lines(lines: mpsc::Receiver<Queued>, mut to: impl Write) {
         serde_json::to_writer(&mut bytes, &queued.line).expect("a line is plain data");
         bytes.push(b'\n');
         let written = to.write_all(&bytes);
+
         match &written {
             Ok(()) if lost > 0 => warn!(lost, "the audit log is written again; lines were lost"),
             Err(error) if failed == 0 => {

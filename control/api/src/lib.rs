@@ -1,9 +1,33 @@
-//! Consul's HTTP API.
+//! Consul's HTTP API, change streams and the console.
 //!
-//! Each directory uses only those before it: `response`, `guard`, `query`, `request`, `read`,
-//! `route`, `placement`, `handlers`, `serve`. A handler module declares its routes, and
-//! `serve::run` takes every request along the same path from that declaration. Handlers change
-//! state only by proposing a command.
+//! This crate owns the HTTP sockets, the routes, the permission checks of requests and the caches of
+//! encoded responses. It does not know how the log is replicated or stored, and it reads no
+//! configuration file: the binary hands it the [`Parts`] of a node.
+//!
+//! # The way of a request
+//!
+//! 1. `serve/listener.rs` accepts the connection, and `serve/dispatch.rs` checks the headers, finds
+//!    the route and applies the rate limits.
+//! 2. `serve/run.rs` asks `placement/destination.rs` who responds: this node, a server, the leader,
+//!    another datacenter or the copy of one, or the bridge during a move from Consul.
+//! 3. If it is this node, `serve/run.rs` checks the right that the route declares, and calls its
+//!    handler in `handlers`.
+//! 4. The handler of a write proposes a command. That of a read builds a `Query`, which
+//!    `read/blocking.rs` serves at once or after a wait, or `read/change_stream.rs` as a stream.
+//!
+//! # Invariants
+//!
+//! - Handlers change the registry only by proposing a command.
+//! - A route is declared once, beside its handler. Its placement and its part of the OpenAPI
+//!   document follow from the declaration.
+//! - A query's permissions are checked in the state that its response comes from.
+//! - A blocked `Query` holds no state of the registry while it waits.
+//! - A forwarded request carries the caller's token, and the receiver checks the permissions.
+//!
+//! # Directories
+//!
+//! From the lowest to the highest: `response`, `guard`, `query`, `request`, `read`, `route`,
+//! `placement`, `handlers`, `serve`. All of them share the [`Api`], which holds their caches.
 
 mod api;
 mod audit_log;

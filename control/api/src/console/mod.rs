@@ -36,6 +36,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     format!("{:016x}", hasher.finish())
 });
 
+/// Adds the content of all files below a directory to a hash.
 fn add(folder: &Dir<'_>, hasher: &mut XxHash3_64) {
     folder
         .files()
@@ -79,6 +80,7 @@ fn asset(version: &str, name: &str) -> Response<Bytes> {
             format!("the console has no file {name:?}"),
         );
     };
+
     let kind = match name.rsplit_once('.') {
         Some((_, "js" | "mjs")) => "text/javascript; charset=utf-8",
         Some((_, "css")) => "text/css; charset=utf-8",
@@ -86,22 +88,22 @@ fn asset(version: &str, name: &str) -> Response<Bytes> {
         Some((_, "html")) => "text/html; charset=utf-8",
         _ => "text/plain; charset=utf-8",
     };
+
+    // A file may be cached forever only under the version that it belongs to.
     let lasting = !cfg!(debug_assertions) && version == *VERSION;
     let cache = if lasting {
         "public, max-age=31536000, immutable"
     } else {
         "no-cache"
     };
+
     let is_own_script = Path::new(name).extension().is_some_and(|kind| kind == "js");
-    answer(
-        kind,
-        cache,
-        if is_own_script {
-            without_comments(&String::from_utf8_lossy(&content)).into()
-        } else {
-            content
-        },
-    )
+    let content = if is_own_script {
+        without_comments(&String::from_utf8_lossy(&content)).into()
+    } else {
+        content
+    };
+    answer(kind, cache, content)
 }
 
 /// Removes `/** */` comments and lines of `//` comments, which are mostly types. Lines keep their

@@ -107,6 +107,7 @@ pub(crate) fn refusal(
         return None;
     }
     let host = host(parts);
+    // Against DNS rebinding, which lets a page read too.
     if !tls && !host.is_empty() && !names.means_this_node(&host) {
         return Some(format!(
             "Host {host:?} is not a name of this node. It needs no token from programs on its own \
@@ -114,6 +115,7 @@ pub(crate) fn refusal(
              http_config.allowed_hosts, or set up ACLs"
         ));
     }
+
     let writes = ![Method::GET, Method::HEAD, Method::OPTIONS].contains(&parts.method);
     if !writes || is_meant(names, shared, &parts.headers, &host) {
         return None;

@@ -4,6 +4,7 @@ use callboard_proto::Index;
 
 use crate::response::reply::Failure;
 
+/// Shortens client input that an error or a log line repeats.
 pub(crate) fn clip(text: &str) -> String {
     text.chars().take(64).collect()
 }

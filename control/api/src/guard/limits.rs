@@ -99,23 +99,18 @@ impl HttpLimits {
         writes: bool,
         peer: Option<IpAddr>,
     ) -> Result<(), Rejection> {
-        if self
-            .block_endpoints
-            .iter()
-            .any(|blocked| path.starts_with(blocked.as_str()))
-        {
-            return Err((
-                StatusCode::FORBIDDEN,
-                "Endpoint is blocked by agent configuration".to_owned(),
-            ));
+        let is_blocked = |prefix: &String| path.starts_with(prefix.as_str());
+        if self.block_endpoints.iter().any(is_blocked) {
+            let text = "Endpoint is blocked by agent configuration";
+            return Err((StatusCode::FORBIDDEN, text.to_owned()));
         }
+
+        // A socket for both families shows an IPv4 client as a mapped IPv6 address.
+        let networks = &self.allow_write_from;
         if writes
-            && !self.allow_write_from.is_empty()
+            && !networks.is_empty()
             && let Some(peer) = peer.map(|peer| peer.to_canonical())
-            && !self
-                .allow_write_from
-                .iter()
-                .any(|network| network.contains(&peer))
+            && !networks.iter().any(|network| network.contains(&peer))
         {
             let text =
                 format!("Writes are not accepted from {peer} (http_config.allow_write_http_from)");
@@ -134,6 +129,7 @@ impl HttpLimits {
         let Some(rate) = rate.as_ref().filter(|rate| !rate.take(now)) else {
             return Ok(());
         };
+
         match self.rate_mode {
             RateMode::Permissive => {
                 tracing::debug!(path, limit = name, "request exceeds the rate limit");

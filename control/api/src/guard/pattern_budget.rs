@@ -10,6 +10,7 @@ const COMPILED_BYTES_MAX: usize = 64 << 20;
 const SIZES: [usize; 2] = [8 << 10, 64 << 10];
 const LARGE: usize = 512 << 10;
 
+/// Refuses a config entry whose regular expressions are too large together.
 pub(crate) fn check_entry(entry: &ConfigEntry) -> Result<(), String> {
     match entry {
         ConfigEntry::Router(router) => {
@@ -17,6 +18,7 @@ pub(crate) fn check_entry(entry: &ConfigEntry) -> Result<(), String> {
                 .routes
                 .iter()
                 .filter_map(|route| route.matches.as_ref()?.http.as_ref());
+
             check(conditions.flat_map(|http| {
                 let parameters = http.query_param.iter().map(|parameter| &parameter.regex);
                 http.header

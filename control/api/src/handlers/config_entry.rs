@@ -16,7 +16,6 @@ use callboard_proto::text::Text;
 use callboard_registry::{Command, ConfigRow, Outcome, Registry, Topic};
 use http::StatusCode;
 
-use crate::guard::input::index;
 use crate::guard::pattern_budget;
 use crate::query::{Answer, Query};
 use crate::read::row_filter::filter;
@@ -66,11 +65,7 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let cas = call
-        .params
-        .get("cas")
-        .map(|text| index("cas", text))
-        .transpose()?;
+    let cas = call.index_parameter("cas")?;
     let body = call.body(BODY_MAX).await?;
     Ok(json(&write(call, &body, cas).await?, call.pretty()))
 }
@@ -233,12 +228,10 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     let kind = parse(kind)?;
     let (resource, guard) = guard(kind, name);
     call.permit(resource, guard, Level::Write)?;
-    let cas = call
-        .params
-        .get("cas")
-        .map(|text| index("cas", text))
-        .transpose()?;
+
+    let cas = call.index_parameter("cas")?;
     let is_met = remove(call, kind, name, cas).await?;
+    // As in Consul, only a conditional deletion responds with a boolean.
     Ok(match cas {
         None => json(&serde_json::Map::new(), call.pretty()),
         Some(_) => json(&is_met, call.pretty()),

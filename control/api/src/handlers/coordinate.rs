@@ -77,16 +77,17 @@ fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
         .all()
         .into_iter()
         .map(|link| (link.datacenter, link.servers, link.round_trip));
+    let own = (links.own().to_owned(), links.own_servers(), None);
+
     let mut maps = Vec::new();
-    for (place, (name, servers, round_trip)) in others
-        .chain([(links.own().to_owned(), links.own_servers(), None)])
-        .enumerate()
-    {
+    for (position, (name, servers, round_trip)) in others.chain([own]).enumerate() {
+        // Each datacenter lies on an axis of its own, as long as there are enough.
         let mut point = [0.0; DIMENSIONS];
-        point[place % DIMENSIONS] = round_trip.unwrap_or_default().as_secs_f64();
+        point[position % DIMENSIONS] = round_trip.unwrap_or_default().as_secs_f64();
         let origin = Coordinate::default();
         let coord = Coordinate::new(point, origin.error(), 0.0, origin.height())
             .map_err(|error| Failure::Refused(error.to_string()))?;
+
         let nodes = servers
             .iter()
             .filter_map(|server| NodeName::parse(&server.name).ok());
@@ -103,6 +104,7 @@ fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
             coordinates,
         });
     }
+
     maps.sort_by(|one, other| one.datacenter.cmp(&other.datacenter));
     Ok(json(&maps, call.pretty()))
 }

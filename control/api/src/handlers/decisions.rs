@@ -203,11 +203,15 @@ async fn weigh(call: &Call<'_>) -> Result<Response, Failure> {
     .await
 }
 
+/// Ends a decision. The response is false if there was none.
 async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
     let (node, instance) = subject(call)?;
     let registry = call.api.cluster.registry();
     let decided = registry.decision(&node, &instance);
     let node = decided.map_or(node, |row| row.node.clone());
+
+    // A decision can outlast its instance, and then only the decision knows the service. If neither
+    // exists, any valid token may learn that.
     let registered = registry
         .instance(&node, instance.as_str())
         .map(|row| &row.service);
@@ -217,6 +221,7 @@ async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
         Some(service) => call.permit(Resource::Service, service.as_str(), Level::Write)?,
         None => drop(call.access()?),
     }
+
     if decided.is_none() {
         return Ok(json(&false, call.pretty()));
     }
@@ -261,6 +266,7 @@ fn subject(call: &Call<'_>) -> Result<(NodeName, InstanceId), Failure> {
     if instance.is_none() {
         call.refuse_unknown("apply to the whole node")?;
     }
+
     let node = call
         .api
         .cluster

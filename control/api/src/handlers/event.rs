@@ -18,7 +18,7 @@ pub(crate) const ROUTES: &[Route] = &[
     put("/v1/event/fire/{name}", "Fire an event", |call| {
         Box::pin(fire(call))
     })
-    .with(&[FOR_WHOM])
+    .with(&[RECIPIENTS])
     .accepts(Body::Bytes)
     .returns(schema_of::<UserEvent>())
     .on(Host::Any),
@@ -37,6 +37,7 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
     let name = call.argument("Missing name")?.to_owned();
     call.permit(Resource::Event, &name, Level::Write)?;
     let payload = call.body(BODY_MAX).await?;
+
     let filter = |name: &str| call.params.get(name).unwrap_or("").to_owned();
     let event = UserEvent {
         id: uuid::Uuid::new_v4().to_string(),
@@ -48,6 +49,7 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
         ltime: 0,
         name,
     };
+
     let filters = [&event.node_filter, &event.service_filter, &event.tag_filter];
     let size =
         event.name.len() + payload.len() + filters.iter().map(|filter| filter.len()).sum::<usize>();
@@ -57,6 +59,8 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
         );
         return Err(Failure::Refused(text));
     }
+
+    // The filters are compiled only to refuse invalid ones before the event is sent.
     call.api
         .heavy(|| EventFilter::of(&event))
         .await

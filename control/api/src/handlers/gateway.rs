@@ -1,5 +1,6 @@
 //! The services of a gateway, and the ingress gateways of a service.
 
+use callboard_cluster::acl::Access;
 use callboard_node::catalog::gateway;
 use callboard_node::catalog::service_entry;
 use callboard_proto::CheckStatus;
@@ -7,6 +8,7 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::gateway::GatewayService;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::query::{ReadOptions, passing};
+use callboard_registry::Registry;
 
 use crate::query::Query;
 use crate::read::row_filter::{ServiceSelection, filter, service_name, sort_near};
@@ -51,29 +53,25 @@ fn ingress(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let selection = ServiceSelection::of(call, options, false)?;
     let passing = passing(&call.params)?;
     let filter = filter(&selection.options)?;
-    Ok(Query::json(
-        gateway::ingress_topics(),
-        move |registry, access| {
-            let mut entries: Vec<ServiceEntry> =
-                gateway::ingress(registry, selection.name.as_str())
-                    .into_iter()
-                    .filter(|(node, instance)| selection.selects(access, node, instance))
-                    .map(|(node, instance)| {
-                        service_entry(registry, node, instance, &selection.datacenter)
-                    })
-                    .filter(|entry| {
-                        !passing
-                            || entry
-                                .checks
-                                .iter()
-                                .all(|check| check.status == CheckStatus::Passing)
-                    })
-                    .filter(|entry| filter.matches(entry))
-                    .collect();
-            sort_near(registry, &selection.options, &mut entries, |entry| {
-                &entry.node.node
-            });
-            entries
-        },
-    ))
+
+    let show = move |registry: &Registry, access: &Access| {
+        let mut entries: Vec<ServiceEntry> = gateway::ingress(registry, selection.name.as_str())
+            .into_iter()
+            .filter(|(node, instance)| selection.selects(access, node, instance))
+            .map(|(node, instance)| service_entry(registry, node, instance, &selection.datacenter))
+            .filter(|entry| (!passing || is_passing(entry)) && filter.matches(entry))
+            .collect();
+        sort_near(registry, &selection.options, &mut entries, |entry| {
+            &entry.node.node
+        });
+        entries
+    };
+    Ok(Query::json(gateway::ingress_topics(), show))
+}
+
+fn is_passing(entry: &ServiceEntry) -> bool {
+    entry
+        .checks
+        .iter()
+        .all(|check| check.status == CheckStatus::Passing)
 }

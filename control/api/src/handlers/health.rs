@@ -69,6 +69,8 @@ struct ServiceHealth {
 }
 
 impl ServiceHealth {
+    /// Shows a change stream the row of one instance. Its version changes with its node, its checks
+    /// and its ordinal too.
     fn visit(
         &self,
         registry: &Registry,
@@ -122,6 +124,7 @@ impl ServiceHealth {
         (!excluded && self.filter.matches(&entry)).then_some(entry)
     }
 
+    /// The rows for a change stream; see [`Query::rows`].
     fn rows(
         &self,
         registry: &Registry,
@@ -134,12 +137,15 @@ impl ServiceHealth {
         if wanted.central == CentralConfig::Merged || wanted.options.near.is_some() {
             return false;
         }
+
         let Some(index) = since else {
             wanted
                 .rows(registry, access)
                 .for_each(|(node, instance)| self.visit(registry, node, instance, see));
             return true;
         };
+
+        // The registry tracks the changed instances of a service, but not its proxies.
         let service = registry
             .service_row(&wanted.name)
             .filter(|_| !wanted.connect);
@@ -158,6 +164,7 @@ impl ServiceHealth {
                 .filter(|(node, instance)| wanted.selects(access, node, instance))
             {
                 Some((node, instance)) => self.visit(registry, node, instance, see),
+                // A row without an encoding has left the response.
                 None => see(&[name.as_str(), id.as_str()], 0, &|| None),
             }
         }
@@ -173,6 +180,7 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
         slots: !connect && call.params.has(SLOTS_PARAM),
         filter: filter(&selection.options)?,
     });
+
     let for_rows = health.clone();
     let query = selection.query(move |registry, access| {
         let mut merger = health.selection.central.merger(registry);
@@ -226,6 +234,7 @@ impl CheckList {
                     .node(&check.node)
                     .is_some_and(|node| has_meta(node, meta))
         };
+
         let rows: Box<dyn Iterator<Item = &'a Arc<Check>> + 'a> = match &self.which {
             Which::Node(name) => Box::new(registry.checks_on(name)),
             Which::Service(name) => Box::new(
@@ -247,17 +256,19 @@ impl CheckList {
     }
 }
 
+/// The query for a list of checks.
 fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
     let topics = if options.node_meta.is_empty() {
         vec![Topic::Checks]
     } else {
         vec![Topic::Checks, Topic::Nodes]
     };
-    let read = match &which {
+    let read_topic = match &which {
         Which::Node(name) => Topic::Node(name.folded()),
         Which::Service(name) => Topic::Service(name.folded()),
         Which::State(_) | Which::Nothing => Topic::Checks,
     };
+
     let list = Arc::new(CheckList {
         which,
         filter: filter(&options)?,
@@ -272,8 +283,11 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
         sort_near(registry, &list.options, &mut checks, |check| &check.node);
         checks
     });
-    let query = query.large_if(move |registry| registry.is_large(&read));
+
+    // The query waits on all checks, but may read only those of one node or service.
+    let query = query.large_if(move |registry| registry.is_large(&read_topic));
     Ok(query.with_rows(move |registry, access, since, see| {
+        // The order by distance can change without the rows, and single changes are not tracked.
         if rows.options.near.is_some() || since.is_some() {
             return false;
         }

@@ -106,6 +106,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .returns(schema_of::<bool>()),
 ];
 
+/// Responds with the deletions below a prefix, the purges of a key or entry, or its versions.
 async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     kv::exclusive(call, &["deleted", "purges", "version"])?;
     let options = call.read_options()?;
@@ -116,6 +117,7 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         permitted(call, Level::Read)?
     };
+
     let view = view(call, options.consistency, options.max_stale).await?;
     let mut response = if lists_deleted {
         let found = deletions(&view.registry, &subject)
@@ -132,30 +134,9 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
             call.pretty(),
         )
     } else {
-        let versions = view.registry.versions(&subject);
-        let newest = versions.last().map(|last| last.index);
-        let creation = is_only_created(&view.registry, &subject, &versions);
-        let show = |version: &Arc<Version>| VersionShown {
-            creation,
-            ..VersionShown::of(&subject, version, Some(version.index) == newest)
-        };
-        match number(call, "version")? {
-            None => {
-                let mut listed = Vec::new();
-                let mut before = None;
-                for version in &versions {
-                    listed.push(show(version).with_change(&subject, version, before));
-                    before = Some(&**version);
-                }
-                listed.reverse();
-                json(&listed, call.pretty())
-            }
-            wanted => {
-                let version = find(&subject, &versions, wanted)?;
-                json(&show(version).with_value(version), call.pretty())
-            }
-        }
+        read_versions(call, &view.registry, &subject)?
     };
+
     stamp(&mut response, view.registry.index(), &view, &options);
     if access.left_out() {
         reply::mark_filtered(&mut response);
@@ -163,6 +144,37 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
+/// Responds with the version that `?version=` names and its value, or lists all, the newest first.
+fn read_versions(
+    call: &Call<'_>,
+    registry: &Registry,
+    subject: &Subject,
+) -> Result<Response, Failure> {
+    let versions = registry.versions(subject);
+    let newest = versions.last().map(|last| last.index);
+    let creation = is_only_created(registry, subject, &versions);
+    let show = |version: &Arc<Version>| VersionShown {
+        creation,
+        ..VersionShown::of(subject, version, Some(version.index) == newest)
+    };
+
+    if let Some(wanted) = call.index_parameter("version")? {
+        let version = find(subject, &versions, Some(wanted))?;
+        return Ok(json(&show(version).with_value(version), call.pretty()));
+    }
+
+    // Each version is described by its difference from the one before.
+    let mut listed = Vec::new();
+    let mut before = None;
+    for version in &versions {
+        listed.push(show(version).with_change(subject, version, before));
+        before = Some(&**version);
+    }
+    listed.reverse();
+    Ok(json(&listed, call.pretty()))
+}
+
+/// Writes an earlier version of a key or entry again: by default the one before the last change.
 async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
     call.refuse_unknown("undo the last change")?;
     kv::exclusive(call, &["recurse", "cas"])?;
@@ -170,51 +182,64 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
         return restore_tree(call).await;
     }
     let subject = permitted(call, Level::Write)?;
-    let cas = number(call, "cas")?;
+    let cas = call.index_parameter("cas")?;
+
     let registry = view(call, Consistency::Leader, None).await?.registry;
     let versions = registry.versions(&subject);
-    let key = subject.name().clone();
-    let (version, content) = match number(call, "version")? {
+    let (version, content) = match call.index_parameter("version")? {
+        // Undoing the creation deletes it.
         None if is_only_created(&registry, &subject, &versions) => (Index::ZERO, None),
         wanted => find(&subject, &versions, wanted)
             .map(|version| (version.index, version.content.clone()))?,
     };
+
+    // Without `?cas`, the condition is the state in which the version was chosen.
     let cas = cas
         .or(indexes(&registry, &subject).map(|(_, modified)| modified))
         .unwrap_or(Index::ZERO);
-    let is_written = match (subject.entry(), content) {
-        (Some(_), Some(content)) => config_entry::write(call, &content.value, Some(cas)).await?,
-        (Some((kind, name)), None) => config_entry::remove(call, kind, name, Some(cas)).await?,
-        (None, content) => {
-            let command = match content {
-                Some(Content { value, flags }) => Command::KvSet {
-                    key,
-                    value,
-                    flags,
-                    condition: KvCondition::Cas(cas),
-                },
-                None => Command::KvDelete {
-                    key,
-                    cas: Some(cas),
-                },
-            };
-            call.propose_recorded(command).await? == Outcome::ConditionMet(true)
-        }
-    };
-    if !is_written {
+    if !write_content(call, &subject, content, cas).await? {
         return Err(Failure::Conflict(format!(
             "{:?} was changed meanwhile; nothing was written",
             subject.name()
         )));
     }
-    Ok(json(
-        &RolledBack {
-            keys: vec![subject.name().clone()],
-            version: version.0,
-            missing: 0,
+
+    let rolled_back = RolledBack {
+        keys: vec![subject.name().clone()],
+        version: version.0,
+        missing: 0,
+    };
+    Ok(json(&rolled_back, call.pretty()))
+}
+
+/// Gives a key or entry a content, or deletes it for `None`. Returns whether `cas` was met.
+async fn write_content(
+    call: &Call<'_>,
+    subject: &Subject,
+    content: Option<Content>,
+    cas: Index,
+) -> Result<bool, Failure> {
+    if let Some((kind, name)) = subject.entry() {
+        return match content {
+            Some(content) => config_entry::write(call, &content.value, Some(cas)).await,
+            None => config_entry::remove(call, kind, name, Some(cas)).await,
+        };
+    }
+
+    let key = subject.name().clone();
+    let command = match content {
+        Some(Content { value, flags }) => Command::KvSet {
+            key,
+            value,
+            flags,
+            condition: KvCondition::Cas(cas),
         },
-        call.pretty(),
-    ))
+        None => Command::KvDelete {
+            key,
+            cas: Some(cas),
+        },
+    };
+    Ok(call.propose_recorded(command).await? == Outcome::ConditionMet(true))
 }
 
 /// The indexes of the creation and the last change of a key or entry.
@@ -239,8 +264,10 @@ fn is_only_created(registry: &Registry, subject: &Subject, versions: &[Arc<Versi
 /// Restores the keys that one write deleted, unless they were written since.
 async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
     let prefix = writable_prefix(call)?;
-    let wanted = number(call, "version")?;
+    let wanted = call.index_parameter("version")?;
     let registry = view(call, Consistency::Leader, None).await?.registry;
+
+    // Without `?version=`, the latest deletion below the prefix is undone.
     let mut found: Vec<Deletion<'_>> = deletions(&registry, &prefix).collect();
     let wanted = wanted.or(found.iter().map(|deletion| deletion.version.index).max());
     found.retain(|deletion| Some(deletion.version.index) == wanted);
@@ -253,48 +280,51 @@ async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
             call.rest
         )));
     };
+
+    // The history may have dropped some of the keys that the write deleted.
     let missing = version
         .deleted
         .saturating_sub(registry.kept_of_deletion(version.index));
-    let keys: Vec<Text> = found
-        .iter()
-        .map(|deletion| deletion.subject.name().clone())
-        .collect();
+    create_again(call, &found, version.index).await?;
+
+    let keys = found.iter().map(|deletion| deletion.subject.name().clone());
+    let rolled_back = RolledBack {
+        keys: keys.collect(),
+        version: version.index.0,
+        missing,
+    };
+    Ok(json(&rolled_back, call.pretty()))
+}
+
+/// Creates the keys that the write `version` deleted. A large tree takes several transactions, so
+/// an error says how far it got.
+async fn create_again(
+    call: &Call<'_>,
+    deletions: &[Deletion<'_>],
+    version: Index,
+) -> Result<(), Failure> {
+    let total = deletions.len();
+    let progress = |restored| {
+        format!("{restored} of {total} keys are restored; repeat with version {version}")
+    };
+
     let mut restored = 0;
-    for ops in transactions(&found) {
+    for ops in transactions(deletions) {
         let count = ops.len();
-        let progress = || {
-            format!(
-                "{restored} of {} keys are restored; repeat with version {}",
-                keys.len(),
-                version.index
-            )
-        };
         match call.propose_recorded(Command::Txn(ops)).await {
             Ok(Outcome::Txn(Ok(_))) => restored += count,
             Ok(_) => {
-                return Err(Failure::Conflict(format!(
-                    "a key was written meanwhile; {}",
-                    progress()
-                )));
+                let text = format!("a key was written meanwhile; {}", progress(restored));
+                return Err(Failure::Conflict(text));
             }
             Err(failure) if restored == 0 => return Err(failure),
             Err(failure) => {
-                return Err(Failure::Refused(format!(
-                    "{failure}; at least {}",
-                    progress()
-                )));
+                let text = format!("{failure}; at least {}", progress(restored));
+                return Err(Failure::Refused(text));
             }
         }
     }
-    Ok(json(
-        &RolledBack {
-            keys,
-            version: version.index.0,
-            missing,
-        },
-        call.pretty(),
-    ))
+    Ok(())
 }
 
 /// The writes that create deleted keys again, in groups that fit into a log entry.
@@ -314,6 +344,7 @@ fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
             condition: KvCondition::Cas(Index::ZERO),
         };
         let op = TxnOp::Kv(subject.name().clone(), verb);
+
         bytes += size;
         match all.last_mut() {
             Some(ops) if bytes <= TRANSACTION_BYTES => ops.push(op),
@@ -326,6 +357,7 @@ fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
     all
 }
 
+/// Removes old versions from the history: those that `?version=` names, or all.
 async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     call.refuse_unknown("purge every old version")?;
     kv::exclusive(call, &["recurse", "version"])?;
@@ -335,6 +367,7 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         permitted(call, Level::Write)?
     };
+
     let versions = call
         .params
         .all("version")
@@ -353,6 +386,8 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
             }
         }
     }
+
+    // Servers of an earlier release know only the purge of all old versions, without an author.
     let is_upgraded = call.is_upgraded().await;
     let note = match call.author()? {
         Some(author) if is_upgraded => Note::PurgeBy {
@@ -385,13 +420,6 @@ async fn view(
             "the history is off: the leader has history.enabled = false".to_owned(),
         ))
     }
-}
-
-fn number(call: &Call<'_>, name: &'static str) -> Result<Option<Index>, Failure> {
-    call.params
-        .get(name)
-        .map(|text| index(name, text))
-        .transpose()
 }
 
 /// A version by its index, or the one before the last change.
@@ -445,6 +473,7 @@ fn permitted(call: &Call<'_>, level: Level) -> Result<Subject, Failure> {
         call.permit(Resource::Key, key, level)?;
         return Ok(Subject::Key(key.into()));
     }
+
     let (kind, name) = config_entry::kind_and_name(call);
     if name.is_empty() {
         return Err(Failure::BadRequest(

@@ -58,30 +58,27 @@ pub(super) fn bounded(call: &Call<'_>) -> Result<(), Failure> {
 
 fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     bounded(call)?;
+
     if call.params.has("keys") {
         if let Some(since) = call.params.filled("since") {
             return Ok(changed_keys(call.rest, index("since", since)?));
         }
+        // Consul accepts the misspelt name too.
         let separator = call
             .params
             .filled("separator")
             .or_else(|| call.params.filled("seperator"))
-            .unwrap_or("");
-        return Ok(Tree {
-            prefix: call.rest.into(),
-            show: Show::Keys {
-                separator: separator.into(),
-            },
-        }
-        .query());
+            .unwrap_or("")
+            .into();
+        return Ok(Tree::new(call.rest, Show::Keys { separator }).query());
     }
     if call.params.has("recurse") {
-        return Ok(Tree {
-            prefix: call.rest.into(),
-            show: Show::Entries,
-        }
-        .query());
+        return Ok(Tree::new(call.rest, Show::Entries).query());
     }
+    one_key(call)
+}
+
+fn one_key(call: &Call<'_>) -> Result<Query, Failure> {
     let key = call.argument("Missing key name").map(Text::from)?;
     let is_raw = call.params.has("raw");
     let probed = key.clone();
@@ -94,6 +91,8 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
             Some(entry) => Answer::Json(encode(&[KvShown::of(entry)], pretty)),
         },
     );
+
+    // Change streams and the shared cache carry only JSON.
     let query = if is_raw {
         query.without_stream()
     } else {
@@ -104,6 +103,7 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
         .absent_if(move |registry| registry.kv_get(&probed).is_none()))
 }
 
+/// The keys below a prefix that were written or deleted after an index.
 fn changed_keys(prefix: &str, since: Index) -> Query {
     let under = Text::from(prefix);
     let query = Query::new(
@@ -150,6 +150,13 @@ enum Show {
 }
 
 impl Tree {
+    fn new(prefix: &str, show: Show) -> Tree {
+        Tree {
+            prefix: prefix.into(),
+            show,
+        }
+    }
+
     fn query(self) -> Query {
         let prefix = self.prefix.clone();
         let tree = self.clone();
@@ -183,6 +190,8 @@ impl Tree {
         true
     }
 
+    /// The rows that changed after an index, for a change stream. Returns false if it has to
+    /// compare the whole response.
     fn rows_since(
         &self,
         index: Index,
@@ -201,6 +210,7 @@ impl Tree {
                     .is_some_and(|entry| entry.created <= index)
             });
         }
+
         for key in changed
             .into_iter()
             .filter(|key| access.allows(Resource::Key, key, Level::Read))
@@ -267,6 +277,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     exclusive(call, &["cas", "acquire", "release"])?;
     let key: Text = call.argument("Missing key name")?.into();
     call.permit(Resource::Key, &key, Level::Write)?;
+
     let flags = match call.params.filled("flags") {
         None => 0,
         Some(text) => index("flags", text)?.0,
@@ -276,6 +287,8 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     let condition = if let Some(text) = call.params.get("cas") {
         KvCondition::Cas(index("cas", text)?)
     } else if let Some(text) = call.params.get("acquire") {
+        // A lock is not proposed directly: the cluster first decides whether the key is free for
+        // it.
         let session = session(text);
         let value = call.body(value_max).await?;
         // Boxed, so that other writes have a small state.
@@ -293,6 +306,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     } else {
         KvCondition::Always
     };
+
     let value = call.body(value_max).await?[..].into();
     let command = Command::KvSet {
         key,
@@ -318,11 +332,7 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         let key: Text = call.argument("Missing key name")?.into();
         call.permit(Resource::Key, &key, Level::Write)?;
-        let cas = call
-            .params
-            .get("cas")
-            .map(|text| index("cas", text))
-            .transpose()?;
+        let cas = call.index_parameter("cas")?;
         Command::KvDelete { key, cas }
     };
     Ok(applied(call, call.propose_recorded(command).await?))

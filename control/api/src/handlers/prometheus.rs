@@ -72,6 +72,7 @@ fn agents(call: &Call<'_>) -> Result<Response, Failure> {
         .ok()
         .filter(|port| *port > 0)
         .ok_or_else(invalid)?;
+
     let access = call.access()?;
     let members = call.api.cluster.members();
     let groups = members
@@ -93,6 +94,7 @@ async fn instances(
     let options = call.read_options()?;
     let registry = call.view(&options).await?.registry;
     let access = call.access_in(&registry)?;
+
     let mut groups = Vec::new();
     for node in registry.nodes() {
         for instance in registry.instances_on(&node.name) {
@@ -101,12 +103,14 @@ async fn instances(
             } else {
                 &instance.address
             };
-            if call.params.all("tag").all(|wanted| {
+            let has_tag = |wanted: &str| {
                 instance
                     .tags
                     .iter()
                     .any(|tag| tag.eq_ignore_ascii_case(wanted))
-            }) && can_read_instance(&access, node, instance)
+            };
+            if call.params.all("tag").all(has_tag)
+                && can_read_instance(&access, node, instance)
                 && let Some(target) = target(instance, host)
             {
                 // In the metrics of callers, the label `service` names the called service.

@@ -222,25 +222,24 @@ fn meta(view: &View, options: &ReadOptions) -> ReadMeta {
     }
 }
 
+/// Runs a prepared query. If this datacenter has no instance, the query may fail over to the copy
+/// of another one.
 async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
-    let limit: usize = match call.params.filled("limit") {
-        None => 0,
-        Some(text) => text.parse().map_err(|_not_a_number| {
-            Failure::BadRequest(format!("Invalid limit {text:?}: not a number"))
-        })?,
-    };
-    let view = call.view(options).await?;
-    let query = resolve(&view, query)?.query;
+    let limit = limit(call)?;
+    let own_view = call.view(options).await?;
+    let query = resolve(&own_view, query)?.query;
     let mut wanted = query.service.clone();
     wanted.connect |= call.params.has("connect");
-    let access = match query.token.0.as_str() {
-        "" => call.access_in(&view.registry)?,
-        token => call
-            .api
-            .acl
-            .access(&view.registry, Some(&Secret::new(token)))?,
+
+    // A token that is stored in the query replaces the caller's.
+    let stored_token = Some(query.token.0.as_str())
+        .filter(|token| !token.is_empty())
+        .map(Secret::new);
+    let access = match &stored_token {
+        None => call.access_in(&own_view.registry)?,
+        Some(token) => call.api.acl.access(&own_view.registry, Some(token))?,
     };
-    let mut found = matching_instances(&view.registry, &wanted);
+    let mut found = matching_instances(&own_view.registry, &wanted);
     found.retain(|fit| {
         access.allows(Resource::Node, fit.node.name.as_str(), Level::Read)
             && access.allows(
@@ -249,6 +248,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
                 Level::Read,
             )
     });
+
     let mut failover = Failover {
         tried: 0,
         view: None,
@@ -258,28 +258,19 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
             // Only servers have copies.
             return Err(Failure::Elsewhere(ALL.to_owned()));
         }
-        let captured = Some(&query.token.0)
-            .filter(|token| !token.is_empty())
-            .map(|token| Secret::new(token));
-        failover = call
-            .api
-            .copies
-            .fail_over(
-                &wanted,
-                &call
-                    .api
-                    .acl
-                    .token_of(captured.as_ref().or(call.token.as_ref())),
-            )
-            .await;
+        let token = stored_token.as_ref().or(call.token.as_ref());
+        let token = call.api.acl.token_of(token);
+        failover = call.api.copies.fail_over(&wanted, &token).await;
     }
-    let mut source = View {
-        registry: view.registry.clone(),
-        ..view
+
+    // After a failover, the rows and their freshness are those of the copy.
+    let mut view = View {
+        registry: own_view.registry.clone(),
+        ..own_view
     };
     let mut datacenter = call.api.datacenter().clone();
     if let Some(copy) = &failover.view {
-        source = View {
+        view = View {
             registry: copy.registry.clone(),
             known_leader: copy.is_live,
             last_contact: copy.age,
@@ -287,8 +278,9 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
         found = copy.matching(&wanted);
         datacenter = copy.datacenter.as_str().into();
     }
-    let view = source;
-    let datacenter = &datacenter;
+
+    // The shuffle spreads callers that take the first instance. The limit comes after the sort, so
+    // that the nearest instances remain.
     fastrand::shuffle(&mut found);
     let asker = Asker {
         agent: Some(call.asked_node()),
@@ -301,11 +293,12 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     if limit > 0 {
         found.truncate(limit);
     }
+
     let result = QueryResult {
         failovers: failover.tried,
         nodes: found
             .iter()
-            .map(|fit| service_entry(&view.registry, fit.node, fit.instance, datacenter))
+            .map(|fit| service_entry(&view.registry, fit.node, fit.instance, &datacenter))
             .collect(),
         service: wanted.service,
         dns: query.dns.clone(),
@@ -320,6 +313,16 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     Ok(response)
 }
 
+/// The maximum number of instances in a result; 0 means all.
+fn limit(call: &Call<'_>) -> Result<usize, Failure> {
+    let Some(text) = call.params.filled("limit") else {
+        return Ok(0);
+    };
+    text.parse().map_err(|_not_a_number| {
+        Failure::BadRequest(format!("Invalid limit {text:?}: not a number"))
+    })
+}
+
 async fn explain(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
     let view = call.view(options).await?;
     let found = resolve(&view, query)?;
@@ -327,6 +330,9 @@ async fn explain(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     let by_id = uuid_form(query).is_some();
     let shown =
         show(found.row, &access, by_id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
+
+    // A template is shown as it was rendered for this name, but with the token as the caller may
+    // see it.
     let rendered = QueryDefinition {
         token: shown.definition.token.clone(),
         ..(*found.query).clone()

@@ -118,6 +118,7 @@ async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure>
     };
     let id = id(call)?;
     call.refuse_unknown("change the release in another way")?;
+
     let id = call
         .api
         .releases
@@ -170,6 +171,7 @@ pub async fn advance_releases(api: Arc<Api>) {
         .await
         .is_some()
     {
+        // A node that is not in charge drops what it holds in memory about every release.
         let is_in_charge = api.cluster.is_leader() && !api.replication.is_secondary();
         let services = if is_in_charge {
             api.releases.services()
@@ -181,6 +183,7 @@ pub async fn advance_releases(api: Arc<Api>) {
             let refused = api.traffic.lock().refused_reporters(Instant::now());
             api.releases.set_refused(&refused);
         }
+
         if is_in_charge
             && let Some(Err(error)) = api
                 .stop
@@ -189,26 +192,35 @@ pub async fn advance_releases(api: Arc<Api>) {
         {
             warn!(%error, "could not remove the releases of former services; retrying");
         }
-        let failed_before = std::mem::take(&mut failing);
-        for service in services {
-            match api
-                .stop
-                .run_until_cancelled(api.releases.advance(&service))
-                .await
-            {
-                Some(Ok(Some(decision))) => audit(&api, service, decision),
-                Some(Err(error)) => {
-                    if !failed_before.contains(&service) {
-                        warn!(service, %error, "could not advance a release; retrying");
-                    }
-                    failing.insert(service);
-                }
-                Some(Ok(None)) | None => {}
-            }
-        }
+        failing = advance_each(&api, services, &failing).await;
     }
 }
 
+/// Advances the release of each service, and returns the services for which that failed. A failure
+/// is logged only if the service is not among those that `failed_before`.
+async fn advance_each(
+    api: &Api,
+    services: Vec<String>,
+    failed_before: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let mut failing = BTreeSet::new();
+    for service in services {
+        let advance = api.releases.advance(&service);
+        match api.stop.run_until_cancelled(advance).await {
+            Some(Ok(Some(decision))) => audit(api, service, decision),
+            Some(Err(error)) => {
+                if !failed_before.contains(&service) {
+                    warn!(service, %error, "could not advance a release; retrying");
+                }
+                failing.insert(service);
+            }
+            Some(Ok(None)) | None => {}
+        }
+    }
+    failing
+}
+
+/// Writes a decision of the leader, for which there is no request, to the audit log.
 fn audit(api: &Api, target: String, decision: String) {
     if let Some(log) = &api.audit_log {
         let operations = vec![decision];

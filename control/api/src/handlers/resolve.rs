@@ -58,6 +58,8 @@ pub(crate) const ROUTES: &[Route] = &[get(
 async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let service = service_name(call.argument("Missing service name")?)?;
+
+    // The parameters describe the call whose route is explained.
     let text = |name: &str| call.params.filled(name);
     let path = text("path").unwrap_or("/");
     let uri: Option<Uri> = path.starts_with('/').then(|| path.parse().ok()).flatten();
@@ -69,10 +71,12 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
         Failure::BadRequest(format!("Invalid method {:?}", clip(method)))
     })?;
     let headers = headers(call.params.all("header"))?;
+
     let view = call.view(&options).await?;
     let access = call.access_in(&view.registry)?;
     access.permit(Resource::Service, service.as_str(), Level::Read)?;
     let facts = gather(call, &view.registry, &access, &service).await?;
+    // A service that permissions hide is not reported as missing.
     let is_unknown = facts.rules.is_none() && facts.instances.values().all(Vec::is_empty);
     if is_unknown && !access.left_out() && view.registry.service(&service).next().is_none() {
         return Err(Failure::NotFound(format!(
@@ -80,6 +84,7 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
             service.as_str()
         )));
     }
+
     let call_view = CallView {
         method: &method,
         uri: &uri,
@@ -122,15 +127,7 @@ async fn gather(
     access: &Access,
     service: &ServiceName,
 ) -> Result<Facts, Failure> {
-    let is_readable =
-        |entry: &ConfigEntry| access.allows(Resource::Service, entry.name(), Level::Read);
-    let entries = RULE_KINDS
-        .into_iter()
-        .flat_map(|kind| registry.configs_with_releases(kind));
-    let entries: Vec<ConfigEntry> = entries
-        .filter(|row| is_readable(&row.entry))
-        .map(|row| (*row.entry).clone())
-        .collect();
+    let entries = readable_rules(registry, access);
     let routes = entries
         .iter()
         .flat_map(|entry| routes(entry, service.as_str()))
@@ -145,48 +142,70 @@ async fn gather(
             "the rules of {service} cannot be followed: {error}"
         ))
     })?;
+
+    // The rules can send calls to other services, also in other datacenters.
     let targets = rules
         .iter()
         .flat_map(Rules::targets)
         .map(|target| target.service.to_string());
     let names: BTreeSet<String> = targets.chain([service.as_str().to_owned()]).collect();
-    let left: Vec<&str> = call.params.all("without").collect();
-    let mut instances = BTreeMap::new();
+
     let token = call.api.acl.token_of(call.token.as_ref());
+    let mut instances = BTreeMap::new();
     let mut cut_off = Vec::new();
     for name in names {
         let (service, datacenter) = spill::split(&name);
         let service = service_name(service)?;
-        let mut copy = None;
-        if let Some(datacenter) = datacenter {
-            copy = call.api.copies.read(datacenter, &service, &token).await;
-            cut_off.extend(
-                copy.as_ref()
-                    .is_none_or(|copy| !copy.is_live)
-                    .then(|| name.clone()),
-            );
-            if copy.is_none() {
-                continue;
-            }
+        let Some(datacenter) = datacenter else {
+            instances.insert(name, readable_instances(call, registry, access, &service));
+            continue;
+        };
+
+        // A copy whose link is down still shows its last instances.
+        let copy = call.api.copies.read(datacenter, &service, &token).await;
+        if copy.as_ref().is_none_or(|copy| !copy.is_live) {
+            cut_off.push(name.clone());
         }
-        let (registry, access) = copy
-            .as_ref()
-            .map_or((registry, access), |copy| (&*copy.registry, &copy.access));
-        let rows = registry.service(&service).filter(|(node, instance)| {
-            can_read_instance(access, node, instance) && !left.contains(&instance.id.as_str())
-        });
-        let rows = rows.map(|(node, instance)| {
-            let mut row: ServiceEntry =
-                service_entry(registry, node, instance, call.api.datacenter());
-            row.service.slot = registry.slot(&node.name, instance);
-            row
-        });
-        instances.insert(name, rows.collect());
+        if let Some(copy) = copy {
+            let rows = readable_instances(call, &copy.registry, &copy.access, &service);
+            instances.insert(name, rows);
+        }
     }
+
     Ok(Facts {
         rules,
         routes,
         instances,
         cut_off,
     })
+}
+
+/// The config entries that route calls, with the subsets and splits of releases.
+fn readable_rules(registry: &Registry, access: &Access) -> Vec<ConfigEntry> {
+    RULE_KINDS
+        .into_iter()
+        .flat_map(|kind| registry.configs_with_releases(kind))
+        .filter(|row| access.allows(Resource::Service, row.entry.name(), Level::Read))
+        .map(|row| (*row.entry).clone())
+        .collect()
+}
+
+/// The instances of a service with their ordinals, except those that `?without=` names.
+fn readable_instances(
+    call: &Call<'_>,
+    registry: &Registry,
+    access: &Access,
+    service: &ServiceName,
+) -> Vec<ServiceEntry> {
+    let excluded: Vec<&str> = call.params.all("without").collect();
+    let rows = registry.service(service).filter(|(node, instance)| {
+        can_read_instance(access, node, instance) && !excluded.contains(&instance.id.as_str())
+    });
+
+    rows.map(|(node, instance)| {
+        let mut row = service_entry(registry, node, instance, call.api.datacenter());
+        row.service.slot = registry.slot(&node.name, instance);
+        row
+    })
+    .collect()
 }

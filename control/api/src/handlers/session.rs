@@ -100,12 +100,10 @@ struct SessionShown {
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let request: SessionRequest = if body.is_empty() {
-        SessionRequest::default()
-    } else {
-        call.decode(&body)?
-    };
+    let request: SessionRequest = call.decode_or_default(&body)?;
     call.stay_in(&request.datacenter)?;
+
+    // An imported session keeps its id, and its TTL even if that is below the minimum here.
     let id = call.new_id(call.params.get("import").unwrap_or_default(), "")?;
     if call.api.cluster.registry().session(&id).is_some() {
         return Err(Failure::Conflict(format!("session {id} exists")));
@@ -117,6 +115,7 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let session = request.validate(&id, call.asked_node(), ttl_min);
     let session = session.map_err(|error| Failure::Refused(error.0))?;
+
     call.permit(Resource::Session, session.node.as_str(), Level::Write)?;
     call.api
         .cluster
@@ -209,10 +208,12 @@ enum Which {
 
 fn sessions(call: &Call<'_>, which: Which) -> Query {
     let locks = call.params.has("locks");
+    // With `?locks`, a change of any key can change the response.
     let topics = [Topic::Sessions]
         .into_iter()
         .chain(locks.then(|| Topic::KeyPrefix(Text::default())))
         .collect();
+
     Query::json(topics, move |registry, access| -> Vec<SessionShown> {
         let locked = |session: &SessionRow| {
             let keys = registry.locked_by(&session.id);

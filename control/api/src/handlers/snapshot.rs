@@ -75,6 +75,7 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let view = call.view(&options).await?;
     let registry = view.registry.clone();
     let index = view.registry.index();
+    // Consul's command and Go library verify the archive, so they get the form that they expect.
     let write = if call.is_go_client {
         snapshot::write_for_consul
     } else {
@@ -122,6 +123,7 @@ async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(reply::json(&effect.await?, call.pretty()))
 }
 
+/// Runs `work` on a thread, which reads the request's body while it arrives.
 async fn with_archive<T: Send + 'static>(
     call: &mut Call<'_>,
     work: impl FnOnce(&Api, &mut dyn Read) -> Result<T, Failure> + Send + 'static,
@@ -169,22 +171,14 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
     let mut has_move = false;
     let read = snapshot::read(archive, |size, state| {
         check_size(cluster, size)?;
+        // The search for a move consumes the first bytes, which are put in front again.
         let mut beginning = Vec::new();
         has_move = may_hold_move(state, &mut beginning)?;
         let state = &mut beginning.as_slice().chain(state);
 
         let mut piece = next_piece(state)?;
-        let commands = Registry::commands_to_restore(&piece.0, size).max(if has_move {
-            BRIDGE_COMMANDS
-        } else {
-            0
-        });
-        if !runtime.block_on(cluster.all_read(commands, Duration::ZERO)) {
-            let reason = "the snapshot contains secrets of tokens, operators' decisions, linked \
-                          datacenters, a move from Consul or more than 1 GiB, which a server of \
-                          an earlier release cannot read; upgrade all servers first";
-            return Err(Failure::BadRequest(reason.to_owned()));
-        }
+        runtime.block_on(check_servers_can_read(cluster, &piece, size, has_move))?;
+
         let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
         restore.revives = revives;
         while !piece.0.is_empty() {
@@ -193,6 +187,7 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
         }
         Ok(())
     });
+
     let read = read.and_then(|meta| {
         if has_move {
             // Only a registry with the row suspends a restored move that is still in keys.
@@ -201,6 +196,8 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
         }
         Ok(meta)
     });
+
+    // A restore that has begun in the log must be finished or aborted there.
     let Some(restore) = begun else {
         return read.map(drop);
     };
@@ -219,6 +216,27 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
             Err(failure)
         }
     }
+}
+
+/// Refuses a state of `size` bytes that a server of an earlier release could not read.
+async fn check_servers_can_read(
+    cluster: &Cluster,
+    first: &Piece,
+    size: u64,
+    has_move: bool,
+) -> Result<(), Failure> {
+    let mut commands = Registry::commands_to_restore(&first.0, size);
+    if has_move {
+        commands = commands.max(BRIDGE_COMMANDS);
+    }
+    if cluster.all_read(commands, Duration::ZERO).await {
+        return Ok(());
+    }
+
+    let reason = "the snapshot contains secrets of tokens, operators' decisions, linked \
+                  datacenters, a move from Consul or more than 1 GiB, which a server of \
+                  an earlier release cannot read; upgrade all servers first";
+    Err(Failure::BadRequest(reason.to_owned()))
 }
 
 /// Whether a state may hold a move from Consul. The bytes that this takes from it are added to `seen`.

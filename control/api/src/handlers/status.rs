@@ -94,15 +94,18 @@ async fn why_not_ready(api: &Api) -> Option<&'static str> {
     if cluster.leader_address().is_empty() || cluster.is_cut_off() {
         return Some("no leader is known");
     }
-    if cluster.local_member().is_server()
-        && !cluster
+    let is_voter = || {
+        cluster
             .status()
             .voters
             .iter()
             .any(|voter| voter.id == cluster.node_id())
-    {
+    };
+    if cluster.local_member().is_server() && !is_voter() {
         return Some("this server is not a voter yet");
     }
+
+    // A read at the leader's index succeeds only when this node has applied that much.
     let read = tokio::time::timeout(CATCH_UP_MAX, cluster.query(Consistency::Leader)).await;
     (cluster.is_repairing() || !matches!(read, Ok(Ok(_))))
         .then_some("this node has not caught up with a leader")
@@ -140,12 +143,14 @@ async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         Vec::new()
     };
+
     let found = super::problems::for_metrics(call.api.shared()?).await;
     let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);
     let mut series = problems::series(found.as_deref(), expiry);
     if call.api.cluster.is_leader() {
         callboard_node::telemetry::add_releases(&mut series, &call.api.cluster.registry());
     }
+
     let body = call
         .api
         .telemetry

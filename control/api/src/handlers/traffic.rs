@@ -158,6 +158,7 @@ fn timeline(call: &Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
     let service = named_service(call)?;
     let access = call.access()?;
+
     let term = call.api.cluster.leadership().borrow().term;
     let window = call
         .api
@@ -165,6 +166,7 @@ fn timeline(call: &Call<'_>) -> Result<Response, Failure> {
         .lock()
         .in_term(term)
         .window(service, Instant::now());
+
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
     let is_selected = |id: &str, node: &str| {
         call.params
@@ -207,6 +209,7 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     validate(&summary).map_err(Failure::BadRequest)?;
     keep_permitted(call, &mut summary)?;
     name_nodes(call, &mut summary);
+
     let term = call.api.cluster.leadership().borrow().term;
     let access = call.access()?;
     let may_read = |service: &str| access.allows(Resource::Service, service, Level::Read);

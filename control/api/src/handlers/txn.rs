@@ -44,6 +44,53 @@ pub(crate) const ROUTES: &[Route] =
 
 async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
+    let requests = decode_requests(call).await?;
+
+    // A transaction that only reads is served from a state of the registry, without the log.
+    let writes = requests.iter().any(TxnOpRequest::is_write);
+    let view = if writes {
+        None
+    } else {
+        Some(call.view(&options).await?)
+    };
+
+    // Empty operations are skipped, so `positions` has the place of each of `ops` in the request.
+    let mut ops = Vec::new();
+    let mut positions = Vec::new();
+    let mut faults = Vec::new();
+    for (position, request) in requests.into_iter().enumerate() {
+        match operation(call, request) {
+            Ok(None) => {}
+            Ok(Some(op)) => {
+                ops.push(op);
+                positions.push(position);
+            }
+            Err(failure) => faults.push(TxnFault {
+                op: position,
+                what: fault(failure)?,
+            }),
+        }
+    }
+
+    let outcome = if faults.is_empty() {
+        let mut outcome = match &view {
+            Some(view) => view.registry.transact(&ops),
+            None => call.api.cluster.transact_by(call.author()?, ops).await?,
+        };
+        for fault in outcome.as_mut().err().into_iter().flatten() {
+            fault.op = positions[fault.op];
+        }
+        outcome
+    } else {
+        Err(faults)
+    };
+
+    let shown = show(outcome, &call.access()?, call.api.datacenter());
+    answer(call, shown, view.as_ref())
+}
+
+/// Reads the operations in the body. An error here fails the whole request.
+async fn decode_requests(call: &mut Call<'_>) -> Result<Vec<TxnOpRequest>, Failure> {
     let max = call.api.limits.load().txn_body_max;
     let body = call.body(max).await.map_err(|failure| match failure {
         Failure::TooLarge(_) => Failure::TooLarge(format!(
@@ -55,18 +102,17 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     let requests: Vec<TxnOpRequest> = call.decode(&body).map_err(|error| {
         Failure::BadRequest(format!("Failed to parse body: {}", error.detail()))
     })?;
+
     let services = requests
         .iter()
         .filter_map(|op| Some(&op.service.as_ref()?.service));
-    note_nested(
-        call,
-        services,
-        requests
-            .iter()
-            .filter_map(|op| Some(&op.check.as_ref()?.check)),
-    );
+    let checks = requests
+        .iter()
+        .filter_map(|op| Some(&op.check.as_ref()?.check));
+    note_nested(call, services, checks);
     // A misspelt Key would delete every key, and a misspelt condition would not be checked.
     call.refuse_unknown_fields("Failed to parse body")?;
+
     if requests.len() > OPS_MAX {
         let text = format!(
             "Transaction contains too many operations ({} > {OPS_MAX})",
@@ -74,47 +120,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
         );
         return Err(Failure::TooLarge(text));
     }
-    let writes = requests.iter().any(TxnOpRequest::is_write);
-    let view = if writes {
-        None
-    } else {
-        Some(call.view(&options).await?)
-    };
-    let mut ops = Vec::new();
-    let mut positions = Vec::new();
-    let mut faults = Vec::new();
-    for (place, request) in requests.into_iter().enumerate() {
-        match operation(call, request) {
-            Ok(None) => {}
-            Ok(Some(op)) => {
-                ops.push(op);
-                positions.push(place);
-            }
-            Err(failure) => faults.push(TxnFault {
-                op: place,
-                what: fault(failure)?,
-            }),
-        }
-    }
-    let outcome = if !faults.is_empty() {
-        Err(faults)
-    } else {
-        let outcome = match &view {
-            Some(view) => view.registry.transact(&ops),
-            None => call.api.cluster.transact_by(call.author()?, ops).await?,
-        };
-        outcome.map_err(|faults| {
-            faults
-                .into_iter()
-                .map(|fault| TxnFault {
-                    op: positions[fault.op],
-                    ..fault
-                })
-                .collect::<Vec<_>>()
-        })
-    };
-    let shown = show(outcome, &call.access()?, call.api.datacenter());
-    answer(call, shown, view.as_ref())
+    Ok(requests)
 }
 
 /// The text of an error that belongs to one operation. Any other error fails the whole transaction.
@@ -127,6 +133,8 @@ fn fault(failure: Failure) -> Result<String, Failure> {
     }
 }
 
+/// The response to a transaction. `view` is the state that a read-only one was served from, whose
+/// freshness is then reported too.
 fn answer(call: &Call<'_>, shown: TxnShown, view: Option<&View>) -> Result<Response, Failure> {
     let failed = shown.errors.is_some();
     let mut response = match view {
@@ -153,6 +161,7 @@ fn answer(call: &Call<'_>, shown: TxnShown, view: Option<&View>) -> Result<Respo
             response
         }
     };
+
     if failed {
         *response.status_mut() = StatusCode::CONFLICT;
     }
@@ -236,42 +245,10 @@ fn operation(call: &Call<'_>, request: TxnOpRequest) -> Result<Option<TxnOp>, Fa
     }))
 }
 
+/// Validates an operation on a key, and checks its permission.
 fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failure> {
-    let value = request.value.0;
-    let max = call.api.limits.load().kv_value_max;
-    if value.len() > max {
-        let text = format!(
-            "Value for key {:?} is too large ({} > {max} bytes)",
-            request.key,
-            value.len()
-        );
-        return Err(Failure::TooLarge(text));
-    }
-    let condition = |condition| KvVerb::Set {
-        value: value[..].into(),
-        flags: request.flags,
-        condition,
-    };
-    let session = Text::from(request.session.to_ascii_lowercase());
-    let verb = match request.verb.as_str() {
-        "set" => condition(KvCondition::Always),
-        "cas" => condition(KvCondition::Cas(Index(request.index))),
-        "lock" => condition(KvCondition::Acquire {
-            session,
-            seen: Index::ZERO,
-        }),
-        "unlock" => condition(KvCondition::Release(session)),
-        "get" => KvVerb::Get,
-        "get-or-empty" => KvVerb::GetOrEmpty,
-        "get-tree" => KvVerb::GetTree,
-        "check-index" => KvVerb::CheckIndex(Index(request.index)),
-        "check-session" => KvVerb::CheckSession(session),
-        "check-not-exists" => KvVerb::CheckNotExists,
-        "delete" => KvVerb::Delete(None),
-        "delete-cas" => KvVerb::Delete(Some(Index(request.index))),
-        "delete-tree" => KvVerb::DeleteTree,
-        verb => return Err(unknown("KV", verb)),
-    };
+    let verb = key_verb(&request, call.api.limits.load().kv_value_max)?;
+
     if request.key.is_empty() && !matches!(verb, KvVerb::GetTree | KvVerb::DeleteTree) {
         return Err(Failure::BadRequest("Must provide key".to_owned()));
     }
@@ -281,6 +258,7 @@ fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failur
             "key is {length} bytes long; at most {KEY_MAX} are accepted"
         )));
     }
+
     let op = TxnOp::Kv(request.key.into(), verb);
     match &op {
         // The result leaves out keys that the caller may not see.
@@ -293,6 +271,44 @@ fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failur
         _ => {}
     }
     Ok(op)
+}
+
+fn key_verb(request: &TxnKvRequest, value_max: usize) -> Result<KvVerb, Failure> {
+    let value = &request.value.0;
+    if value.len() > value_max {
+        return Err(Failure::TooLarge(format!(
+            "Value for key {:?} is too large ({} > {value_max} bytes)",
+            request.key,
+            value.len()
+        )));
+    }
+
+    let set = |condition| KvVerb::Set {
+        value: value[..].into(),
+        flags: request.flags,
+        condition,
+    };
+    let index = Index(request.index);
+    let session = Text::from(request.session.to_ascii_lowercase());
+    Ok(match request.verb.as_str() {
+        "set" => set(KvCondition::Always),
+        "cas" => set(KvCondition::Cas(index)),
+        "lock" => set(KvCondition::Acquire {
+            session,
+            seen: Index::ZERO,
+        }),
+        "unlock" => set(KvCondition::Release(session)),
+        "get" => KvVerb::Get,
+        "get-or-empty" => KvVerb::GetOrEmpty,
+        "get-tree" => KvVerb::GetTree,
+        "check-index" => KvVerb::CheckIndex(index),
+        "check-session" => KvVerb::CheckSession(session),
+        "check-not-exists" => KvVerb::CheckNotExists,
+        "delete" => KvVerb::Delete(None),
+        "delete-cas" => KvVerb::Delete(Some(index)),
+        "delete-tree" => KvVerb::DeleteTree,
+        verb => return Err(unknown("KV", verb)),
+    })
 }
 
 fn node_operation(call: &Call<'_>, request: TxnNodeRequest) -> Result<TxnOp, Failure> {
@@ -315,6 +331,7 @@ fn node_operation(call: &Call<'_>, request: TxnNodeRequest) -> Result<TxnOp, Fai
     Ok(op)
 }
 
+/// Validates an operation on an instance, and checks its permissions.
 fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnOp, Failure> {
     let node = node_name(&request.node)?;
     let service = request.service;
@@ -326,6 +343,7 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
     };
     let id = InstanceId::parse(asked)
         .map_err(|error| InvalidRequest(format!("Invalid Service ID: {error}")))?;
+
     let index = Index(service.modify_index);
     let verb = verb("Service", &request.verb, index, || {
         if service.service.is_empty() {
@@ -337,6 +355,7 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
         }
     })?;
     let op = TxnOp::Instance(node.clone(), id.clone(), verb);
+
     // Both the present service and the new one need permission.
     let known = call
         .api
@@ -350,12 +369,14 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
     if !written.is_empty() && known.is_none_or(|known| known.as_str() != written) {
         call.permit(Resource::Service, &written, level(&op))?;
     }
+    // A proxy also needs the permission on the service that it stands for.
     if let TxnOp::Instance(_, _, RowVerb::Set(instance, _)) = &op {
         write_instance(&call.access()?, instance)?;
     }
     Ok(op)
 }
 
+/// Validates an operation on a check, which needs the permission of its service or its node.
 fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, Failure> {
     let check = request.check;
     let node = node_name(&check.node)?;
@@ -370,6 +391,7 @@ fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, F
     let instance = check.service_id.clone();
     let verb = verb("Check", &request.verb, index, || new_check(check, &node))?;
     let op = TxnOp::Check(node.clone(), id.clone(), verb);
+
     let registry = call.api.cluster.registry();
     let known = registry
         .check(&node, id.as_str())

@@ -10,7 +10,7 @@ use callboard_proto::api::catalog::NodeService;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckStatus, Instance, InstanceId, Node};
+use callboard_proto::{Check, CheckStatus, Instance, InstanceId, Node, ServiceName};
 use callboard_registry::{Registry, Topic};
 use serde_json::{Value, json};
 
@@ -207,61 +207,88 @@ fn checks_of<'a>(
 }
 
 fn services(registry: &Registry, access: &Access, datacenter: &Text) -> Vec<Value> {
-    let seen =
-        |(node, instance): &(&Arc<Node>, &Arc<Instance>)| can_read_instance(access, node, instance);
-    let found = registry.services().filter_map(|row| {
-        let mut counts = Counts::default();
-        let mut instances = 0;
-        let mut kind = Text::default();
-        let mut tags = BTreeSet::new();
-        let mut nodes = BTreeSet::new();
-        let mut sources = BTreeSet::new();
-        let mut proxied = false;
-        let mut gated = false;
-        for (node, instance) in registry.members(row).filter(seen) {
-            instances += 1;
-            kind = instance.kind.clone();
-            tags.extend(instance.tags.iter().cloned());
-            nodes.insert(node.name.as_str());
-            sources.extend(instance.meta.get("external-source").cloned());
-            checks_of(registry, node, instance).for_each(|check| counts.add(check.status));
-        }
-        for (_, instance) in registry.mesh_service(&row.name).filter(seen) {
-            proxied |= &*instance.kind == "connect-proxy";
-            gated |= instance.kind.ends_with("-gateway");
-        }
-        let mut shown = json!({
-            "Name": row.name,
-            "Datacenter": datacenter,
-            "Tags": tags,
-            "Nodes": nodes,
-            "ExternalSources": sources,
-            "InstanceCount": instances,
-            "ChecksPassing": counts.passing,
-            "ChecksWarning": counts.warning,
-            "ChecksCritical": counts.critical,
-            "GatewayConfig": {},
-            "TransparentProxy": false,
-            "ConnectedWithGateway": gated,
-            "ConnectedWithProxy": proxied,
-        });
-        if !kind.is_empty() {
-            shown["Kind"] = (*kind).into();
-        }
-        (instances > 0).then_some(shown)
-    });
-    found.collect()
+    let rows = registry.services();
+    rows.filter_map(|row| {
+        service_summary(
+            registry,
+            access,
+            datacenter,
+            &row.name,
+            registry.members(row),
+        )
+    })
+    .collect()
 }
 
+/// Sums up the `members` of a service that the caller may read; `None` if there is none.
+fn service_summary<'a>(
+    registry: &'a Registry,
+    access: &Access,
+    datacenter: &Text,
+    name: &ServiceName,
+    members: impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)>,
+) -> Option<Value> {
+    let is_readable =
+        |(node, instance): &(&Arc<Node>, &Arc<Instance>)| can_read_instance(access, node, instance);
+
+    let mut counts = Counts::default();
+    let mut instances = 0;
+    let mut kind = Text::default();
+    let mut tags = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
+    let mut sources = BTreeSet::new();
+    for (node, instance) in members.filter(is_readable) {
+        instances += 1;
+        kind = instance.kind.clone();
+        tags.extend(instance.tags.iter().cloned());
+        nodes.insert(node.name.as_str());
+        sources.extend(instance.meta.get("external-source").cloned());
+        for check in checks_of(registry, node, instance) {
+            counts.add(check.status);
+        }
+    }
+
+    // Proxies and gateways are instances of other services.
+    let mut has_proxy = false;
+    let mut has_gateway = false;
+    for (_, instance) in registry.mesh_service(name).filter(is_readable) {
+        has_proxy |= &*instance.kind == "connect-proxy";
+        has_gateway |= instance.kind.ends_with("-gateway");
+    }
+
+    let mut shown = json!({
+        "Name": name,
+        "Datacenter": datacenter,
+        "Tags": tags,
+        "Nodes": nodes,
+        "ExternalSources": sources,
+        "InstanceCount": instances,
+        "ChecksPassing": counts.passing,
+        "ChecksWarning": counts.warning,
+        "ChecksCritical": counts.critical,
+        "GatewayConfig": {},
+        "TransparentProxy": false,
+        "ConnectedWithGateway": has_gateway,
+        "ConnectedWithProxy": has_proxy,
+    });
+    if !kind.is_empty() {
+        shown["Kind"] = (*kind).into();
+    }
+    (instances > 0).then_some(shown)
+}
+
+/// Counts nodes and the instances of each service by their worst check, and checks by their name.
 fn overview(registry: &Registry, access: &Access) -> Value {
     let worst = |statuses: &mut dyn Iterator<Item = CheckStatus>| {
         statuses.max().unwrap_or(CheckStatus::Passing)
     };
+
     let mut nodes = Counts::default();
     for node in registry.nodes().filter(|node| can_read_node(access, node)) {
         let checks = registry.checks_of(&node.name, &InstanceId::none());
         nodes.add(worst(&mut checks.map(|check| check.status)));
     }
+
     let mut services: BTreeMap<&str, Counts> = BTreeMap::new();
     for row in registry.services() {
         for (node, instance) in registry
@@ -272,6 +299,7 @@ fn overview(registry: &Registry, access: &Access) -> Value {
             services.entry(row.name.as_str()).or_default().add(status);
         }
     }
+
     let mut checks: BTreeMap<&str, Counts> = BTreeMap::new();
     for check in registry
         .checks()
@@ -279,6 +307,7 @@ fn overview(registry: &Registry, access: &Access) -> Value {
     {
         checks.entry(&check.name).or_default().add(check.status);
     }
+
     let list = |counts: BTreeMap<&str, Counts>| -> Vec<Value> {
         counts
             .into_iter()

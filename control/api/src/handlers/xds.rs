@@ -40,46 +40,57 @@ pub(crate) const ROUTES: &[Route] = &[get(
 async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
     let access = call.access()?;
-    let cluster = &call.api.cluster;
     let mut report = RejectionReport {
         rejections: call.api.telemetry.xds().rejections.list(),
         ..Default::default()
     };
+
     // A reason can quote the rules of any service.
     report
         .rejections
         .retain(|_| access.allows(Resource::Operator, "", Level::Read));
     let mut is_filtered = access.left_out();
     if !call.params.has("local") {
-        let members = cluster.members();
-        let token = call.api.acl.token_of(call.token.as_ref());
-        let alive = members
-            .iter()
-            .filter(|member| member.status == MemberStatus::Alive)
-            .map(|member| &member.info);
-        let others: Vec<_> = alive
-            .filter(|one| one.is_server() && one.name != cluster.local_member().name)
-            .collect();
-        let requests: Vec<_> = others
-            .iter()
-            .map(|server| ask(cluster, server.rpc, &token))
-            .collect();
-        let responses = join_all(requests).await;
-        for (server, response) in others.iter().zip(responses) {
-            match response {
-                Ok((rejections, filtered)) => {
-                    report.rejections.extend(rejections);
-                    is_filtered |= filtered;
-                }
-                Err(reason) => drop(report.unknown.insert(server.name.clone(), reason)),
-            }
-        }
+        is_filtered |= add_other_servers(call, &mut report).await;
     }
+
     let mut response = json(&report, call.pretty());
     if is_filtered {
         mark_filtered(&mut response);
     }
     Ok(response)
+}
+
+/// Adds the rejections at the other living servers to a report, or why a server did not tell them.
+/// Returns whether one of them left some out.
+async fn add_other_servers(call: &Call<'_>, report: &mut RejectionReport) -> bool {
+    let cluster = &call.api.cluster;
+    let members = cluster.members();
+    let others: Vec<_> = members
+        .iter()
+        .filter(|member| member.status == MemberStatus::Alive)
+        .map(|member| &member.info)
+        .filter(|info| info.is_server() && info.name != cluster.local_member().name)
+        .collect();
+
+    let token = call.api.acl.token_of(call.token.as_ref());
+    let requests: Vec<_> = others
+        .iter()
+        .map(|server| ask(cluster, server.rpc, &token))
+        .collect();
+    let responses = join_all(requests).await;
+
+    let mut is_filtered = false;
+    for (server, response) in others.iter().zip(responses) {
+        match response {
+            Ok((rejections, filtered)) => {
+                report.rejections.extend(rejections);
+                is_filtered |= filtered;
+            }
+            Err(reason) => drop(report.unknown.insert(server.name.clone(), reason)),
+        }
+    }
+    is_filtered
 }
 
 /// Returns the rejections at a server, and whether it left some out.

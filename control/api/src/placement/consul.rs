@@ -12,7 +12,7 @@ use callboard_proto::check::SERF_HEALTH;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::placement::consul_link::{ConsulLink, PATIENCE, unreachable};
+use crate::placement::consul_link::{ConsulLink, RESPONSE_TIMEOUT, unreachable};
 use crate::placement::forward::{
     BODY_MAX, with_index_of_home, without, without_connection_headers,
 };
@@ -38,6 +38,7 @@ const TURN: Duration = Duration::from_secs(20);
 /// How often a blocking query without a turn asks.
 const POLL: Duration = Duration::from_secs(2);
 
+/// Has Consul respond to a request.
 pub(super) async fn forward(
     call: &mut Call<'_>,
     route: &Route,
@@ -52,7 +53,9 @@ pub(super) async fn forward(
     if !route.writes() {
         return Ok(response(read(call, &sender, &target).await?));
     }
+
     if route.bridged == Bridged::Copied {
+        // The caller's `?cas` is an index of this cluster's copy, not one of Consul.
         let sender = &sender;
         let read = |path: String| async move {
             // The copy lacks the empty fields that Consul adds.
@@ -62,6 +65,7 @@ pub(super) async fn forward(
         };
         target = with_index_of_home(call, &target, read).await?;
     }
+
     let mut body = call.body(BODY_MAX).await?;
     if route.bridged == Bridged::NewSession {
         body = on_mirror(call, &body)?;
@@ -93,12 +97,13 @@ impl Sender<'_> {
             .link
             .client()
             .await?
-            .request_as(&self.token, method, target, body, wait + PATIENCE)
+            .request_as(&self.token, method, target, body, wait + RESPONSE_TIMEOUT)
             .await;
         sent.map_err(|error| unreachable(&error))
     }
 }
 
+/// The token to send to Consul: the caller's, or the bridge's for the operator of the move.
 fn token(call: &Call<'_>, link: &ConsulLink) -> String {
     let accessor = call.access().ok().and_then(|access| access.accessor());
     let is_operator = accessor.as_deref() == link.state.operator.as_deref();
@@ -117,18 +122,21 @@ fn token(call: &Call<'_>, link: &ConsulLink) -> String {
     })
 }
 
-/// The first request does not block, because the caller's index may be one of Callboard's.
+/// Reads from Consul, and blocks there if the caller asks for it. The first request does not block,
+/// because the caller's index may be one of Callboard's.
 async fn read(call: &Call<'_>, sender: &Sender<'_>, target: &str) -> Result<ApiResponse, Failure> {
     let options = call.read_options()?;
     let mut latest = sender.get(target, Duration::ZERO).await;
     let Some(seen) = options.index.map(|index| index.to_string()) else {
         return latest;
     };
+
     let changed = async {
         while latest
             .as_ref()
             .is_ok_and(|response| response.header(INDEX) == Some(&seen))
         {
+            // Only a limited number of reads may block at Consul. The others poll.
             latest = match tokio::time::timeout(POLL, sender.link.waits.acquire()).await {
                 Ok(_turn) => {
                     sender
@@ -146,18 +154,17 @@ async fn read(call: &Call<'_>, sender: &Sender<'_>, target: &str) -> Result<ApiR
     latest
 }
 
-/// The mirror of a node has a check of the bridge in place of `serfHealth`.
+/// Rewrites the body of a new session for Consul. A node that has moved to Callboard exists there
+/// only as a mirror, which has a check of the bridge in place of `serfHealth`.
 fn on_mirror(call: &mut Call<'_>, body: &[u8]) -> Result<Bytes, Failure> {
-    let mut session: SessionRequest = if body.is_empty() {
-        SessionRequest::default()
-    } else {
-        call.decode(body)?
-    };
+    let mut session: SessionRequest = call.decode_or_default(body)?;
     call.stay_in(&std::mem::take(&mut session.datacenter))?;
     let row = session
         .clone()
         .validate("", call.asked_node(), Duration::ZERO)
         .map_err(|error| Failure::Refused(error.0))?;
+
+    // A node that is a mirror here is a real one in Consul.
     let health = if call.api.is_mirror(&row.node) {
         SERF_HEALTH
     } else {
@@ -170,12 +177,14 @@ fn on_mirror(call: &mut Call<'_>, body: &[u8]) -> Result<Bytes, Failure> {
             id.as_str()
         }
     });
+
     session.node = row.node.to_string();
     session.node_checks = Some(checks.map(str::to_owned).collect());
     session.checks = None;
     Ok(reply::encode(&session, false))
 }
 
+/// Turns Consul's response into this node's. An error text says where it comes from.
 fn response(answer: ApiResponse) -> Response {
     let ApiResponse {
         status,
@@ -183,6 +192,7 @@ fn response(answer: ApiResponse) -> Response {
         mut body,
         ..
     } = answer;
+
     let is_json = headers
         .get(CONTENT_TYPE)
         .is_some_and(|kind| kind == "application/json");
@@ -194,6 +204,7 @@ fn response(answer: ApiResponse) -> Response {
         .concat()
         .into();
     }
+
     without_connection_headers(&mut headers);
     headers.insert(FORWARDED, HeaderValue::from_static("consul"));
     let mut response = reply::bytes(body);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use callboard::Client;
 use callboard_proto::Index;
-use callboard_proto::bridge::{Connection, Move, PAIRING, Side};
+use callboard_proto::bridge::{Move, PAIRING, Side};
 use callboard_registry::Registry;
 use http::Method;
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ use crate::response::reply::Failure;
 const WAITS: usize = 100;
 /// How long Consul may take to respond, apart from the wait of a blocking query. It holds requests
 /// for 7 s in an election.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The link for the latest version of the state.
 #[derive(Default)]
@@ -56,31 +56,39 @@ impl ConsulLink {
 
     /// The client, once it is certain that its addresses lead from here to the Consul of this move.
     pub(super) async fn client(&self) -> Result<&Client, Failure> {
-        let connect = async |connection: &Connection| {
-            let client = callboard_node::bridge::client(connection)?;
-            let response = client
-                .raw()
-                .request_within(Method::GET, &format!("/v1/kv/{PAIRING}?raw"), "", PATIENCE)
-                .await?;
-            Ok((client, response.success("reading the id of the move")?))
-        };
-        let other = || {
-            Failure::Refused(
-                "Consul leads, but its address leads this server to another cluster".to_owned(),
-            )
-        };
-        let verified = self.client.get_or_try_init(|| async {
-            let connected = connect(self.state.consul.as_ref().ok_or_else(other)?).await;
-            let (client, response) = connected.map_err(|error| unreachable(&error))?;
-            let pairing = serde_json::from_slice::<(String, Side)>(&response.body).ok();
-            if pairing == Some((self.state.id.clone(), Side::Consul)) {
-                Ok(client)
-            } else {
-                Err(other())
-            }
-        });
-        verified.await
+        self.client.get_or_try_init(|| self.connect()).await
     }
+
+    /// Connects, and compares the id that the bridge has stored in Consul with that of this move.
+    /// The same address can lead to another cluster from a server than from the bridge.
+    async fn connect(&self) -> Result<Client, Failure> {
+        let connection = self.state.consul.as_ref().ok_or_else(other_cluster)?;
+        let client =
+            callboard_node::bridge::client(connection).map_err(|error| unreachable(&error))?;
+        let response = client
+            .raw()
+            .request_within(
+                Method::GET,
+                &format!("/v1/kv/{PAIRING}?raw"),
+                "",
+                RESPONSE_TIMEOUT,
+            )
+            .await
+            .and_then(|response| response.success("reading the id of the move"))
+            .map_err(|error| unreachable(&error))?;
+
+        let pairing = serde_json::from_slice::<(String, Side)>(&response.body).ok();
+        if pairing != Some((self.state.id.clone(), Side::Consul)) {
+            return Err(other_cluster());
+        }
+        Ok(client)
+    }
+}
+
+fn other_cluster() -> Failure {
+    Failure::Refused(
+        "Consul leads, but its address leads this server to another cluster".to_owned(),
+    )
 }
 
 pub(super) fn unreachable(error: &callboard::Error) -> Failure {

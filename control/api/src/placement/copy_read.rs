@@ -10,8 +10,8 @@ use bytes::Bytes;
 use callboard_cluster::View;
 use callboard_cluster::acl::Secret;
 use callboard_node::copies::{ALL, CopyView, HEARTBEAT, ServiceCopy};
-use callboard_proto::Index;
 use callboard_proto::api::query::{Consistency, ReadOptions, passing};
+use callboard_proto::{Index, ServiceName};
 use callboard_registry::Topic;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -28,7 +28,7 @@ use crate::read::headers::{stamp, stamp_cache};
 use crate::read::row_filter::service_name;
 use crate::read::wait::Wait;
 use crate::request::call::Call;
-use crate::response::cache::{AnswerAge, SharedAnswer};
+use crate::response::cache::{SharedResponse, StateVersion};
 use crate::response::reply::{self, Failure, Response};
 use crate::route::{Handler, Route};
 
@@ -37,8 +37,9 @@ const MISSING: &str = "x-callboard-missing-datacenters";
 /// How long after its last response a link counts as responsive.
 const RESPONSIVE: Duration = Duration::from_millis(1500);
 
-/// One request.
+/// A read of one service, with the query for each datacenter that it covers.
 struct Read {
+    service: ServiceName,
     options: ReadOptions,
     age_max: Option<Duration>,
     token: Secret,
@@ -50,6 +51,8 @@ struct Read {
 /// The state of each datacenter that can be shown.
 type Parts = Vec<(CopyView, Arc<Query>)>;
 
+/// Reads a service of `datacenter`, which may be [`ALL`], from this server's copy or from its
+/// origin.
 pub(crate) async fn read(
     call: &mut Call<'_>,
     route: &Route,
@@ -59,31 +62,22 @@ pub(crate) async fn read(
     let Handler::Query(build) = route.handler else {
         return to_datacenter(call, route, datacenter, target).await;
     };
+
+    let mut read = Read::new(call)?;
     let api = call.api;
-    let options = call.read_options()?;
-    let service = service_name(call.argument("Missing service name")?)?;
-    let token = api.acl.token_of(call.token.as_ref());
-    let mut read = Read {
-        age_max: age_max(call, &options)?,
-        options,
-        token,
-        own: None,
-        copies: Vec::new(),
-    };
     let names = if datacenter == ALL {
         api.copies.datacenters()
     } else {
         vec![datacenter.to_owned()]
     };
     for name in &names {
+        // The rows of the query name the datacenter of the copy.
         call.copy_of = Some(name.as_str().into());
         let query = Arc::new(prepare(call, &read.options, |options| build(call, options)).await?);
-        read.copies.extend(
-            api.copies
-                .follow_for(name, &service, &read.token)
-                .map(|copy| (copy, query)),
-        );
+        let copy = api.copies.follow_for(name, &read.service, &read.token);
+        read.copies.extend(copy.map(|copy| (copy, query)));
     }
+
     if datacenter == ALL {
         call.copy_of = None;
         read.own = Some(Arc::new(
@@ -91,6 +85,7 @@ pub(crate) async fn read(
         ));
         return read.all(call, names).await;
     }
+
     let ReadOptions {
         consistency,
         index,
@@ -100,6 +95,7 @@ pub(crate) async fn read(
     if consistency == Consistency::Consistent {
         return to_datacenter(call, route, datacenter, target).await;
     }
+
     // A copy has neither coordinates nor config entries.
     let needs_origin = read.options.near.is_some() || call.params.has("merge-central-config");
     let prefers_copy =
@@ -107,39 +103,63 @@ pub(crate) async fn read(
     if prefers_copy {
         read.settle(call).await;
     }
-    let link = api
-        .links
-        .status(datacenter)
-        .filter(|link| link.connected.is_some() && link.leaderless.is_none());
-    let is_responsive = link
-        .and_then(|link| link.last_contact)
-        .is_some_and(|time| time < RESPONSIVE);
-    if !prefers_copy && is_responsive && !read.parts(call)?.is_empty() {
-        let patience = if index.is_some() {
+
+    // The origin is asked first, so that a caller reads its own writes. The time limit makes sense
+    // only if there is a copy to fall back on.
+    if !prefers_copy && is_responsive(call, datacenter) && !read.parts(call)?.is_empty() {
+        let time_limit = if index.is_some() {
             Duration::MAX
         } else {
             api.copies.patience(datacenter)
         };
-        match timeout(patience, to_datacenter(call, route, datacenter, target)).await {
+        match timeout(time_limit, to_datacenter(call, route, datacenter, target)).await {
             Ok(Ok(response)) if !response.status().is_server_error() => return Ok(response),
+            // The caller has waited already, so the copy must not block again.
             _ => read.options.wait = Some(Duration::from_millis(1)),
         }
     }
+
     let (mut parts, index) = read.wait(call).await?;
     match parts.first_mut() {
+        // A copy that only stands in for the origin is reported as having no leader.
         Some((view, _)) => view.is_live &= prefers_copy,
         None => return to_datacenter(call, route, datacenter, target).await,
     }
     Ok(read.answer(call, &parts, index).await)
 }
 
+/// Whether the link to a datacenter is up, has a leader behind it, and has responded lately.
+fn is_responsive(call: &Call<'_>, datacenter: &str) -> bool {
+    call.api
+        .links
+        .status(datacenter)
+        .filter(|link| link.connected.is_some() && link.leaderless.is_none())
+        .and_then(|link| link.last_contact)
+        .is_some_and(|time| time < RESPONSIVE)
+}
+
 impl Read {
+    /// A read that covers no datacenter yet.
+    fn new(call: &Call<'_>) -> Result<Read, Failure> {
+        let options = call.read_options()?;
+        Ok(Read {
+            service: service_name(call.argument("Missing service name")?)?,
+            token: call.api.acl.token_of(call.token.as_ref()),
+            age_max: age_max(call, &options)?,
+            options,
+            own: None,
+            copies: Vec::new(),
+        })
+    }
+
+    /// Responds with the rows of all datacenters, and names those of `others` that have no copy.
     async fn all(&self, call: &Call<'_>, mut others: Vec<String>) -> Result<Response, Failure> {
         if self.options.consistency == Consistency::Consistent {
             return Err(Failure::BadRequest(format!(
                 "dc={ALL} reads copies, so it cannot be consistent"
             )));
         }
+
         call.view(&self.options).await?;
         self.settle(call).await;
         let (mut parts, index) = self.wait(call).await?;
@@ -147,6 +167,7 @@ impl Read {
         if passing(&call.params)? && has_live_rows(call, &parts).await {
             parts.retain(|(view, _)| view.is_live || *view.datacenter == **call.api.datacenter());
         }
+
         let mut response = self.answer(call, &parts, index).await;
         others.retain(|name| parts.iter().all(|(view, _)| view.datacenter != *name));
         if let Some(names) = HeaderValue::from_str(&others.join(","))
@@ -158,6 +179,7 @@ impl Read {
         Ok(response)
     }
 
+    /// Waits a limited time until each copy has rows, or has failed to get them.
     async fn settle(&self, call: &Call<'_>) {
         // A blocked read that is forwarded instead would occupy the link for minutes.
         let patience = |name| {
@@ -175,6 +197,7 @@ impl Read {
         .await;
     }
 
+    /// The present state of each datacenter. A copy that is missing or too old is left out.
     fn parts(&self, call: &Call<'_>) -> Result<Parts, Failure> {
         let mut parts = Parts::new();
         if let Some(query) = &self.own {
@@ -195,6 +218,7 @@ impl Read {
                 query.clone(),
             ));
         }
+
         let views = self.copies.iter().filter_map(|(copy, query)| {
             Some((call.api.copies.view(copy, &self.token)?, query.clone()))
         });
@@ -206,6 +230,8 @@ impl Read {
     /// until a link fails or returns, or the permissions of the caller change.
     async fn wait(&self, call: &Call<'_>) -> Result<(Parts, Index), Failure> {
         let api = call.api;
+
+        // Subscribe before the first look at the state, so that no change in between is missed.
         let topics: Vec<Topic> = self
             .own
             .iter()
@@ -218,10 +244,12 @@ impl Read {
             .iter()
             .map(|(copy, _)| copy.subscribe())
             .collect();
+
         let begun = Instant::now();
         let seen = self.options.index.unwrap_or_default();
         let wait = Wait::begin(api, self.options.wait);
         let catching_up = wait.at_most(2 * HEARTBEAT);
+        // The first pass sets these two, and later ones compare with them.
         let mut were_live = None;
         let mut had_rights = None;
         let mut is_over = false;
@@ -234,6 +262,7 @@ impl Read {
                     .sum(),
             );
             let live = parts.iter().filter(|(view, _)| view.is_live).count();
+
             if index > seen || parts.is_empty() {
                 return Ok((parts, index));
             }
@@ -242,6 +271,7 @@ impl Read {
             let is_behind = index < seen && live > 0;
             let has_gone_back = is_over && is_behind && begun.elapsed() > HEARTBEAT;
             let has_link_changed = *were_live.get_or_insert(live) != live;
+
             let rights = parts
                 .iter()
                 .filter_map(|(view, _)| view.access.fingerprint());
@@ -250,6 +280,8 @@ impl Read {
             if is_over || has_link_changed || has_other_rights {
                 return Ok((parts, if has_gone_back { index } else { seen }));
             }
+            // A blocked reader holds no state.
+
             drop(parts);
             let mut changes: FuturesUnordered<_> = remote
                 .iter_mut()
@@ -266,11 +298,13 @@ impl Read {
         }
     }
 
+    /// Joins the rows of all parts into one response.
     async fn answer(&self, call: &Call<'_>, parts: &Parts, index: Index) -> Response {
         let mut answers = Vec::with_capacity(parts.len());
         for (view, query) in parts {
             answers.push(rows(call, view, query).await);
         }
+        // Each part is an encoded JSON array. They are joined without being decoded.
         let body = match &*answers {
             [only] => only.body.clone(),
             _ => {
@@ -285,6 +319,8 @@ impl Read {
                 [b"[", &*lists.join(&b','), b"]"].concat().into()
             }
         };
+
+        // The response is only as fresh as its oldest part.
         let mut response = reply::json_bytes(body);
         let known_leader = parts.iter().all(|(view, _)| view.is_live);
         let last_contact = parts
@@ -310,6 +346,7 @@ impl Read {
                     .insert(http::header::AGE, last_contact.as_secs().into());
             }
         }
+
         let left_out = answers.iter().find_map(|answer| answer.left_out);
         reply::mark_missing(&mut response, left_out);
         response
@@ -326,8 +363,9 @@ async fn has_live_rows(call: &Call<'_>, parts: &Parts) -> bool {
     false
 }
 
-async fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
-    let age = AnswerAge {
+/// The encoded rows of one datacenter, as a JSON array.
+async fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedResponse {
+    let age = StateVersion {
         restore_generation: view.version,
         index: query.index(&view.registry),
     };
@@ -340,7 +378,7 @@ async fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
         &view.access,
     )
     .await;
-    SharedAnswer {
+    SharedResponse {
         body: if let Answer::Json(body) = answer {
             body
         } else {

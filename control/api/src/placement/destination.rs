@@ -13,6 +13,8 @@ pub(crate) struct NodeState {
     pub(crate) is_leader: bool,
     /// Whether the leader has access control.
     pub(crate) is_guarded: bool,
+    /// Whether a move from Consul concerns the request; see [`super::bridge::concerns`].
+    pub(crate) is_bridging: bool,
 }
 
 /// What a request is about.
@@ -33,6 +35,8 @@ pub(crate) enum RequestScope {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Destination {
     Here,
+    /// This node or Consul, as the state of a move from Consul decides.
+    Bridge,
     /// Any server of this datacenter.
     Server,
     Leader,
@@ -41,10 +45,11 @@ pub(crate) enum Destination {
     /// The named datacenter.
     Datacenter,
     Primary,
-    /// Nobody: a request crosses one link, and only a global write crosses a second.
+    /// No node: a request crosses one link, and only a global write crosses a second.
     Nowhere,
 }
 
+/// Chooses who responds. `link` is set if another datacenter has forwarded the request.
 pub(crate) fn destination(
     route: &Route,
     node: NodeState,
@@ -53,13 +58,22 @@ pub(crate) fn destination(
 ) -> Destination {
     let is_server = node.role == Role::Server;
     let has_registry = node.role != Role::ClientAgent;
+
+    // Where a request goes that this node cannot serve. Only a client agent sends plain reads to
+    // any server; all else goes to the leader.
     let is_plain_read = !route.writes() && !route.is(Mark::Archive);
     let upstream = if is_plain_read && !has_registry {
         Destination::Server
     } else {
         Destination::Leader
     };
-    let here_if = |can: bool| if can { Destination::Here } else { upstream };
+    let here = if node.is_bridging {
+        Destination::Bridge
+    } else {
+        Destination::Here
+    };
+    let here_if = |can: bool| if can { here } else { upstream };
+
     match scope {
         _ if route.place == Place::Local && link.is_some() => Destination::Nowhere,
         RequestScope::OtherDatacenter if link.is_some() => Destination::Nowhere,
@@ -70,11 +84,11 @@ pub(crate) fn destination(
         RequestScope::Global if !is_server => Destination::Leader,
         RequestScope::Global => Destination::Primary,
         RequestScope::Own | RequestScope::OtherNode | RequestScope::Wan => match route.host {
-            Host::Any => Destination::Here,
+            Host::Any => here,
             Host::Agent => here_if(has_registry || scope != RequestScope::OtherNode),
             Host::Member => here_if(is_server || scope != RequestScope::Wan),
             Host::Reader => here_if(has_registry),
-            Host::Writer if is_server || (has_registry && !node.is_guarded) => Destination::Here,
+            Host::Writer if is_server || (has_registry && !node.is_guarded) => here,
             Host::Writer => Destination::Leader,
             Host::Server => here_if(is_server),
             Host::Leader => here_if(node.is_leader),
@@ -128,6 +142,7 @@ mod tests {
                     role,
                     is_leader,
                     is_guarded,
+                    is_bridging: false,
                 },
                 scope,
                 link,
@@ -137,6 +152,28 @@ mod tests {
             .iter()
             .map(|one| format!("{one:?}").remove(0))
             .collect()
+    }
+
+    #[test]
+    fn bridge_takes_only_what_would_run_here() {
+        for route in route_table::all() {
+            for role in [Role::Server, Role::ReadReplica, Role::ClientAgent] {
+                let choose = |is_bridging| {
+                    let node = NodeState {
+                        role,
+                        is_leader: false,
+                        is_guarded: false,
+                        is_bridging,
+                    };
+                    destination(route, node, RequestScope::Own, None)
+                };
+                let expected = match choose(false) {
+                    Destination::Here => Destination::Bridge,
+                    elsewhere => elsewhere,
+                };
+                assert_eq!(choose(true), expected, "{}", route.template);
+            }
+        }
     }
 
     #[test]

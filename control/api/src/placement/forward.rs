@@ -68,6 +68,7 @@ pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Reque
             },
         )
         .header(USER_AGENT, if call.is_go_client { GO_CLIENT } else { "" });
+
     if let Some(asked) = &call.cache_control {
         head = head.header(CACHE_CONTROL, asked.clone());
     }
@@ -78,18 +79,19 @@ pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Reque
         .map_err(|error| Failure::BadRequest(format!("the request cannot be forwarded: {error}")))
 }
 
+/// Has the leader respond. If it cannot be reached, the route's fallback does, if there is one.
 pub(crate) async fn to_leader(
     call: &mut Call<'_>,
     route: &Route,
     target: &str,
 ) -> Result<Response, Failure> {
     let head = head(call, route, &format!("{BETWEEN_NODES}{target}"))?;
-    let patience = if route.host == Host::Leader {
+    let time_limit = if route.host == Host::Leader {
         LEADER_WAIT
     } else {
         Duration::MAX
     };
-    let response = timeout(patience, send(call, route, None, head))
+    let response = timeout(time_limit, send(call, route, None, head))
         .await
         .unwrap_or(Err(Error::NoLeader.into()));
     match (response, route.fallback) {
@@ -116,18 +118,9 @@ pub(crate) async fn to_primary(
 ) -> Result<Response, Failure> {
     let api = call.api;
     let primary = api.links.primary();
-    let is_behind = api.replication.status().failure.is_some() && route.writes();
-    if api.cluster.registry().primary().is_none() || is_behind {
-        // Otherwise the write would succeed without any effect here.
-        api.replication.check().await.map_err(|reason| {
-            match api.links.status(&primary).and_then(|link| link.connected) {
-                Some(_) => Failure::Refused(format!(
-                    "{reason}; to write only in the primary, name the datacenter {primary}"
-                )),
-                None => Failure::Refused(reason),
-            }
-        })?;
-    }
+    check_replication(api, route, &primary).await?;
+
+    // The caller's `?cas` is an index of this datacenter, so the primary's is looked up.
     let mut lookup = head(call, route, target)?;
     let read = |path: String| async {
         *lookup.method_mut() = Method::GET;
@@ -143,10 +136,13 @@ pub(crate) async fn to_primary(
             .into_body())
     };
     let target = with_index_of_home(call, target, read).await?;
+
     let mut head = head(call, route, &target)?;
     head.headers_mut()
         .insert(FOR_PRIMARY, HeaderValue::from_static("1"));
     let mut response = send(call, route, Some(&primary), head).await?;
+
+    // The caller must be able to read its write at this server.
     let index = response
         .headers_mut()
         .remove(GLOBAL_INDEX)
@@ -155,6 +151,24 @@ pub(crate) async fn to_primary(
         api.replication.caught_up(index).await;
     }
     Ok(response)
+}
+
+/// Refuses a global write while replication does not work: it would succeed in the primary without
+/// any effect here.
+async fn check_replication(api: &Api, route: &Route, primary: &str) -> Result<(), Failure> {
+    let is_behind = api.replication.status().failure.is_some() && route.writes();
+    if api.cluster.registry().primary().is_some() && !is_behind {
+        return Ok(());
+    }
+
+    api.replication.check().await.map_err(|reason| {
+        match api.links.status(primary).and_then(|link| link.connected) {
+            Some(_) => Failure::Refused(format!(
+                "{reason}; to write only in the primary, name the datacenter {primary}"
+            )),
+            None => Failure::Refused(reason),
+        }
+    })
 }
 
 /// A target without these parameters. It has a question mark, so that others can be appended with
@@ -172,25 +186,24 @@ pub(super) fn without(target: &str, names: &[&str]) -> String {
     )
 }
 
-/// Each cluster has its own indexes. Gives `?cas` the index of the config entry in the cluster that
-/// `read` asks, if the condition holds here and the entries are equal, and otherwise one that fails
-/// it.
+/// Translates `?cas` of a config entry for the cluster that owns the entry, because each cluster
+/// has its own indexes. `read` gets a path from that cluster. The result has the owner's index if
+/// the condition holds here and both entries are equal, and otherwise one that fails it.
 pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, Failure>>>(
     call: &mut Call<'_>,
     target: &str,
     read: impl FnOnce(String) -> F,
 ) -> Result<String, Failure> {
     const NEVER: Index = Index(u64::MAX);
-    let seen = match call
-        .params
-        .filled("cas")
-        .map(|text| index("cas", text))
-        .transpose()?
-    {
+    let cas = call.params.filled("cas").map(|text| index("cas", text));
+    let seen = match cas.transpose()? {
+        // 0 means "does not exist" in every cluster.
         None | Some(Index::ZERO) => return Ok(target.to_owned()),
         Some(seen) => seen,
     };
     let with = |index: Index| format!("{}&cas={index}", without(target, &["cas"]));
+
+    // A deletion names the entry in its path, and a write in its body.
     let named = match call.rest.split_once('/') {
         Some((kind, name)) => kind.parse().ok().map(|kind| (kind, name.to_owned())),
         None => ConfigEntry::decode(&call.body(BODY_MAX).await?)
@@ -202,6 +215,7 @@ pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, F
     let Some(own) = own.filter(|own| own.modified == seen) else {
         return Ok(with(NEVER));
     };
+
     let body = read(format!(
         "/v1/config/{}/{}",
         own.entry.kind(),
@@ -227,7 +241,9 @@ async fn send(
     if let Some(datacenter) = link {
         check_link(call, route, datacenter)?;
     }
+
     let mut response = if route.is(Mark::Archive) {
+        // An archive may not fit into memory, so it is streamed.
         let sent = transfer::upload(call.body.as_mut(), |mut pieces| {
             let body = ResponseBody::download(
                 stream::poll_fn(move |context| pieces.poll_recv(context)).map(Ok),
@@ -252,10 +268,13 @@ async fn send(
                 .map(ResponseBody::Whole),
         }
     };
+
     without_connection_headers(response.headers_mut());
     Ok(response)
 }
 
+/// Refuses a request for an unknown datacenter, or one that needs a leader which the datacenter has
+/// lacked for longer than an election takes.
 fn check_link(call: &Call<'_>, route: &Route, datacenter: &str) -> Result<(), Failure> {
     let status = call
         .api
@@ -285,13 +304,13 @@ async fn send_archive(
         )
         .await;
     }
-    let patience = if request.method().is_safe() {
+    let time_limit = if request.method().is_safe() {
         transfer::IDLE_MAX
     } else {
         RESTORE_TIME_MAX
     };
-    let late = |_| Failure::Refused(format!("the server did not respond within {patience:?}"));
-    Ok(timeout(patience, api.cluster.stream_over_http(request))
+    let late = |_| Failure::Refused(format!("the server did not respond within {time_limit:?}"));
+    Ok(timeout(time_limit, api.cluster.stream_over_http(request))
         .await
         .map_err(late)??
         .map(transfer::forwarded))

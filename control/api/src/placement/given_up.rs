@@ -19,10 +19,16 @@ const HOLDERS: &str = "/.lock";
 /// How long a read of keys waits while the bridge's rows are removed.
 const WAIT: Duration = Duration::from_secs(1);
 
-fn is_given_up(api: &Api, and: impl FnOnce(&Move) -> bool) -> bool {
+/// Whether the last move was given up, and its state meets a further condition.
+fn is_given_up(api: &Api, condition: impl FnOnce(&Move) -> bool) -> bool {
     let registry = api.cluster.registry();
     let state = registry.bridge().and_then(|row| row.board.state.as_deref());
-    state.is_some_and(|state| state.phase == Phase::GivenUp && and(state))
+    state.is_some_and(|state| state.phase == Phase::GivenUp && condition(state))
+}
+
+/// Whether the last move was given up.
+pub(super) fn applies(api: &Api) -> bool {
+    is_given_up(api, |_| true)
 }
 
 /// The time after which a blocking query responds, if an abort shortens it. The index of a holder
@@ -34,8 +40,8 @@ pub(crate) fn longest_wait(call: &Call<'_>) -> Option<Duration> {
 }
 
 /// Whether a request has to pass [`refuse_locks`].
-pub(crate) fn concerns(api: &Api, route: &Route) -> bool {
-    route.bridged == Bridged::Forwarded && route.method == "PUT" && is_given_up(api, |_| true)
+pub(crate) fn may_take_lock(api: &Api, route: &Route) -> bool {
+    route.bridged == Bridged::Forwarded && route.method == "PUT" && applies(api)
 }
 
 /// Refuses a request that takes a lock, or a slot of a semaphore.

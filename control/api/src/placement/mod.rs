@@ -1,13 +1,14 @@
 //! Chooses the node that responds to a request, and passes the request on.
 
+pub(crate) mod bridge;
 pub(crate) mod catch_up;
 pub(crate) mod consul;
 pub(crate) mod consul_link;
 pub(crate) mod copy_read;
 pub(crate) mod destination;
 pub(crate) mod forward;
-pub(crate) mod given_up;
-pub(crate) mod move_in_keys;
+mod given_up;
+mod move_in_keys;
 pub(crate) mod moving;
 pub(crate) mod server_read;
 pub(crate) mod translate;

@@ -18,7 +18,7 @@ use http::StatusCode;
 use tokio::time::timeout;
 
 use crate::api::Api;
-use crate::placement::consul_link::{ConsulLink, PATIENCE};
+use crate::placement::consul_link::{ConsulLink, RESPONSE_TIMEOUT};
 use crate::placement::{consul, move_in_keys};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response};
@@ -33,18 +33,20 @@ struct Subject {
     writes: bool,
     /// Whether it concerns rows that belong to the leading side.
     is_shared: bool,
-    /// Whether it writes to a node of each side.
+    /// Whether it writes to a node of each side, indexed by [`Side`].
     has_node: [bool; 2],
     /// The keys that it locks, with their flags and positions.
     locks: Vec<(String, u64, usize)>,
 }
 
-/// The move that applies to a request, after a cutover has ended.
+/// The move that applies to a request, after a cutover has ended. `None` if this node is to run the
+/// request as if there were no move.
 pub(crate) async fn settled(
     call: &Call<'_>,
     route: &Route,
 ) -> Result<Option<Arc<ConsulLink>>, Failure> {
     let api = call.api;
+    // The bridge's own requests name the side that they are for, and pass during a cutover.
     if let Some(side) = call.params.get(PARAMETER) {
         // The token may be newer than this server's state.
         api.cluster.query(Consistency::Leader).await?;
@@ -54,12 +56,16 @@ pub(crate) async fn settled(
             .current(&api.cluster.registry())
             .filter(|_| side == Side::Consul.to_string()));
     }
+
+    // The keys of the move itself exist on both sides.
     if call.rest.starts_with(KEYS) {
         return Ok(None);
     }
+    // A write must not go to the side that led before a cutover which this server has missed.
     if route.writes() {
         api.cluster.query(Consistency::Leader).await?;
     }
+
     let is_settled =
         |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
     if !route.is(Mark::Routine)
@@ -112,41 +118,50 @@ pub(crate) async fn intercept(
     if call.params.has(PARAMETER) {
         return consul::forward(call, route, target, link).await.map(Some);
     }
+
     let subject = subject(call, route, link).await?;
     let mut homes = subject.has_node;
     homes[link.state.phase.leader().unwrap_or(Side::Callboard)] |= subject.is_shared;
-    let refusal = match homes {
-        [false, _] => return claim(call, route, subject.locks).await,
-        _ if !link.state.forwards && !subject.writes => return Ok(None),
-        [true, true] => "the transaction has operations for both Consul and Callboard; split it",
-        _ if route.bridged == Bridged::Refused => {
-            "Consul leads, and has no such write; repeat it after the cutover"
-        }
-        _ if !link.state.forwards => {
-            "this write belongs to Consul, which the servers cannot reach; send it there"
-        }
-        _ if subject.writes => return write(call, route, target, link).await.map(Some),
-        _ => return consul::forward(call, route, target, link).await.map(Some),
+    if !homes[Side::Consul] {
+        return claim(call, route, subject.locks).await;
+    }
+
+    // Servers that cannot reach Consul serve reads from the bridge's copy.
+    if !link.state.forwards && !subject.writes {
+        return Ok(None);
+    }
+
+    let refusal = if homes[Side::Callboard] {
+        "the transaction has operations for both Consul and Callboard; split it"
+    } else if route.bridged == Bridged::Refused {
+        "Consul leads, and has no such write; repeat it after the cutover"
+    } else if !link.state.forwards {
+        "this write belongs to Consul, which the servers cannot reach; send it there"
+    } else if subject.writes {
+        return write(call, route, target, link).await.map(Some);
+    } else {
+        return consul::forward(call, route, target, link).await.map(Some);
     };
     Err(Failure::Refused(format!(
         "a move from Consul is under way: {refusal}"
     )))
 }
 
-/// A body that cannot be decoded has no subject, and is refused by the handler.
+/// Finds what a request concerns. A body that cannot be decoded has no subject, and is refused by
+/// the handler.
 async fn subject(
     call: &mut Call<'_>,
     route: &Route,
     link: &ConsulLink,
 ) -> Result<Subject, Failure> {
     let api = call.api;
-    let home = |node: &str| {
-        if NodeName::parse(node).is_ok_and(|node| api.is_mirror(&node)) {
-            Side::Consul
-        } else {
-            Side::Callboard
-        }
-    };
+    if route.is(Mark::Transaction) {
+        let max = api.limits.load().txn_body_max;
+        let body = call.body(max).await?;
+        let ops = from_slice(&body, Unknown::Ignore).unwrap_or_default();
+        return Ok(transaction_subject(api, ops));
+    }
+
     let mut subject = Subject {
         writes: route.writes(),
         ..Subject::default()
@@ -155,45 +170,58 @@ async fn subject(
         let body = call.body(BODY_MAX).await?;
         let named: TxnNode = from_slice(&body, Unknown::Ignore).unwrap_or_default();
         call.stay_in(&named.datacenter)?;
-        subject.has_node[home(&named.node)] = true;
-    } else if route.is(Mark::Transaction) {
-        let max = api.limits.load().txn_body_max;
-        let body = call.body(max).await?;
-        let ops: Vec<TxnOpRequest> = from_slice(&body, Unknown::Ignore).unwrap_or_default();
-        subject.writes = ops.iter().any(TxnOpRequest::is_write);
-        for (position, op) in ops.into_iter().enumerate() {
-            subject.is_shared |= op.kv.is_some() || op.session.is_some();
-            subject.locks.extend(
-                op.kv
-                    .filter(|op| op.verb == "lock")
-                    .map(|op| (op.key, op.flags, position)),
-            );
-            let nodes = [
-                op.node.map(|op| op.node.node),
-                op.service.map(|op| op.node),
-                op.check.map(|op| op.check.node),
-            ];
-            nodes
-                .iter()
-                .flatten()
-                .for_each(|node| subject.has_node[home(node)] = true);
-        }
-    } else {
-        subject.is_shared =
-            !(route.bridged == Bridged::Copied && link.state.own.contains(call.rest));
-        if subject.writes && call.params.has("acquire") {
-            let flags = call
-                .params
-                .get("flags")
-                .and_then(|flags| flags.parse().ok());
-            subject
-                .locks
-                .push((call.rest.to_owned(), flags.unwrap_or_default(), 0));
-        }
+        subject.has_node[side_of_node(api, &named.node)] = true;
+        return Ok(subject);
+    }
+
+    // The objects that the move lists as Callboard's own have no original in Consul.
+    let is_own = route.bridged == Bridged::Copied && link.state.own.contains(call.rest);
+    subject.is_shared = !is_own;
+    if subject.writes && call.params.has("acquire") {
+        let flags = call
+            .params
+            .get("flags")
+            .and_then(|flags| flags.parse().ok());
+        subject
+            .locks
+            .push((call.rest.to_owned(), flags.unwrap_or_default(), 0));
     }
     Ok(subject)
 }
 
+fn transaction_subject(api: &Api, ops: Vec<TxnOpRequest>) -> Subject {
+    let mut subject = Subject {
+        writes: ops.iter().any(TxnOpRequest::is_write),
+        ..Subject::default()
+    };
+
+    for (position, op) in ops.into_iter().enumerate() {
+        subject.is_shared |= op.kv.is_some() || op.session.is_some();
+        if let Some(lock) = op.kv.filter(|op| op.verb == "lock") {
+            subject.locks.push((lock.key, lock.flags, position));
+        }
+
+        let nodes = [
+            op.node.map(|op| op.node.node),
+            op.service.map(|op| op.node),
+            op.check.map(|op| op.check.node),
+        ];
+        for node in nodes.iter().flatten() {
+            subject.has_node[side_of_node(api, node)] = true;
+        }
+    }
+    subject
+}
+
+fn side_of_node(api: &Api, node: &str) -> Side {
+    if NodeName::parse(node).is_ok_and(|node| api.is_mirror(&node)) {
+        Side::Consul
+    } else {
+        Side::Callboard
+    }
+}
+
+/// Has Consul make a write. For a token or a rule, waits until the bridge has copied it here.
 async fn write(
     call: &mut Call<'_>,
     route: &Route,
@@ -205,6 +233,9 @@ async fn write(
     if is_copied {
         require_bridge(api, "copy this write from Consul")?;
     }
+
+    // A cutover waits only for `DRAIN`. A later success could be missing from its last copy, so it
+    // is not reported as one.
     let mut response = std::pin::pin!(consul::forward(call, route, target, link));
     let response = tokio::select! {
         biased;
@@ -216,6 +247,7 @@ async fn write(
         }
         response = &mut response => response?,
     };
+
     if is_copied && response.status().is_success() {
         let task = if route.is(Mark::AccessControl) {
             Task::CopyAccess
@@ -242,14 +274,18 @@ async fn claim(
 ) -> Result<Option<Response>, Failure> {
     for (key, flags, op_index) in locks {
         let is_claimed = || is_claimed(&call.api.cluster.registry(), &key);
+        // A caller without the permission is refused by the handler, and must not block the key.
         if is_claimed() || call.permit(Resource::Key, &key, Level::Write).is_err() {
             continue;
         }
+
         require_bridge(call.api, "block this lock in Consul")?;
         ask_bridge(call.api, &Task::Claim(key.clone(), flags)).await?;
         if is_claimed() {
             continue;
         }
+
+        // The key is locked in Consul: respond as for a lock that is held here.
         if !route.is(Mark::Transaction) {
             return Ok(Some(reply::json(&false, call.pretty())));
         }
@@ -305,7 +341,7 @@ async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
         None => registry.kv_get(&key).is_none(),
     };
     let topics = [Topic::Bridge, Topic::Key(key.as_str().into())];
-    if timeout(PATIENCE, until(api, &topics, is_done))
+    if timeout(RESPONSE_TIMEOUT, until(api, &topics, is_done))
         .await
         .is_ok()
     {

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use callboard_proto::api::meta::{self};
 use callboard_proto::api::query::{Consistency, QueryError, ReadOptions, check_cache_control};
 use http::header::AGE;
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::placement::catch_up::catch_up;
 use crate::placement::forward::{self, BETWEEN_NODES, ending_wait, without_connection_headers};
 use crate::read::wait::Wait;
 use crate::request::call::Call;
-use crate::response::last_answers::{LastAnswer, Question};
+use crate::response::last_answers::{LastResponse, ReadKey};
 use crate::response::reply::{self, Failure, Response};
 use crate::route::Route;
 
@@ -60,19 +60,8 @@ pub(crate) async fn read(
     } else {
         Duration::ZERO
     };
-    let may_be_old = options.cached || options.consistency == Consistency::Stale;
-    let question = question(call);
-    let age_max = age_max(call, &options)?;
-    let last = || {
-        let last = call
-            .api
-            .last_answers
-            .get(&question)
-            .filter(|_| may_be_old)?;
-        let has_same_rights = last.rights.is_none() || last.rights == rights(call);
-        (has_same_rights && age_max.is_none_or(|max| last.staleness() <= max))
-            .then(|| old(last, &options))
-    };
+    let fallback = Fallback::new(call, &options)?;
+
     let _waits = blocks.then(|| call.api.telemetry.waiter());
     let begun = Instant::now();
     let mut target = target.to_owned();
@@ -80,57 +69,36 @@ pub(crate) async fn read(
     loop {
         let left = wait.saturating_sub(begun.elapsed());
         let asked = Instant::now();
-        let stale = stale_parameter(call, &options, age_max);
+        let stale = stale_parameter(call, &options, fallback.age_max);
         let request = forward::head(call, route, &format!("{BETWEEN_NODES}{target}{stale}"))?
             .map(|()| bytes::Bytes::new());
-        let answered = call
+        let exchange = call
             .api
             .cluster
             .ask_server_over_http(request, left + ANSWER_MAX);
-        match ending_wait(call, answered).await {
-            Ok(answer) => {
-                let (mut head, body) = answer.into_parts();
-                without_connection_headers(&mut head.headers);
-                if head.status.is_server_error()
-                    && let Some(response) = last()
+
+        match ending_wait(call, exchange).await {
+            Ok(received) => {
+                if received.status().is_server_error()
+                    && let Some(response) = fallback.get(call, &options)
                 {
                     return Ok(response);
                 }
-                let is_leaderless = head
-                    .headers
-                    .get(meta::KNOWN_LEADER)
-                    .is_some_and(|known| known == "false");
-                let status = head.status;
-                let headers = head.headers;
-                let at = Instant::now();
-                if may_be_old && status == StatusCode::OK && !is_leaderless {
-                    // From here on, the agent learns of changes to the token, also without a
-                    // request.
-                    catch_up(call, route).await?;
-                }
-                let answer = LastAnswer {
-                    status,
-                    headers,
-                    body,
-                    rights: rights(call),
-                    asked,
-                    at,
-                };
-                call.api.last_answers.record(&question, &answer, may_be_old);
-                // A server that is cut off ends the wait early. It goes on at the agent's next
-                // server.
-                let is_unchanged = options.index.is_some_and(|index| index.0 == answer.index());
-                // For another datacenter, the end of the wait tells the client that its link has
-                // failed.
-                if call.other_datacenter().is_some()
-                    || !(is_leaderless && is_unchanged && begun.elapsed() < wait)
-                {
-                    return Ok(response(answer));
+                let latest = fallback.record(call, route, received, asked).await?;
+
+                // A server that is cut off ends the wait early, and the read goes on at the next
+                // one. For another datacenter, the early end tells the client that the link is down.
+                let is_unchanged = options.index.is_some_and(|index| index.0 == latest.index());
+                let ended_early =
+                    is_leaderless(&latest.headers) && is_unchanged && begun.elapsed() < wait;
+                if !ended_early || call.other_datacenter().is_some() {
+                    return Ok(response(latest));
                 }
             }
             Err(callboard_cluster::Error::NoLeader) => {}
             Err(error) => return Err(error.into()),
         }
+
         // If a request fails after a long wait, the outage began at the failure, not at the start
         // of the request.
         let since = if asked.elapsed() > Duration::from_secs(1) {
@@ -141,7 +109,7 @@ pub(crate) async fn read(
         let since = *failing_since.get_or_insert(since);
         if begun.elapsed() >= wait {
             if since.elapsed() >= LAST_ANSWER_AFTER
-                && let Some(response) = last()
+                && let Some(response) = fallback.get(call, &options)
             {
                 return Ok(response);
             }
@@ -149,6 +117,7 @@ pub(crate) async fn read(
                 return Err(callboard_cluster::Error::NoLeader.into());
             }
         }
+
         if blocks {
             target = with_wait(&target, wait.saturating_sub(begun.elapsed()));
         }
@@ -158,6 +127,70 @@ pub(crate) async fn read(
             .await
             .ok_or(callboard_cluster::Error::Stopping)?;
     }
+}
+
+/// A read's access to the last responses of servers.
+struct Fallback {
+    key: ReadKey,
+    /// Whether the read accepts an earlier response, and up to which age.
+    may_be_old: bool,
+    age_max: Option<Duration>,
+}
+
+impl Fallback {
+    fn new(call: &Call<'_>, options: &ReadOptions) -> Result<Fallback, QueryError> {
+        Ok(Fallback {
+            key: key(call),
+            may_be_old: options.cached || options.consistency == Consistency::Stale,
+            age_max: age_max(call, options)?,
+        })
+    }
+
+    /// The last response, if the read accepts its age and the caller's permissions are the same.
+    fn get(&self, call: &Call<'_>, options: &ReadOptions) -> Option<Response> {
+        let last = call.api.last_answers.get(&self.key);
+        let last = last.filter(|_| self.may_be_old)?;
+        let has_same_rights = last.rights.is_none() || last.rights == rights(call);
+        let is_fresh = self.age_max.is_none_or(|max| last.staleness() <= max);
+        (has_same_rights && is_fresh).then(|| old(last, options))
+    }
+
+    /// Shows the cache a server's response to a request that was sent at `asked`.
+    async fn record(
+        &self,
+        call: &Call<'_>,
+        route: &Route,
+        received: http::Response<bytes::Bytes>,
+        asked: Instant,
+    ) -> Result<LastResponse, Failure> {
+        let at = Instant::now();
+        let (mut head, body) = received.into_parts();
+        without_connection_headers(&mut head.headers);
+
+        if self.may_be_old && head.status == StatusCode::OK && !is_leaderless(&head.headers) {
+            // From here on, the agent learns of changes to the token, also without a request.
+            catch_up(call, route).await?;
+        }
+
+        let latest = LastResponse {
+            status: head.status,
+            headers: head.headers,
+            body,
+            rights: rights(call),
+            asked,
+            at,
+        };
+        call.api
+            .last_answers
+            .record(&self.key, &latest, self.may_be_old);
+        Ok(latest)
+    }
+}
+
+fn is_leaderless(headers: &HeaderMap) -> bool {
+    headers
+        .get(meta::KNOWN_LEADER)
+        .is_some_and(|known| known == "false")
 }
 
 /// Returns what is added to the query of a cached read while there is no leader, because servers
@@ -173,7 +206,7 @@ fn stale_parameter(call: &Call<'_>, options: &ReadOptions, age_max: Option<Durat
 }
 
 /// The cache key: everything that the response depends on.
-fn question(call: &Call<'_>) -> Question {
+fn key(call: &Call<'_>) -> ReadKey {
     let is_among = |names: &[&str], pair: &str| {
         names.contains(&pair.split_once('=').map_or(pair, |(name, _)| name))
     };
@@ -182,7 +215,7 @@ fn question(call: &Call<'_>) -> Question {
     let (form, rows): (Vec<&str>, Vec<&str>) = parameters
         .into_iter()
         .partition(|pair| is_among(&FORM, pair));
-    Question {
+    ReadKey {
         token: call.api.acl.token_of(call.token.as_ref()).hash(),
         rows: format!(
             "{}{}?{}",
@@ -213,6 +246,7 @@ pub(crate) fn age_max(
         .to_str()
         .map_err(|_not_ascii| QueryError::CacheControl)?;
     check_cache_control(header)?;
+
     let seconds = |wanted: &str| {
         let mut directives = header
             .split(',')
@@ -220,6 +254,7 @@ pub(crate) fn age_max(
         let (_, seconds) = directives.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
         seconds.trim().parse().ok().map(Duration::from_secs)
     };
+
     // As in Consul, `stale-if-error` is a total age, and also applies after a failed revalidation.
     let by_header = seconds("must-revalidate")
         .or_else(|| seconds("max-age"))
@@ -236,7 +271,7 @@ fn with_wait(target: &str, left: Duration) -> String {
     )
 }
 
-fn response(answer: LastAnswer) -> Response {
+fn response(answer: LastResponse) -> Response {
     let mut response = reply::bytes(answer.body);
     *response.status_mut() = answer.status;
     *response.headers_mut() = answer.headers;
@@ -244,7 +279,7 @@ fn response(answer: LastAnswer) -> Response {
 }
 
 /// An earlier response, marked with its age.
-fn old(last: LastAnswer, options: &ReadOptions) -> Response {
+fn old(last: LastResponse, options: &ReadOptions) -> Response {
     let age = last.staleness();
     let mut response = response(last);
     let headers = response.headers_mut();

@@ -23,6 +23,8 @@ pub(crate) fn addresses(call: &Call<'_>, route: &Route, mut response: Response) 
     response
 }
 
+/// Translates the rows in a response whose nodes are not in the datacenter `own`. It works on JSON,
+/// because the response may come encoded from another node, and has one of several shapes.
 fn rows(value: &mut Value, own: &str) {
     if let Some(nodes) = value.get_mut("Nodes") {
         return rows(nodes, own);
@@ -30,6 +32,8 @@ fn rows(value: &mut Value, own: &str) {
     if let Some(list) = value.as_array_mut() {
         return list.iter_mut().for_each(|row| rows(row, own));
     }
+
+    // A health row nests its node, and a catalog row has the node's fields itself.
     let node = if value["Node"].is_object() {
         &mut value["Node"]
     } else {
@@ -41,6 +45,7 @@ fn rows(value: &mut Value, own: &str) {
     {
         return;
     }
+
     replace(node, "Address", "/TaggedAddresses/wan");
     replace(
         value,
@@ -61,6 +66,7 @@ fn instance(row: &mut Value) {
     replace(row, "Port", "/TaggedAddresses/wan/Port");
 }
 
+/// Overwrites `field` with the value at the JSON pointer `from`, unless that is missing or empty.
 fn replace(row: &mut Value, field: &str, from: &str) {
     if let Some(wan) = row
         .pointer(from)

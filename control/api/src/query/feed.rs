@@ -18,7 +18,7 @@ use tokio::sync::RwLock;
 use twox_hash::XxHash3_64;
 
 use crate::query::{Answer, Query};
-use crate::response::cache::{AnswerAge, ResponseCache, SharedAnswer};
+use crate::response::cache::{ResponseCache, SharedResponse, StateVersion};
 use crate::response::long_work::LongWork;
 
 /// The maximum number of lines that wait for slow readers, and their size in bytes. A reader that
@@ -81,7 +81,7 @@ pub(crate) struct Position(Option<u64>);
 #[derive(Default)]
 struct Changes {
     /// The state that the lines lead to.
-    age: Option<AnswerAge>,
+    age: Option<StateVersion>,
     /// The index of the whole registry when the rows were last known to be current.
     checked: AtomicU64,
     rows: ByText<Row>,
@@ -115,11 +115,11 @@ impl Feed {
         &self,
         position: Position,
         registry: impl FnOnce() -> Arc<Registry>,
-        question: &Query,
+        query: &Query,
     ) -> Option<(Vec<Bytes>, Position)> {
         let changes = self.shared.read().await;
         let registry = registry();
-        if changes.age != Some(age_of(question, &registry)) {
+        if changes.age != Some(age_of(query, &registry)) {
             return None;
         }
 
@@ -133,7 +133,7 @@ impl Feed {
         &self,
         position: Position,
         registry: impl FnOnce() -> Arc<Registry>,
-        question: &Query,
+        query: &Query,
         access: &Access,
         answers: &ResponseCache,
         long_work: &LongWork,
@@ -141,13 +141,13 @@ impl Feed {
         let mut changes = self.shared.write().await;
         // Read within the lock, so that the states follow one another.
         let registry = registry();
-        let age = age_of(question, &registry);
-        let is_large = question.is_large(&registry);
+        let age = age_of(query, &registry);
+        let is_large = query.is_large(&registry);
         let encoded = if changes.age == Some(age) {
             None
         } else {
             let advance = || {
-                let encoded = changes.advance(age, &registry, question, access);
+                let encoded = changes.advance(age, &registry, query, access);
                 changes.note_left_out(access.missing());
                 encoded
             };
@@ -160,8 +160,8 @@ impl Feed {
 
         let whole = long_work.run_if(is_large, || {
             let body = encoded.or_else(|| changes.last.clone());
-            let body = body.unwrap_or_else(|| whole_answer(question, &registry, access));
-            SharedAnswer {
+            let body = body.unwrap_or_else(|| whole_answer(query, &registry, access));
+            SharedResponse {
                 body: whole_line(age, &body, changes.left_out),
                 left_out: changes.left_out,
             }
@@ -176,10 +176,10 @@ impl Feed {
     }
 }
 
-fn age_of(question: &Query, registry: &Registry) -> AnswerAge {
-    AnswerAge {
+fn age_of(query: &Query, registry: &Registry) -> StateVersion {
+    StateVersion {
         restore_generation: registry.restore_generation(),
-        index: question.index(registry),
+        index: query.index(registry),
     }
 }
 
@@ -199,105 +199,60 @@ impl Changes {
     /// encoded.
     fn advance(
         &mut self,
-        age: AnswerAge,
+        age: StateVersion,
         registry: &Registry,
-        question: &Query,
+        query: &Query,
         access: &Access,
     ) -> Option<Bytes> {
-        let follows = self
-            .age
-            .replace(age)
-            .is_some_and(|before| before.restore_generation == age.restore_generation);
+        // The first state, and the first one after a restore, have nothing to be compared with.
+        let before = self.age.replace(age);
+        let follows =
+            before.is_some_and(|before| before.restore_generation == age.restore_generation);
         self.round += 1;
         if !follows {
             self.rows.clear();
         }
-        let rows = &mut self.rows;
-        let round = self.round;
-        let mut set = Vec::new();
-        let mut gone = Vec::new();
-        let mut name = Vec::new();
-        let mut compare =
-            |identity: &[&str], version, encode: &dyn Fn() -> Option<Bytes>, is_partial: bool| {
-                name.clear();
-                serde_json::to_writer(&mut name, identity).expect("texts always encode");
-                let identity = std::str::from_utf8(&name).expect("JSON is text");
-                if let Some(row) = rows.get_mut(identity)
-                    && row.version == version
-                {
-                    row.round = round;
-                    return;
-                }
-                let body = encode();
-                let row = Row {
-                    version,
-                    round,
-                    is_shown: body.is_some(),
-                };
-                // Drop a removed row at once, instead of waiting for a comparison of all rows,
-                // which may never come.
-                let before = if is_partial && !row.is_shown {
-                    rows.remove(identity)
-                } else {
-                    rows.insert(identity.into(), row)
-                };
-                match body {
-                    Some(body) => set.push(body),
-                    None if before.is_some_and(|before| before.is_shown) => {
-                        gone.push(identity.to_owned());
-                    }
-                    None => {}
-                }
-            };
-        // Only a visit of all rows shows that none is left out any more.
-        let is_partial = follows
+
+        // Visiting only the changed rows is cheaper. But only a visit of all rows shows that
+        // permissions have ceased to leave any out.
+        let mut difference = Difference::new(&mut self.rows, self.round);
+        let since = Index(self.checked.load(Ordering::Relaxed));
+        let visited_changed = follows
             && self.left_out.is_none()
-            && question.rows(
-                registry,
-                access,
-                Some(Index(self.checked.load(Ordering::Relaxed))),
-                &mut |id, version, row| compare(id, version, row, true),
-            );
-        if !is_partial
-            && !question.rows(registry, access, None, &mut |id, version, row| {
-                compare(id, version, row, false);
-            })
-        {
-            let answer = whole_answer(question, registry, access);
-            if !follows {
-                self.restart();
-            } else if self.last.as_ref() != Some(&answer) {
-                self.push(whole_line(age, &answer, access.missing()));
-            }
-            self.last = Some(answer);
-            return None;
-        }
-        if !is_partial {
-            rows.retain(|identity, row| {
-                if row.round != round && row.is_shown {
-                    gone.push(String::from(&**identity));
-                }
-                row.round == round
+            && query.rows(registry, access, Some(since), &mut |id, version, encode| {
+                difference.compare(id, version, encode, Visit::Changed);
             });
+        if !visited_changed {
+            let has_rows = query.rows(registry, access, None, &mut |id, version, encode| {
+                difference.compare(id, version, encode, Visit::All);
+            });
+            if !has_rows {
+                self.advance_whole(age, follows, whole_answer(query, registry, access), access);
+                return None;
+            }
+            difference.remove_unvisited();
         }
+
+        let Difference { set, gone, .. } = difference;
         if !follows {
+            // Every row is new, so `set` is the whole response.
             self.restart();
             return Some([&b"["[..], &set.join(&b","[..]), b"]"].concat().into());
         }
         if !set.is_empty() || !gone.is_empty() {
-            let mut line = format!("{{\"Index\":{}", age.index.on_wire()).into_bytes();
-            if !set.is_empty() {
-                line.extend_from_slice(b",\"Set\":[");
-                line.extend_from_slice(&set.join(&b","[..]));
-                line.push(b']');
-            }
-            if !gone.is_empty() {
-                line.extend_from_slice(format!(",\"Gone\":[{}]", gone.join(",")).as_bytes());
-            }
-            line.extend_from_slice(b"}\n");
-            self.push(line.into());
+            self.push(change_line(age, &set, &gone));
         }
         None
+    }
+
+    /// As [`Self::advance`] for a query without rows, whose every line is a whole response.
+    fn advance_whole(&mut self, age: StateVersion, follows: bool, body: Bytes, access: &Access) {
+        if !follows {
+            self.restart();
+        } else if self.last.as_ref() != Some(&body) {
+            self.push(whole_line(age, &body, access.missing()));
+        }
+        self.last = Some(body);
     }
 
     /// Has every reader get the whole response when rows begin or cease to be left out.
@@ -321,21 +276,119 @@ impl Changes {
 
     /// Discards the lines, so that every reader gets the whole response.
     fn restart(&mut self) {
+        // The extra line puts even a reader that had all lines before the first one that is kept.
         self.dropped += self.lines.len() as u64 + 1;
         self.lines.clear();
         self.bytes = 0;
     }
 }
 
-fn whole_answer(question: &Query, registry: &Registry, access: &Access) -> Bytes {
-    match (question.answer)(registry, access, false) {
+/// Which rows a comparison visits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visit {
+    All,
+    Changed,
+}
+
+/// One comparison of the rows of a response with those of the last line, which it updates.
+struct Difference<'a> {
+    rows: &'a mut ByText<Row>,
+    round: u64,
+    /// The encoded rows that are new or differ.
+    set: Vec<Bytes>,
+    /// The identities of the rows that have left the response, as JSON.
+    gone: Vec<String>,
+    /// A buffer for the identity of a row, so that an unchanged row allocates nothing.
+    identity: Vec<u8>,
+}
+
+impl<'a> Difference<'a> {
+    fn new(rows: &'a mut ByText<Row>, round: u64) -> Difference<'a> {
+        Difference {
+            rows,
+            round,
+            set: Vec::new(),
+            gone: Vec::new(),
+            identity: Vec::new(),
+        }
+    }
+
+    /// Compares one row. `encode` returns `None` if the response does not show it.
+    fn compare(
+        &mut self,
+        identity: &[&str],
+        version: u64,
+        encode: &dyn Fn() -> Option<Bytes>,
+        visit: Visit,
+    ) {
+        self.identity.clear();
+        serde_json::to_writer(&mut self.identity, identity).expect("texts always encode");
+        let identity = std::str::from_utf8(&self.identity).expect("JSON is text");
+        if let Some(row) = self.rows.get_mut(identity)
+            && row.version == version
+        {
+            row.round = self.round;
+            return;
+        }
+
+        let body = encode();
+        let row = Row {
+            version,
+            round: self.round,
+            is_shown: body.is_some(),
+        };
+        // Drop a removed row at once, instead of waiting for a comparison of all rows, which may
+        // never come.
+        let before = if visit == Visit::Changed && !row.is_shown {
+            self.rows.remove(identity)
+        } else {
+            self.rows.insert(identity.into(), row)
+        };
+
+        match body {
+            Some(body) => self.set.push(body),
+            None if before.is_some_and(|before| before.is_shown) => {
+                self.gone.push(identity.to_owned());
+            }
+            None => {}
+        }
+    }
+
+    /// After a visit of all rows, those that it did not see are gone.
+    fn remove_unvisited(&mut self) {
+        self.rows.retain(|identity, row| {
+            if row.round != self.round && row.is_shown {
+                self.gone.push(String::from(&**identity));
+            }
+            row.round == self.round
+        });
+    }
+}
+
+/// The line with the rows that are new or differ, and the identities of those that are gone.
+fn change_line(age: StateVersion, set: &[Bytes], gone: &[String]) -> Bytes {
+    let mut line = format!("{{\"Index\":{}", age.index.on_wire()).into_bytes();
+    if !set.is_empty() {
+        line.extend_from_slice(b",\"Set\":[");
+        line.extend_from_slice(&set.join(&b","[..]));
+        line.push(b']');
+    }
+    if !gone.is_empty() {
+        line.extend_from_slice(format!(",\"Gone\":[{}]", gone.join(",")).as_bytes());
+    }
+    line.extend_from_slice(b"}\n");
+    line.into()
+}
+
+fn whole_answer(query: &Query, registry: &Registry, access: &Access) -> Bytes {
+    match (query.answer)(registry, access, false) {
         Answer::Json(body) => body,
         // Nothing was found, or the response is a text that says so.
         Answer::Absent | Answer::Ready(_) => Bytes::from_static(b"null"),
     }
 }
 
-fn whole_line(age: AnswerAge, answer: &[u8], left_out: Option<MissingPermission>) -> Bytes {
+fn whole_line(age: StateVersion, answer: &[u8], left_out: Option<MissingPermission>) -> Bytes {
     let missing = left_out.map(|permission| format!("\"MissingPermission\":\"{permission}\","));
     let missing = missing.unwrap_or_default();
     let begin = format!("{{\"Index\":{},{missing}\"All\":", age.index.on_wire());

@@ -19,9 +19,9 @@ use crate::response::reply::{self, Response, encode};
 /// row, and the encoder, which returns `None` if the row does not match the query.
 pub(crate) type SeeRow<'a> = dyn FnMut(&[&str], u64, &dyn Fn() -> Option<Bytes>) + 'a;
 
-/// A function that a query can keep.
-pub(crate) trait Kept: Send + Sync + 'static {}
-impl<T: Send + Sync + 'static> Kept for T {}
+/// The bounds of a function that a query stores.
+pub(crate) trait Storable: Send + Sync + 'static {}
+impl<T: Send + Sync + 'static> Storable for T {}
 
 type OfState<T> = Option<Box<dyn Fn(&Registry) -> T + Send + Sync>>;
 type Encoder = Box<dyn Fn(&Registry, &Access, bool) -> Answer + Send + Sync>;
@@ -64,7 +64,7 @@ pub(crate) struct Query {
 impl Query {
     pub(crate) fn new(
         topics: Vec<Topic>,
-        answer: impl Fn(&Registry, &Access, bool) -> Answer + Kept,
+        answer: impl Fn(&Registry, &Access, bool) -> Answer + Storable,
     ) -> Query {
         Query {
             topics,
@@ -84,7 +84,7 @@ impl Query {
     /// A query that always has a result.
     pub(crate) fn json<T: Serialize>(
         topics: Vec<Topic>,
-        show: impl Fn(&Registry, &Access) -> T + Kept,
+        show: impl Fn(&Registry, &Access) -> T + Storable,
     ) -> Query {
         Query::new(topics, move |registry, access, pretty| {
             Answer::Json(encode(&show(registry, access), pretty))
@@ -94,8 +94,8 @@ impl Query {
     /// A query for one object, with the response for a missing one.
     pub(crate) fn one<T: Serialize>(
         topics: Vec<Topic>,
-        find: impl Fn(&Registry, &Access) -> Option<T> + Kept,
-        missing: impl Fn() -> Answer + Kept,
+        find: impl Fn(&Registry, &Access) -> Option<T> + Storable,
+        missing: impl Fn() -> Answer + Storable,
     ) -> Query {
         let find = Arc::new(find);
         let probe = find.clone();
@@ -120,7 +120,7 @@ impl Query {
     }
 
     /// Replaces the index of the topics, whenever the function returns one.
-    pub(crate) fn indexed(self, index: impl Fn(&Registry) -> Option<Index> + Kept) -> Query {
+    pub(crate) fn indexed(self, index: impl Fn(&Registry) -> Option<Index> + Storable) -> Query {
         Query {
             index: Some(Box::new(index)),
             ..self
@@ -128,7 +128,7 @@ impl Query {
     }
 
     /// Tells when the requested single object does not exist.
-    pub(crate) fn absent_if(self, is_absent: impl Fn(&Registry) -> bool + Kept) -> Query {
+    pub(crate) fn absent_if(self, is_absent: impl Fn(&Registry) -> bool + Storable) -> Query {
         Query {
             is_absent: Some(Box::new(is_absent)),
             ..self
@@ -136,7 +136,7 @@ impl Query {
     }
 
     /// Tells when the response takes long to make, for a query that reads only a part of its topics.
-    pub(crate) fn large_if(self, is_large: impl Fn(&Registry) -> bool + Kept) -> Query {
+    pub(crate) fn large_if(self, is_large: impl Fn(&Registry) -> bool + Storable) -> Query {
         Query {
             is_large: Some(Box::new(is_large)),
             ..self
@@ -144,7 +144,7 @@ impl Query {
     }
 
     /// Replaces the topics that end a wait.
-    pub(crate) fn woken_by(self, topics: impl Fn(&Registry) -> Vec<Topic> + Kept) -> Query {
+    pub(crate) fn woken_by(self, topics: impl Fn(&Registry) -> Vec<Topic> + Storable) -> Query {
         Query {
             wait_topics: Some(Box::new(topics)),
             ..self
@@ -154,7 +154,7 @@ impl Query {
     /// Lets a change stream compare rows instead of whole responses; see [`Self::rows`].
     pub(crate) fn with_rows(
         self,
-        rows: impl Fn(&Registry, &Access, Option<Index>, &mut SeeRow<'_>) -> bool + Kept,
+        rows: impl Fn(&Registry, &Access, Option<Index>, &mut SeeRow<'_>) -> bool + Storable,
     ) -> Query {
         Query {
             rows: Some(Box::new(rows)),

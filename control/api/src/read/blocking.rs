@@ -18,29 +18,28 @@ use http::StatusCode;
 
 use crate::api::Api;
 use crate::guard::limits::CUT_OFF_WAIT_MAX;
-use crate::placement::given_up;
 use crate::query::{Answer, Query};
 use crate::read::change_stream;
 use crate::read::headers::{stamp, stamp_cache, stamp_lineage};
 use crate::read::wait::Wait;
 use crate::request::call::Call;
-use crate::response::cache::{AnswerAge, SharedAnswer};
+use crate::response::cache::{SharedResponse, StateVersion};
 use crate::response::reply::{self, Failure, Response};
 
 /// Responds to a query, after waiting for a change if it asks for one.
 pub(crate) async fn read(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: Query,
+    query: Query,
 ) -> Result<Response, Failure> {
     if options.consistency == Consistency::Stale && is_blank(call.api) {
         Box::pin(first_state(call.api)).await?;
     }
-    if call.accept_changes && question.has_stream {
-        return Box::pin(change_stream::open(call, options, question)).await;
+    if call.accept_changes && query.has_stream {
+        return Box::pin(change_stream::open(call, options, query)).await;
     }
-    let view = current(call, options, &question).await?;
-    answer(call, options, &question, &view).await
+    let view = current(call, options, &query).await?;
+    answer(call, options, &query, &view).await
 }
 
 /// Whether this node should have a registry, and has not received any of it yet.
@@ -79,52 +78,51 @@ pub(crate) async fn prepare<T>(
 pub(crate) async fn current(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: &Query,
+    query: &Query,
 ) -> Result<View, Failure> {
     match options.index {
         None => call.view(options).await,
         // Boxed, so that a read that does not wait has a small state.
-        Some(seen) => Box::pin(after_index(call, options, question, seen)).await,
+        Some(seen) => Box::pin(after_index(call, options, query, seen)).await,
     }
 }
 
+/// Waits until the index of a query has passed `seen`, and returns the state to respond from. It
+/// returns earlier when the wait is over, the registry is restored, the caller's permissions
+/// change, or this server is cut off.
 async fn after_index(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: &Query,
+    query: &Query,
     seen: Index,
 ) -> Result<View, Failure> {
     let api = call.api;
+
+    // Subscribe before the first look at the state, so that no change in between is missed.
     let hub = api.cluster.hub();
-    let mut subscription = hub.subscribe(&question.wait_topics(&api.cluster.registry()));
+    let mut subscription = hub.subscribe(&query.wait_topics(&api.cluster.registry()));
     let mut permissions = api
         .acl
         .is_enabled()
         .then(|| hub.subscribe(&Topic::PERMISSIONS));
     let mut view = call.view(options).await?;
+
     // A caller without permission must not wait.
     let access = call.access_in(&view.registry)?;
-    question.permit(&access)?;
-    let mut past = seen;
-    let wait = Wait::begin(api, options.wait);
-    let wait = if api.cluster.is_cut_off() {
-        wait.at_most(CUT_OFF_WAIT_MAX)
-    } else {
-        wait
-    };
-    let wait = match given_up::longest_wait(call) {
-        Some(longest) => wait.at_most(longest),
-        None => wait,
-    };
-    if seen > question.index(&view.registry).on_wire() && is_foreign(api, seen, &wait).await {
+    query.permit(&access)?;
+
+    let wait = limited_wait(call, options);
+    if seen > query.index(&view.registry).on_wire() && is_foreign(api, seen, &wait).await {
         return call.view(options).await;
     }
+
     // After a restore, the caller's index has no meaning.
     let restore_generation = view.registry.restore_generation();
+    let mut past = seen;
     while view.registry.restore_generation() == restore_generation
-        && question.index(&view.registry).on_wire() <= past
+        && query.index(&view.registry).on_wire() <= past
     {
-        let was_absent = question.is_absent(&view.registry);
+        let was_absent = query.is_absent(&view.registry);
         // A blocked reader holds no state, so that the registry can be replaced in the meantime.
         drop(view);
         let woken = loop {
@@ -139,15 +137,17 @@ async fn after_index(
             }
 
             let registry = api.cluster.registry();
+            // A change of other objects in the table does not end the wait for a missing one.
             if was_absent
-                && question.is_absent(&registry)
+                && query.is_absent(&registry)
                 && registry.restore_generation() == restore_generation
             {
-                past = past.max(question.index(&registry));
+                past = past.max(query.index(&registry));
             } else {
                 break true;
             }
         };
+
         // The state met the consistency when the request began, so it is a valid response without a
         // leader, too.
         let consistency = if api.cluster.is_cut_off() {
@@ -162,20 +162,25 @@ async fn after_index(
         if !woken {
             break;
         }
-        question.permit(&call.access_in(&view.registry)?)?;
+        query.permit(&call.access_in(&view.registry)?)?;
     }
-    let View {
-        registry,
-        known_leader,
-        last_contact,
-    } = view;
-    drop(registry);
+
     // The newest state, whose encoding other readers share.
-    Ok(View {
-        registry: api.cluster.registry(),
-        known_leader,
-        last_contact,
-    })
+    view.registry = api.cluster.registry();
+    Ok(view)
+}
+
+/// Begins the wait that a query asks for. A server that is cut off gets no changes, so it keeps the
+/// wait short.
+fn limited_wait<'a>(call: &Call<'a>, options: &ReadOptions) -> Wait<'a> {
+    let mut wait = Wait::begin(call.api, options.wait);
+    if call.api.cluster.is_cut_off() {
+        wait = wait.at_most(CUT_OFF_WAIT_MAX);
+    }
+    if let Some(limit) = call.wait_limit {
+        wait = wait.at_most(limit);
+    }
+    wait
 }
 
 /// Waits until the caller's permissions differ from `before`, or its token is gone. Without access
@@ -211,18 +216,19 @@ pub(crate) async fn is_foreign(api: &Api, index: Index, wait: &Wait<'_>) -> bool
 async fn answer(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: &Query,
+    query: &Query,
     view: &View,
 ) -> Result<Response, Failure> {
     let registry = &view.registry;
     let access = call.access_in(registry)?;
-    question.permit(&access)?;
-    let index = question.index(registry);
-    let age = AnswerAge {
+    query.permit(&access)?;
+
+    let index = query.index(registry);
+    let age = StateVersion {
         restore_generation: registry.restore_generation(),
         index,
     };
-    let (encoded, left_out) = encode(call, question, "", age, registry, &access).await;
+    let (encoded, left_out) = encode(call, query, "", age, registry, &access).await;
     let mut response = match encoded {
         Answer::Json(body) => reply::json_bytes(body),
         Answer::Absent => {
@@ -232,9 +238,10 @@ async fn answer(
         }
         Answer::Ready(response) => *response,
     };
+
     stamp(&mut response, index, view, options);
     stamp_lineage(&mut response, call, view, &access);
-    if options.cached && question.is_cacheable {
+    if options.cached && query.is_cacheable {
         stamp_cache(&mut response, call);
     }
     reply::mark_missing(&mut response, left_out);
@@ -244,19 +251,19 @@ async fn answer(
 /// Encodes the response from the state of a datacenter, and tells why rows were left out.
 pub(crate) async fn encode(
     call: &Call<'_>,
-    question: &Query,
+    query: &Query,
     datacenter: &str,
-    age: AnswerAge,
+    age: StateVersion,
     registry: &Registry,
     access: &Access,
 ) -> (Answer, Option<MissingPermission>) {
-    let encode = || (question.answer)(registry, access, call.pretty());
+    let encode = || (query.answer)(registry, access, call.pretty());
     let encoded = async {
-        let is_large = question.is_large(registry);
+        let is_large = query.is_large(registry);
         call.api.long_work.run_if(is_large, encode).await
     };
     // The order by distance can change without the index.
-    if !question.is_shared || call.params.has("near") {
+    if !query.is_shared || call.params.has("near") {
         return (encoded.await, access.missing());
     }
 
@@ -267,13 +274,13 @@ pub(crate) async fn encode(
         } else {
             Bytes::new()
         };
-        SharedAnswer {
+        SharedResponse {
             body,
             left_out: access.missing(),
         }
     };
     let shared = call.api.answers.get(&key, age, for_all).await;
-    // JSON is never empty.
+    // In the cache, an empty body stands for `Absent`. JSON is never empty.
     (
         if shared.body.is_empty() {
             Answer::Absent

@@ -53,34 +53,32 @@ pub(crate) fn is_accepted(header: &HeaderValue) -> bool {
 pub(crate) async fn open(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: Query,
+    query: Query,
 ) -> Result<Response, Failure> {
     let api = call.api.shared()?;
-    let mut topics = question.topics.clone();
+    // Subscribe before the first look at the state, so that no change in between is missed.
+    let mut topics = query.topics.clone();
     if api.acl.is_enabled() {
         topics.extend(Topic::PERMISSIONS);
     }
     let subscription = api.cluster.hub().subscribe(&topics);
     let view = call.view(options).await?;
     let access = call.access_in(&view.registry)?;
-    question.permit(&access)?;
+    query.permit(&access)?;
+
     let now = Instant::now();
     let mut response = Response::new(ResponseBody::default());
-    stamp(
-        &mut response,
-        question.index(&view.registry),
-        &view,
-        options,
-    );
+    stamp(&mut response, query.index(&view.registry), &view, options);
     stamp_lineage(&mut response, call, &view, &access);
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+
     // Boxed, because it moves with every line.
     let lines = Box::new(Lines {
         name: call.read_key(&["stream"]),
         token: call.token.clone(),
-        question,
+        query,
         subscription,
         feed: None,
         sent: now,
@@ -90,6 +88,8 @@ pub(crate) async fn open(
         _waits: api.telemetry.waiter(),
         api,
     });
+
+    // Lines come in batches. Each batch is reversed, so that `pop` yields them in order.
     let lines =
         futures_util::stream::unfold((lines, Vec::new()), |(mut lines, mut due)| async move {
             if due.is_empty() {
@@ -123,7 +123,7 @@ struct Lines {
     api: Arc<Api>,
     name: String,
     token: Option<Secret>,
-    question: Query,
+    query: Query,
     subscription: Subscription,
     /// The feed for the caller's present permissions, and which lines were sent.
     feed: Option<(Arc<Feed>, Position)>,
@@ -183,6 +183,7 @@ impl Lines {
             }
             self.timer.as_mut().reset(silence_ends.min(self.end));
         }
+
         if self.api.cluster.is_cut_off() {
             // The timer may be set for the longer silence.
             self.timer.as_mut().reset(self.sent + CUT_OFF_WAIT_MAX);
@@ -197,16 +198,18 @@ impl Lines {
     async fn due(&mut self) -> Option<Vec<Bytes>> {
         let registry = self.api.cluster.registry();
         let access = self.api.access(&registry, self.token.as_ref()).ok()?;
-        self.question.permit(&access).ok()?;
+        self.query.permit(&access).ok()?;
         let name = match access.fingerprint() {
             Some(rights) => &format!("{}\n{rights}", self.name),
             None => &self.name,
         };
+
         // After a change of permissions, another feed sends the whole response.
         let (feed, position) = match self.feed.take().filter(|(feed, _)| feed.name() == name) {
             Some(kept) => kept,
             None => (self.api.feeds.get(name), Position::default()),
         };
+
         // The registry may be replaced while another stream reads it: the feed takes the present
         // one.
         drop(registry);
@@ -214,13 +217,13 @@ impl Lines {
             answers, long_work, ..
         } = &*self.api;
         let cluster = &self.api.cluster;
-        let question = &self.question;
+        let query = &self.query;
         let registry = || cluster.registry();
-        let (due, position) = match feed.read_made(position, registry, question).await {
+        let (due, position) = match feed.read_made(position, registry, query).await {
             Some(made) => made,
             // Boxed, so that a stream that waits has a small state.
             None => {
-                Box::pin(feed.read(position, registry, question, &access, answers, long_work)).await
+                Box::pin(feed.read(position, registry, query, &access, answers, long_work)).await
             }
         };
         self.feed = Some((feed, position));
@@ -235,7 +238,7 @@ impl Lines {
             .query_within(Consistency::Stale, None)
             .await
             .ok()?;
-        let index = self.question.index(&view.registry).on_wire();
+        let index = self.query.index(&view.registry).on_wire();
         let known_leader = view.known_leader;
         let last_contact = view.last_contact.as_millis();
         Some(

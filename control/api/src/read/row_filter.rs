@@ -13,7 +13,7 @@ use callboard_proto::{Instance, Node, NodeName, ServiceName};
 use callboard_registry::{Registry, Topic, is_many};
 use serde::Serialize;
 
-use crate::query::{Kept, Query};
+use crate::query::{Query, Storable};
 use crate::read::central_config::CentralConfig;
 use crate::request::call::Call;
 use crate::response::reply::Failure;
@@ -139,7 +139,7 @@ impl ServiceSelection {
     /// The query whose response `show` makes from these rows.
     pub(crate) fn query<T: Serialize>(
         self: Arc<Self>,
-        show: impl Fn(&Registry, &Access) -> T + Kept,
+        show: impl Fn(&Registry, &Access) -> T + Storable,
     ) -> Query {
         let mut topics = vec![Topic::Service(self.name.folded())];
         if self.connect {

@@ -48,8 +48,9 @@ fn find<'a>(registry: &'a Registry, node: &NodeName, id: &InstanceId) -> Option<
 /// Whether writing the row would change it.
 fn changes(registry: &Registry, node: &Node) -> bool {
     registry.node(&node.name).is_none_or(|known| {
-        let id = node.id.is_empty() || node.id == known.id;
-        !id || known.address != node.address
+        let has_same_id = node.id.is_empty() || node.id == known.id;
+        !has_same_id
+            || known.address != node.address
             || known.tagged_addresses != node.tagged_addresses
             || known.meta != node.meta
     })
@@ -81,28 +82,35 @@ impl Call<'_> {
         let registry = self.api.local.view();
         let access = self.access_in(&registry)?;
         let node = &registration.node.name;
+
         if registration.node_update == NodeUpdate::Put && changes(&registry, &registration.node) {
             access.permit(Resource::Node, node.as_str(), Level::Write)?;
         }
         if let Some(instance) = &registration.instance {
             write_instance(&access, instance)?;
+            // The registration replaces this instance, which may belong to another service.
             if let Some(known) = find(&registry, node, &instance.id) {
                 access.permit(Resource::Service, known.service.as_str(), Level::Write)?;
             }
         }
+
         for new in &registration.checks {
-            let own = registration
+            // The instance of this registration has been checked above.
+            let is_of_registered = registration
                 .instance
                 .as_ref()
-                .filter(|instance| instance.id == new.check.instance);
+                .is_some_and(|instance| instance.id == new.check.instance);
             if new.check.instance.is_none() {
                 access.permit(Resource::Node, node.as_str(), Level::Write)?;
-            } else if let (None, Some(of)) = (own, find(&registry, node, &new.check.instance)) {
-                access.permit(Resource::Service, of.service.as_str(), Level::Write)?;
+            } else if !is_of_registered
+                && let Some(instance) = find(&registry, node, &new.check.instance)
+            {
+                access.permit(Resource::Service, instance.service.as_str(), Level::Write)?;
             }
             if let Some(known) = registry.check(node, new.check.id.as_str()) {
                 write_check(&access, known)?;
             }
+
             // A client agent sends the token that the check reads with.
             let reader = new.check.reader();
             if is_alias(&new.check)

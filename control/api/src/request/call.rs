@@ -16,18 +16,19 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{NODE_ADDRESS_PARAM, NODE_PARAM};
 use callboard_proto::api::limits::ADDRESS_MAX;
 use callboard_proto::api::query::{
-    NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control,
+    NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control, parse_bool,
 };
 use callboard_proto::api::valid::{self, InvalidRequest};
 use callboard_proto::text::Text;
-use callboard_proto::{Index, Node, NodeName};
-use callboard_registry::{Author, Command, NodeUpdate, Outcome, Registry};
+use callboard_proto::{CheckId, Index, InstanceId, Node, NodeName};
+use callboard_registry::{Author, Command, NodeUpdate, Outcome, Registration, Registry};
 use http::HeaderValue;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use serde::Serialize;
 
 use crate::api::Api;
+use crate::guard::input::index;
 use crate::request::body::RequestBody;
 use crate::response::reply::{self, Failure, Response};
 
@@ -72,6 +73,10 @@ pub(crate) struct Call<'a> {
     pub(crate) link: Option<FromLink>,
     /// The datacenter from whose copy the query is being built.
     pub(crate) copy_of: Option<Text>,
+    /// Whether `?index=` may be one of another cluster, which says nothing about this one.
+    pub(crate) may_have_foreign_index: bool,
+    /// A limit on the wait of a blocking query, besides the configured one.
+    pub(crate) wait_limit: Option<Duration>,
     /// The unknown fields and parameters that were found so far; see
     /// [`crate::serve::unknown_input`].
     pub(crate) unknown: Vec<String>,
@@ -109,6 +114,8 @@ impl<'a> Call<'a> {
             agent: None,
             link: None,
             copy_of: None,
+            may_have_foreign_index: false,
+            wait_limit: None,
             received: Bytes::new(),
             unknown: Vec::new(),
         }
@@ -330,30 +337,42 @@ impl<'a> Call<'a> {
             }
             registration.set_of_application();
         }
+
         let registration = match (owner, &command) {
             (Owner::Elsewhere, _) => None,
             (Owner::Application, Command::Register(registration)) => Some(registration),
             _ => return Ok(self.api.local.write(self.writer(), command).await?),
         };
-        let ids = registration.map(|registration| {
-            let checks: Vec<_> = registration
-                .checks
-                .iter()
-                .map(|new| new.check.id.clone())
-                .collect();
-            (
-                registration
-                    .instance
-                    .as_ref()
-                    .map(|instance| instance.id.clone()),
-                checks,
-            )
-        });
+
+        // What an application registers on this node is no entry of the agent afterwards, even if
+        // it was one before. The agent gives it up only once the write has succeeded.
+        let ids = registration.map(registered_ids);
         self.propose(command).await?;
         if let Some((instance, checks)) = ids {
             self.api.local.disown(instance.as_ref(), &checks).await;
         }
         Ok(Written::Registry)
+    }
+
+    /// Writes the registration of an agent request. Once the registry has it, the TTL timers of
+    /// its checks start again.
+    pub(crate) async fn register_as(
+        &self,
+        owner: Owner,
+        registration: Registration,
+    ) -> Result<(), Failure> {
+        let node = registration.node.name.clone();
+        let checks = registration
+            .checks
+            .iter()
+            .map(|new| new.check.id.clone())
+            .collect();
+
+        let command = Command::Register(Box::new(registration));
+        if self.write_as(owner, command).await? == Written::Registry {
+            self.api.checks.registered(&node, checks).await;
+        }
+        Ok(())
     }
 
     /// The token with whose permissions the local state writes.
@@ -379,7 +398,22 @@ impl<'a> Call<'a> {
         (self.params.has("pretty") || self.api.identity.dev) && !self.accept_changes
     }
 
-    /// The argument in the path.
+    /// Whether a boolean parameter is true, or is given without a value.
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        self.params
+            .get(name)
+            .is_some_and(|text| text.is_empty() || parse_bool(text) == Some(true))
+    }
+
+    /// The index in a parameter such as `?cas=`. An empty value is invalid.
+    pub(crate) fn index_parameter(&self, name: &str) -> Result<Option<Index>, Failure> {
+        self.params
+            .get(name)
+            .map(|text| index(name, text))
+            .transpose()
+    }
+
+    /// The argument in the path. Without one, the request is refused with the text `missing`.
     pub(crate) fn argument(&self, missing: &str) -> Result<&str, Failure> {
         if self.rest.is_empty() {
             Err(Failure::BadRequest(missing.to_owned()))
@@ -413,6 +447,7 @@ impl<'a> Call<'a> {
                 owner: Owner::Agent,
             });
         };
+
         let name = NodeName::parse(name)
             .map_err(|error| InvalidRequest(format!("Invalid node: {error}")))?;
         if name.folded() == identity.node_name.folded() {
@@ -422,6 +457,8 @@ impl<'a> Call<'a> {
                 owner: Owner::Application,
             });
         }
+
+        // Without an address, the row of the other node is left as it is.
         let address = self.params.filled(NODE_ADDRESS_PARAM).unwrap_or("");
         let address = valid::text(NODE_ADDRESS_PARAM, address, ADDRESS_MAX)?;
         let update = if address.is_empty() {
@@ -458,6 +495,16 @@ pub(crate) enum Owner {
     Application,
     /// An application on another node.
     Elsewhere,
+}
+
+/// The ids of the instance and of the checks that a registration writes.
+fn registered_ids(registration: &Registration) -> (Option<InstanceId>, Vec<CheckId>) {
+    let instance = registration.instance.as_ref();
+    let checks = registration.checks.iter().map(|new| new.check.id.clone());
+    (
+        instance.map(|instance| instance.id.clone()),
+        checks.collect(),
+    )
 }
 
 /// Reads a body of at most `max` bytes.

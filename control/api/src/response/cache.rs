@@ -1,6 +1,6 @@
 //! Encoded responses, shared by all readers of the same query.
 //!
-//! A response depends only on the query, the caller's permissions and the [`AnswerAge`] of the
+//! A response depends only on the query, the caller's permissions and the [`StateVersion`] of the
 //! state. So thousands of readers that wake together need one encoding. The cache is bounded by
 //! entries and bytes.
 
@@ -43,14 +43,14 @@ impl Default for ResponseCache {
 /// The latest response to one query.
 #[derive(Default)]
 struct Entry {
-    latest: Mutex<Option<(AnswerAge, SharedAnswer)>>,
+    latest: Mutex<Option<(StateVersion, SharedResponse)>>,
     /// Held while a response is encoded, so that it is encoded once. The other readers wait for it
     /// without occupying a thread.
     encoding: tokio::sync::Mutex<()>,
 }
 
 impl Entry {
-    fn at(&self, age: AnswerAge) -> Option<SharedAnswer> {
+    fn at(&self, age: StateVersion) -> Option<SharedResponse> {
         let latest = self.latest.lock();
         let (at, answer) = latest.as_ref()?;
         (*at == age).then(|| answer.clone())
@@ -59,7 +59,7 @@ impl Entry {
 
 /// A response for all callers with the same permissions, which are part of the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SharedAnswer {
+pub(crate) struct SharedResponse {
     pub(crate) body: Bytes,
     /// The permission for lack of which rows were left out.
     pub(crate) left_out: Option<MissingPermission>,
@@ -68,15 +68,15 @@ pub(crate) struct SharedAnswer {
 /// The age of a response: the generation of states, which a restore increments, and the index in
 /// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct AnswerAge {
+pub(crate) struct StateVersion {
     pub(crate) restore_generation: u64,
     pub(crate) index: Index,
 }
 
 impl ResponseCache {
     /// Returns whether a cached read asked this before, and remembers it.
-    pub(crate) fn was_asked(&self, question: &impl Hash) -> bool {
-        let hash = self.hasher.hash_one(question);
+    pub(crate) fn was_asked(&self, key: &impl Hash) -> bool {
+        let hash = self.hasher.hash_one(key);
         let was_asked = self.asked.get(&hash).is_some();
         if !was_asked {
             self.asked.insert(hash, ());
@@ -92,13 +92,13 @@ impl ResponseCache {
     /// The response to a query at an age; awaits `encode` if it is not in the cache.
     pub(crate) async fn get(
         &self,
-        question: &str,
-        age: AnswerAge,
-        encode: impl Future<Output = SharedAnswer>,
-    ) -> SharedAnswer {
+        key: &str,
+        age: StateVersion,
+        encode: impl Future<Output = SharedResponse>,
+    ) -> SharedResponse {
         let Ok((entry, _)) = self
             .responses
-            .get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
+            .get_or_insert_with(key, || Ok::<_, Infallible>(Default::default()));
         if let Some(answer) = entry.at(age) {
             return answer;
         }
@@ -115,8 +115,8 @@ impl ResponseCache {
             *latest = Some((age, answer.clone()));
             // A huge response counts as half of the cache, so that it is stored: a copy for each
             // reader would take more memory.
-            let size = (question.len() + answer.body.len()).min(BYTES_MAX / 2);
-            store(&self.responses, question.to_owned(), entry.clone(), size);
+            let size = (key.len() + answer.body.len()).min(BYTES_MAX / 2);
+            store(&self.responses, key.to_owned(), entry.clone(), size);
         }
         answer
     }
@@ -130,11 +130,11 @@ mod tests {
 
     fn get(
         cache: &ResponseCache,
-        question: &str,
-        age: AnswerAge,
-        encode: impl FnOnce() -> SharedAnswer,
-    ) -> SharedAnswer {
-        let answer = cache.get(question, age, async { encode() });
+        key: &str,
+        age: StateVersion,
+        encode: impl FnOnce() -> SharedResponse,
+    ) -> SharedResponse {
+        let answer = cache.get(key, age, async { encode() });
         answer.now_or_never().expect("no other reader encodes")
     }
 
@@ -146,13 +146,13 @@ mod tests {
             get(
                 &answers,
                 "q",
-                AnswerAge {
+                StateVersion {
                     restore_generation: 0,
                     index: Index(index),
                 },
                 || {
                     encoded += 1;
-                    SharedAnswer {
+                    SharedResponse {
                         body: Bytes::from(index.to_string()),
                         left_out: None,
                     }
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn entries_and_bytes_are_bounded_and_the_newest_response_is_shared() {
-        let age = AnswerAge {
+        let age = StateVersion {
             restore_generation: 0,
             index: Index(1),
         };
@@ -178,7 +178,7 @@ mod tests {
             let cache = ResponseCache::default();
             let body = Bytes::from(vec![0; size]);
             for query in 0..2 * QUERIES_MAX {
-                get(&cache, &query.to_string(), age, || SharedAnswer {
+                get(&cache, &query.to_string(), age, || SharedResponse {
                     body: body.clone(),
                     left_out: None,
                 });

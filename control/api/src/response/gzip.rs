@@ -67,6 +67,7 @@ impl GzipCache {
         if body.len() < BODY_MIN || headers.contains_key(CONTENT_ENCODING) {
             return response;
         }
+
         // The scripts of the console do not change, so their result is used often.
         let is_script = headers
             .get(CONTENT_TYPE)
@@ -76,42 +77,44 @@ impl GzipCache {
         } else {
             Compression::fast()
         };
-        let body = body.clone();
-        let key = (body.as_ptr().addr(), body.len());
-        let zipped = match self.bodies.get(&key) {
-            Some(((_, zipped), _)) => zipped,
-            None => {
-                let zipped = if body.len() < BODY_LARGE {
-                    compress(&body, level)
-                } else {
-                    let body = body.clone();
-                    match tokio::task::spawn_blocking(move || compress(&body, level)).await {
-                        Ok(zipped) => zipped,
-                        Err(error) => Err(std::io::Error::other(error)),
-                    }
-                };
-                match zipped {
-                    Ok(zipped) => {
-                        let size = body.len() + zipped.len();
-                        store(&self.bodies, key, (body, zipped.clone()), size);
-                        zipped
-                    }
-                    Err(error) => {
-                        // The uncompressed response is correct too.
-                        tracing::warn!(
-                            error = &error as &dyn std::error::Error,
-                            "could not compress a response; sending it uncompressed"
-                        );
-                        return response;
-                    }
-                }
+
+        let zipped = match self.compress_cached(body.clone(), level).await {
+            Ok(zipped) => zipped,
+            Err(error) => {
+                // The uncompressed response is correct too.
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not compress a response; sending it uncompressed"
+                );
+                return response;
             }
         };
+
         let headers = response.headers_mut();
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         headers.remove(CONTENT_LENGTH);
         *response.body_mut() = ResponseBody::Whole(zipped);
         response
+    }
+
+    async fn compress_cached(&self, body: Bytes, level: Compression) -> std::io::Result<Bytes> {
+        let key = (body.as_ptr().addr(), body.len());
+        if let Some(((_, zipped), _)) = self.bodies.get(&key) {
+            return Ok(zipped);
+        }
+
+        let zipped = if body.len() < BODY_LARGE {
+            compress(&body, level)?
+        } else {
+            let body = body.clone();
+            tokio::task::spawn_blocking(move || compress(&body, level))
+                .await
+                .map_err(std::io::Error::other)??
+        };
+
+        let size = body.len() + zipped.len();
+        store(&self.bodies, key, (body, zipped.clone()), size);
+        Ok(zipped)
     }
 
     /// Frees all bodies.

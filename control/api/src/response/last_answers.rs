@@ -27,7 +27,7 @@ const ENTRIES_MAX: usize = BYTES_MAX / HEAD;
 
 /// The cache key: everything that a response depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Question {
+pub(crate) struct ReadKey {
     pub(crate) token: SecretHash,
     /// The path, with the parameters that say which rows are read.
     pub(crate) rows: String,
@@ -37,7 +37,7 @@ pub(crate) struct Question {
 
 /// A response of a server.
 #[derive(Debug, Clone)]
-pub(crate) struct LastAnswer {
+pub(crate) struct LastResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -48,7 +48,7 @@ pub(crate) struct LastAnswer {
     pub(crate) at: Instant,
 }
 
-impl LastAnswer {
+impl LastResponse {
     /// The index of the response; 0 if it has none.
     pub(crate) fn index(&self) -> u64 {
         self.number(meta::INDEX)
@@ -68,8 +68,8 @@ impl LastAnswer {
 }
 
 /// The responses.
-pub(crate) struct LastAnswers {
-    answers: ByteCache<Question, LastAnswer>,
+pub(crate) struct LastResponses {
+    answers: ByteCache<ReadKey, LastResponse>,
     facts: Mutex<Facts>,
     hasher: RandomState,
 }
@@ -90,13 +90,13 @@ enum Validity {
     AskedAfter(Instant),
 }
 
-impl Default for LastAnswers {
-    fn default() -> LastAnswers {
+impl Default for LastResponses {
+    fn default() -> LastResponses {
         let facts = Facts {
             indexes: Cache::new(ENTRIES_MAX),
             permitted: Cache::new(2 * ENTRIES_MAX),
         };
-        LastAnswers {
+        LastResponses {
             answers: byte_cache(ENTRIES_MAX, BYTES_MAX),
             facts: Mutex::new(facts),
             hasher: RandomState::new(),
@@ -104,27 +104,28 @@ impl Default for LastAnswers {
     }
 }
 
-impl LastAnswers {
+impl LastResponses {
     /// The last response, unless a later one contradicts it.
-    pub(crate) fn get(&self, question: &Question) -> Option<LastAnswer> {
+    pub(crate) fn get(&self, key: &ReadKey) -> Option<LastResponse> {
         let facts = self.facts.lock();
-        let (answer, _) = self.answers.get(question)?;
+        let (answer, _) = self.answers.get(key)?;
         let is_permitted = |scope: &u64| match facts.permitted.get(scope) {
             Some(Validity::ReceivedSince(first)) => answer.at >= *first,
             Some(Validity::AskedAfter(refusal)) => answer.asked > *refusal,
             None => false,
         };
-        let (index, _) = facts.indexes.get(&self.hasher.hash_one(&question.rows))?;
-        (answer.index() == *index && self.scopes(question).iter().all(is_permitted))
-            .then_some(answer)
+        let (index, _) = facts.indexes.get(&self.hasher.hash_one(&key.rows))?;
+        (answer.index() == *index && self.scopes(key).iter().all(is_permitted)).then_some(answer)
     }
 
     /// Records the response to any read. It is kept if the read `may_be_old`, or if it replaces an
     /// earlier one.
-    pub(crate) fn record(&self, question: &Question, answer: &LastAnswer, may_be_old: bool) {
+    pub(crate) fn record(&self, key: &ReadKey, answer: &LastResponse, may_be_old: bool) {
         let mut facts = self.facts.lock();
-        let [token, token_at_rows] = self.scopes(question);
+        let [token, token_at_rows] = self.scopes(key);
         if answer.status == StatusCode::FORBIDDEN {
+            // A missing permission invalidates the token's responses for these rows. Any other
+            // refusal, such as that of a deleted token, invalidates all of them.
             let scope = if answer.body.starts_with(b"Permission denied") {
                 token_at_rows
             } else {
@@ -137,7 +138,8 @@ impl LastAnswers {
         if ![StatusCode::OK, StatusCode::NOT_FOUND].contains(&answer.status) {
             return;
         }
-        let rows = self.hasher.hash_one(&question.rows);
+
+        let rows = self.hasher.hash_one(&key.rows);
         match facts.indexes.get(&rows) {
             // Concurrent requests overtook each other. For a later request, a lower index means a
             // restored registry.
@@ -146,7 +148,8 @@ impl LastAnswers {
             _ => {}
         }
         facts.indexes.insert(rows, (answer.index(), answer.at));
-        if may_be_old || self.answers.contains_key(question) {
+
+        if may_be_old || self.answers.contains_key(key) {
             for scope in [token, token_at_rows] {
                 if facts.permitted.get(&scope).is_none() {
                     facts
@@ -154,13 +157,14 @@ impl LastAnswers {
                         .insert(scope, Validity::ReceivedSince(answer.at));
                 }
             }
-            let size = HEAD + question.rows.len() + question.form.len() + answer.body.len();
-            store(&self.answers, question.clone(), answer.clone(), size);
+            let size = HEAD + key.rows.len() + key.form.len() + answer.body.len();
+            store(&self.answers, key.clone(), answer.clone(), size);
         }
     }
 
-    fn scopes(&self, question: &Question) -> [u64; 2] {
-        [None, Some(&question.rows)].map(|rows| self.hasher.hash_one((&question.token, rows)))
+    /// The keys in `Facts::permitted`: that of the token, and that of the token with these rows.
+    fn scopes(&self, key: &ReadKey) -> [u64; 2] {
+        [None, Some(&key.rows)].map(|rows| self.hasher.hash_one((&key.token, rows)))
     }
 }
 
@@ -168,20 +172,20 @@ impl LastAnswers {
 mod tests {
     use super::*;
 
-    fn question(rows: &str) -> Question {
-        Question {
+    fn key(rows: &str) -> ReadKey {
+        ReadKey {
             token: SecretHash([0; 32]),
             rows: rows.to_owned(),
             form: String::new(),
         }
     }
 
-    fn answer(index: u64, length: usize, asked: Instant) -> LastAnswer {
+    fn answer(index: u64, length: usize, asked: Instant) -> LastResponse {
         let mut headers = HeaderMap::new();
         headers.insert(meta::INDEX, index.into());
         let body = vec![0; length].into();
         let at = asked + Duration::from_secs(1);
-        LastAnswer {
+        LastResponse {
             status: StatusCode::OK,
             headers,
             body,
@@ -193,11 +197,11 @@ mod tests {
 
     #[test]
     fn the_last_response_is_kept_within_the_size_limit() {
-        let answers = LastAnswers::default();
+        let answers = LastResponses::default();
         let put = |path: &str, length| {
-            answers.record(&question(path), &answer(1, length, Instant::now()), true);
+            answers.record(&key(path), &answer(1, length, Instant::now()), true);
         };
-        let known = |path: &str| answers.get(&question(path)).map(|answer| answer.body.len());
+        let known = |path: &str| answers.get(&key(path)).map(|answer| answer.body.len());
         put("a", 10);
         put("b", 10);
         put("a", 20);
@@ -215,17 +219,17 @@ mod tests {
 
     #[test]
     fn a_lower_index_counts_only_for_a_later_request() {
-        let answers = LastAnswers::default();
-        let question = question("a");
+        let answers = LastResponses::default();
+        let key = key("a");
         let start = Instant::now();
         for (index, seconds, expected) in [(9, 0, 9), (8, 0, 9), (3, 2, 3)] {
             answers.record(
-                &question,
+                &key,
                 &answer(index, 0, start + Duration::from_secs(seconds)),
                 true,
             );
             assert_eq!(
-                answers.get(&question).map(|answer| answer.index()),
+                answers.get(&key).map(|answer| answer.index()),
                 Some(expected)
             );
         }

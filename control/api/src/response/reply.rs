@@ -73,10 +73,11 @@ pub(crate) enum Failure {
     /// The request names another datacenter.
     #[error("No path to datacenter")]
     Datacenter,
-    /// The body names another datacenter, to which `dispatch` forwards the request.
+    /// The body names another datacenter, to which `serve::run` forwards the request.
     #[error("No path to datacenter")]
     Elsewhere(String),
-    /// The request writes a global entry in a secondary, so `dispatch` forwards it to the primary.
+    /// The request writes a global entry in a secondary, so `serve::run` forwards it to the
+    /// primary.
     #[error("this datacenter is not the primary")]
     NotPrimary,
     /// The request is rejected with a text that clients know. Consul sends these with status 500.
@@ -159,27 +160,7 @@ impl Failure {
             | Failure::Elsewhere(_)
             | Failure::NotPrimary
             | Failure::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Failure::Cluster(error) => match error {
-                callboard_cluster::Error::Refused(
-                    Refusal::UnknownInstance(_)
-                    | Refusal::UnknownCheck(_)
-                    | Refusal::NoSuchInstance(_)
-                    | Refusal::UnknownQuery,
-                ) => StatusCode::NOT_FOUND,
-                callboard_cluster::Error::Refused(Refusal::Acl(
-                    AclRefusal::Bootstrapped(_) | AclRefusal::NoToken,
-                )) => StatusCode::FORBIDDEN,
-                callboard_cluster::Error::Refused(Refusal::Quota(_)) => {
-                    StatusCode::INSUFFICIENT_STORAGE
-                }
-                callboard_cluster::Error::Refused(_)
-                | callboard_cluster::Error::NoLeader
-                | callboard_cluster::Error::Propose(_)
-                | callboard_cluster::Error::Forwarded(_)
-                | callboard_cluster::Error::Behind
-                | callboard_cluster::Error::Diverged
-                | callboard_cluster::Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
-            },
+            Failure::Cluster(error) => cluster_status(error),
         }
     }
 
@@ -189,6 +170,31 @@ impl Failure {
             response.headers_mut().insert(ALLOW, allowed);
         }
         response
+    }
+}
+
+/// The status of a failure of the cluster. As in Consul, most refusals of a write have status 500.
+fn cluster_status(error: &callboard_cluster::Error) -> StatusCode {
+    use callboard_cluster::Error;
+
+    match error {
+        Error::Refused(
+            Refusal::UnknownInstance(_)
+            | Refusal::UnknownCheck(_)
+            | Refusal::NoSuchInstance(_)
+            | Refusal::UnknownQuery,
+        ) => StatusCode::NOT_FOUND,
+        Error::Refused(Refusal::Acl(AclRefusal::Bootstrapped(_) | AclRefusal::NoToken)) => {
+            StatusCode::FORBIDDEN
+        }
+        Error::Refused(Refusal::Quota(_)) => StatusCode::INSUFFICIENT_STORAGE,
+        Error::Refused(_)
+        | Error::NoLeader
+        | Error::Propose(_)
+        | Error::Forwarded(_)
+        | Error::Behind
+        | Error::Diverged
+        | Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

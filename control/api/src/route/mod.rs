@@ -28,7 +28,7 @@ pub(crate) enum Handler {
     Query(BuildQuery),
 }
 
-/// The right that a caller needs.
+/// The permission that `serve::run` checks before the handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Right {
     /// None, or those on the objects in the path and the response, which the handler checks.
@@ -88,7 +88,7 @@ pub(crate) enum Bridged {
     Refused,
 }
 
-/// A property that few routes have.
+/// A property that few routes have. A route stores each as one bit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// Consul does not have the route.
@@ -141,6 +141,7 @@ pub(crate) struct Route {
     pub(crate) bridged: Bridged,
     /// The response while the leader cannot be reached.
     pub(crate) fallback: Option<fn(&Call<'_>) -> Response>,
+    /// One bit for each [`Mark`].
     marks: u16,
 }
 

@@ -305,7 +305,8 @@ pub(crate) const PEER: &[Parameter] = &[
     ),
 ];
 
-pub(crate) const HEIR: &[Parameter] = &[parameter("id", "The id of the new leader", Value::Text)];
+pub(crate) const SUCCESSOR: &[Parameter] =
+    &[parameter("id", "The id of the new leader", Value::Text)];
 
 pub(crate) const KEYRING: &[Parameter] = &[
     parameter("relay-factor", "0 to 5; accepted and ignored", Value::Text),
@@ -313,7 +314,7 @@ pub(crate) const KEYRING: &[Parameter] = &[
 ];
 
 /// Selects the nodes that receive an event.
-pub(crate) const FOR_WHOM: &[Parameter] = &[
+pub(crate) const RECIPIENTS: &[Parameter] = &[
     parameter(
         "node",
         "Deliver only to nodes whose name matches this regular expression",

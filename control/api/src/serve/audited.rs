@@ -29,9 +29,9 @@ use crate::serve::route_table;
 const NAMING: [&str; 3] = ["Kind", "Node", "Name"];
 
 /// A request in progress.
-pub(crate) struct Audited<'a> {
+pub(crate) struct AuditedRequest<'a> {
     api: &'a Api,
-    /// `None` once it has the line.
+    /// `None` once the line has been passed to the log.
     log: Option<&'a AuditLog>,
     token: Option<Secret>,
     operation: Option<&'static Route>,
@@ -39,24 +39,27 @@ pub(crate) struct Audited<'a> {
     line: AuditLine,
 }
 
-impl<'a> Audited<'a> {
-    /// `token` is that of the headers.
+impl<'a> AuditedRequest<'a> {
+    /// Notes what the head of a request says. `token` is the one in the headers; `?token=`
+    /// overrides it.
     pub(crate) fn begin(
         api: &'a Api,
         log: &'a AuditLog,
         request: &Parts,
         caller: Option<IpAddr>,
         token: Option<Secret>,
-    ) -> Audited<'a> {
+    ) -> AuditedRequest<'a> {
         let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
         // The dispatcher refuses an invalid query.
         let params = Params::parse(request.uri.query().unwrap_or_default()).unwrap_or_default();
         let token = params.filled("token").map(Secret::new).or(token);
+
         let found = route_table::find(&path);
         let operation = found.and_then(|(entry, _)| entry.route(&request.method));
         let declared = operation
             .into_iter()
             .flat_map(|operation| operation.parameters.iter().copied().flatten());
+
         let line = AuditLine {
             caller,
             via: request
@@ -80,7 +83,8 @@ impl<'a> Audited<'a> {
                 .map(clip),
             ..AuditLine::default()
         };
-        Audited {
+
+        AuditedRequest {
             api,
             log: Some(log),
             token,
@@ -92,40 +96,17 @@ impl<'a> Audited<'a> {
 
     /// Takes the target from the body, if the path has none.
     pub(crate) fn name_from(&mut self, body: &[u8]) {
-        if self
-            .operation
-            .is_some_and(|route| route.is(Mark::Transaction))
-        {
-            // A body that cannot be decoded has changed nothing.
-            if let Ok((ops, _)) =
-                decode::parse(body).and_then(decode::with_unknown_fields::<Vec<TxnOpRequest>>)
-            {
-                self.line.operations = ops
-                    .iter()
-                    .take(OPS_MAX)
-                    .filter(|op| op.is_write())
-                    .flat_map(describe)
-                    .collect();
-            }
+        let Some(route) = self.operation else {
+            return;
+        };
+
+        if route.is(Mark::Transaction) {
+            self.line.operations = transaction_writes(body);
         } else if self.line.target.is_empty()
-            && self
-                .operation
-                .is_some_and(|operation| matches!(operation.body, Body::Json(_) | Body::Maybe(_)))
+            && matches!(route.body, Body::Json(_) | Body::Maybe(_))
             && let Ok(fields) = serde_json::from_slice::<Map<String, Value>>(body)
         {
-            let field = |name: &str| {
-                fields
-                    .iter()
-                    .find(|(key, _)| key.eq_ignore_ascii_case(name))?
-                    .1
-                    .as_str()
-            };
-            let names: Vec<_> = NAMING
-                .into_iter()
-                .filter_map(field)
-                .filter(|name| !name.is_empty())
-                .collect();
-            self.line.target = bounded(&names.join("/"));
+            self.line.target = object_name(&fields);
         }
     }
 
@@ -136,10 +117,12 @@ impl<'a> Audited<'a> {
         let is_result = self
             .operation
             .is_some_and(|operation| operation.also.contains(&status.as_str()));
+        // A write whose condition fails responds with status 200 and `false`.
         let is_false = matches!(
             response.body(),
             ResponseBody::Whole(body) if body.trim_ascii_end() == b"false"
         );
+
         self.line.status = Some(status.as_u16());
         self.line.result = match status {
             _ if !self.writes
@@ -166,6 +149,7 @@ impl<'a> Audited<'a> {
             }
             self.line.accessor = accessor(self.api, self.token.as_ref());
         }
+
         if let Some(log) = self.log.take().filter(|_| self.is_logged()) {
             log.write(mem::take(&mut self.line)).await;
         }
@@ -178,12 +162,42 @@ impl<'a> Audited<'a> {
     }
 }
 
-impl Drop for Audited<'_> {
+impl Drop for AuditedRequest<'_> {
     fn drop(&mut self) {
         if let Some(log) = self.log.filter(|_| self.is_logged()) {
             log.enqueue(mem::take(&mut self.line));
         }
     }
+}
+
+/// Describes the writes in the body of a transaction.
+fn transaction_writes(body: &[u8]) -> Vec<String> {
+    let decoded = decode::parse(body).and_then(decode::with_unknown_fields::<Vec<TxnOpRequest>>);
+    // A body that cannot be decoded has changed nothing.
+    let Ok((ops, _)) = decoded else {
+        return Vec::new();
+    };
+
+    ops.iter()
+        .take(OPS_MAX)
+        .filter(|op| op.is_write())
+        .flat_map(describe)
+        .collect()
+}
+
+/// Joins the values of the [`NAMING`] fields of a body, whose names may be in any case.
+fn object_name(fields: &Map<String, Value>) -> String {
+    let names: Vec<&str> = NAMING
+        .into_iter()
+        .filter_map(|name| {
+            fields
+                .iter()
+                .find(|(key, _)| key.eq_ignore_ascii_case(name))
+        })
+        .filter_map(|(_, value)| value.as_str())
+        .filter(|name| !name.is_empty())
+        .collect();
+    bounded(&names.join("/"))
 }
 
 /// `None` without access control, and for an unknown token.
@@ -211,6 +225,7 @@ fn describe(op: &TxnOpRequest) -> impl Iterator<Item = String> {
     let on_node = |node: &str, id: &str, name: &str| {
         format!("{node}/{}", if id.is_empty() { name } else { id })
     };
+
     let parts = [
         op.kv.as_ref().map(|op| ("kv", &op.verb, op.key.clone())),
         op.node
@@ -234,12 +249,14 @@ fn describe(op: &TxnOpRequest) -> impl Iterator<Item = String> {
             .as_ref()
             .map(|op| ("session", &op.verb, op.session.id.clone())),
     ];
+
     parts
         .into_iter()
         .flatten()
         .map(|(kind, verb, name)| format!("{kind} {} {}", clip(verb), bounded(&name)))
 }
 
+/// Cuts a name to the length of the longest key.
 fn bounded(name: &str) -> String {
     name[..name.floor_char_boundary(KEY_MAX)].to_owned()
 }

@@ -22,6 +22,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::Api;
 use crate::guard::browser;
+use crate::guard::limits::Rejection;
 use crate::guard::tenancy;
 use crate::placement::translate;
 use crate::read::change_stream;
@@ -30,8 +31,8 @@ use crate::request::call::{Call, FromAgent, FromLink};
 use crate::response::reply::{self, Failure, Response};
 use crate::route::Mark;
 use crate::serve::absent;
-use crate::serve::audited::Audited;
-use crate::serve::route_table;
+use crate::serve::audited::AuditedRequest;
+use crate::serve::route_table::{self, Entry};
 use crate::serve::run::run;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -47,38 +48,44 @@ pub(crate) struct Peer {
     pub(crate) tls: bool,
 }
 
+impl Peer {
+    /// This process or another node. Limits and checks by client address do not apply to them.
+    pub(crate) const INTERNAL: Peer = Peer {
+        address: None,
+        tls: false,
+    };
+}
+
 /// Responds to a request.
 pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) -> Response {
     let started = Instant::now();
-    let zips = crate::response::gzip::accepts(request.headers());
+    let accepts_gzip = crate::response::gzip::accepts(request.headers());
     let (parts, body) = request.into_parts();
     let writes = is_write(&parts.method);
     let mut body = RequestBody::of(body, &parts);
-    let audit = |log| {
-        Box::new(Audited::begin(
-            api,
-            log,
-            &parts,
-            peer.address,
-            token(&parts.headers),
-        ))
-    };
-    let mut audited = api.audit_log.as_ref().map(audit);
+
+    // Boxed, so that a request has a small state while the audit log is off.
+    let mut audited = api.audit_log.as_ref().map(|log| {
+        let token = token(&parts.headers);
+        Box::new(AuditedRequest::begin(api, log, &parts, peer.address, token))
+    });
     let (route, mut response) =
         answer(api, parts, &mut body, peer, started, audited.as_deref_mut()).await;
     if let Some(mut audited) = audited {
         audited.responded(&response);
         Box::pin(audited.finish()).await;
     }
-    let cut = matches!(
+
+    // A connection can be reused only after the rest of the body has been read. That is not worth it
+    // for a long rest, or after a body that was too large or too slow.
+    let body_failed = matches!(
         response.status(),
         StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT
     );
-    if cut
-        || body
-            .as_ref()
-            .is_some_and(|body| body.is_longer_than(LEFT_MAX))
-    {
+    let has_long_rest = body
+        .as_ref()
+        .is_some_and(|body| body.is_longer_than(LEFT_MAX));
+    if body_failed || has_long_rest {
         response
             .headers_mut()
             .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -86,10 +93,11 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
     if let Some(body) = body {
         body.discard();
     }
+
     for (name, value) in &api.limits.load().response_headers {
         response.headers_mut().insert(name.clone(), value.clone());
     }
-    if zips {
+    if accepts_gzip {
         response = api.zipped.compress_response(response).await;
     }
     api.telemetry
@@ -111,18 +119,10 @@ pub fn read_locally<'a>(
             .header(TOKEN, token)
             .body(())?
             .into_parts();
-        let (_, response) = answer(
-            api,
-            parts,
-            &mut None,
-            Peer {
-                address: None,
-                tls: false,
-            },
-            Instant::now(),
-            None,
-        )
-        .await;
+
+        let peer = Peer::INTERNAL;
+        let (_, response) = answer(api, parts, &mut None, peer, Instant::now(), None).await;
+
         let (head, body) = response.into_parts();
         match body.collect().await {
             Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
@@ -133,113 +133,117 @@ pub fn read_locally<'a>(
     })
 }
 
-/// The response, and the index of its route.
+/// Finds the route of a request and runs it. Returns the index of the route for the metrics, and
+/// the response. What the handler has not read of the body is left in `body`.
 async fn answer(
     api: &Api,
     parts: Parts,
     body: &mut Option<RequestBody>,
     peer: Peer,
     started: Instant,
-    audited: Option<&mut Audited<'_>>,
+    audited: Option<&mut AuditedRequest<'_>>,
 ) -> (Option<usize>, Response) {
-    let accepted = parts.headers.get(http::header::ACCEPT);
-    let accept_text = accepted.is_some_and(|accepted| accepted == "text/plain");
-    let is_go_client = is_go_client(&parts.headers);
-    let accept_changes = accepted.is_some_and(change_stream::is_accepted);
-    let from_agent = parts.extensions.get::<FromAgent>();
-    let agent = from_agent.map(|FromAgent(node)| node.clone());
-    let link = parts.extensions.get::<FromLink>().copied();
-    let token = if api.acl.is_enabled() {
+    let header_token = if api.acl.is_enabled() {
         token(&parts.headers)
     } else {
         None
     };
-    if let Err(failure) = admit(api, &parts, peer, token.as_ref()) {
+    if let Err(failure) = admit(api, &parts, peer, header_token.as_ref()) {
         return (None, with_common_headers(api, failure.into_response()));
     }
-    let method = parts.method;
-    let target = parts.uri.path_and_query().map_or("", PathAndQuery::as_str);
-    let target = target.to_owned();
+
+    // Headers and path refer to the connection's read buffer, which a blocked read must not keep in
+    // memory. So everything that is needed is copied first.
+    let accepted = parts.headers.get(http::header::ACCEPT);
+    let accept_text = accepted.is_some_and(|accepted| accepted == "text/plain");
+    let accept_changes = accepted.is_some_and(change_stream::is_accepted);
+    let is_go_client = is_go_client(&parts.headers);
     let cache_control = parts.headers.get(CACHE_CONTROL).cloned();
     let from = forwarded_for(&parts.headers).or(peer.address);
-    // Headers and path refer to the connection's read buffer, which a blocked read must not keep in
-    // memory.
+    let target = parts.uri.path_and_query().map_or("", PathAndQuery::as_str);
+    let target = target.to_owned();
+    let method = parts.method;
     drop((parts.headers, parts.uri));
-    let (raw, query) = target.split_once('?').unwrap_or((&target, ""));
-    let Some(path) = &decode_path(api, raw) else {
+
+    let (raw_path, query) = target.split_once('?').unwrap_or((&target, ""));
+    let Some(path) = &decode_path(api, raw_path) else {
         let text = "Invalid URL path: it must be printable UTF-8 after decoding";
         let response = reply::text(StatusCode::BAD_REQUEST, text);
         return (None, with_common_headers(api, response));
     };
     let found = route_table::find(path);
-    if let Some(location) = redirect_location(raw, query, found.is_some()) {
+    if let Some(location) = redirect_location(raw_path, query, found.is_some()) {
         return (None, reply::redirect(&location));
     }
     let Some((entry, rest)) = found else {
         return (None, unknown(api, path, &method));
     };
-    let writes = is_write(&method);
-    let count = |()| {
-        if entry.routes[0].is(Mark::Unlimited) {
-            Ok(())
-        } else {
-            api.limits.load().count(path, writes, started)
-        }
-    };
-    if let Err((status, text)) = api
-        .limits
-        .load()
-        .admits(path, writes, peer.address)
-        .and_then(count)
-    {
-        return (
-            Some(entry.place),
-            with_common_headers(api, reply::text(status, text)),
-        );
+
+    let finish = |response| (Some(entry.index), with_common_headers(api, response));
+    if let Err((status, text)) = apply_limits(api, entry, path, &method, peer, started) {
+        return finish(reply::text(status, text));
     }
-    let answer = if method == Method::OPTIONS {
-        Ok(reply::options(entry.allowed.clone()))
-    } else if let Some(route) = entry.route(&method) {
-        match params(query) {
-            Err(failure) => Err(failure),
-            Ok(params) => {
-                let token = match params.filled("token") {
-                    Some(text) if api.acl.is_enabled() => Some(Secret::new(text)),
-                    _ => token,
-                };
-                let mut call = Call {
-                    route: entry.path,
-                    rest,
-                    params,
-                    query,
-                    accept_text,
-                    is_go_client,
-                    accept_changes,
-                    cache_control,
-                    from,
-                    body: body.take(),
-                    agent,
-                    link,
-                    ..Call::bare(api, token)
-                };
-                let answer = run(&mut call, entry.routes, route, &target).await;
-                *body = call.body.take();
-                if let Some(audited) = audited {
-                    audited.name_from(&call.received);
-                }
-                answer.map(|response| translate::addresses(&call, route, response))
-            }
-        }
-    } else {
-        Err(Failure::Method {
-            method,
-            allowed: entry.allowed.clone(),
-        })
+    if method == Method::OPTIONS {
+        return finish(reply::options(entry.allowed.clone()));
+    }
+    let Some(route) = entry.route(&method) else {
+        let allowed = entry.allowed.clone();
+        return finish(Failure::Method { method, allowed }.into_response());
     };
-    (
-        Some(entry.place),
-        with_common_headers(api, answer.unwrap_or_else(Failure::into_response)),
-    )
+
+    let params = match params(query) {
+        Ok(params) => params,
+        Err(failure) => return finish(failure.into_response()),
+    };
+    let token = match params.filled("token") {
+        Some(text) if api.acl.is_enabled() => Some(Secret::new(text)),
+        _ => header_token,
+    };
+    let from_agent = parts.extensions.get::<FromAgent>();
+    let mut call = Call {
+        route: entry.path,
+        rest,
+        params,
+        query,
+        accept_text,
+        is_go_client,
+        accept_changes,
+        cache_control,
+        from,
+        body: body.take(),
+        agent: from_agent.map(|FromAgent(node)| node.clone()),
+        link: parts.extensions.get::<FromLink>().copied(),
+        ..Call::bare(api, token)
+    };
+
+    let result = run(&mut call, entry.routes, route, &target).await;
+    *body = call.body.take();
+    if let Some(audited) = audited {
+        audited.name_from(&call.received);
+    }
+    finish(match result {
+        Ok(response) => translate::addresses(&call, route, response),
+        Err(failure) => failure.into_response(),
+    })
+}
+
+/// Refuses a request that the configuration blocks, and counts the others against the rate limits.
+fn apply_limits(
+    api: &Api,
+    entry: &Entry,
+    path: &str,
+    method: &Method,
+    peer: Peer,
+    now: Instant,
+) -> Result<(), Rejection> {
+    let limits = api.limits.load();
+    let writes = is_write(method);
+    limits.admits(path, writes, peer.address)?;
+
+    if entry.routes[0].is(Mark::Unlimited) {
+        return Ok(());
+    }
+    limits.count(path, writes, now)
 }
 
 fn is_go_client(headers: &HeaderMap) -> bool {
@@ -286,6 +290,7 @@ fn admit(api: &Api, parts: &Parts, peer: Peer, token: Option<&Secret>) -> Result
     let local = peer
         .address
         .is_some_and(|address| address.to_canonical().is_loopback());
+    // A web page can make a browser on this machine send requests, but it has no token.
     if local && token.is_none() && api.acl.serves_without_token() {
         let limits = api.limits.load();
         if let Some(text) =
@@ -334,18 +339,16 @@ fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
 
 /// The path without repeated slashes and dot segments; `None` if there are none.
 fn clean_path(path: &str) -> Option<String> {
-    let may_need_it = path
+    // Nearly every path passes this cheap test, which splits nothing.
+    let may_be_unclean = path
         .as_bytes()
         .windows(2)
         .any(|pair| matches!(pair, b"//" | b"/."));
-    if !may_need_it
-        || !(path.contains("//")
-            || path
-                .split('/')
-                .any(|segment| segment == "." || segment == ".."))
-    {
+    let has_dot_segment = || path.split('/').any(|part| part == "." || part == "..");
+    if !(may_be_unclean && (path.contains("//") || has_dot_segment())) {
         return None;
     }
+
     let mut kept: Vec<&str> = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -356,6 +359,8 @@ fn clean_path(path: &str) -> Option<String> {
             segment => kept.push(segment),
         }
     }
+
+    // A final slash matters: it belongs to the prefix of a key.
     let tail = if path.ends_with('/') && !kept.is_empty() {
         "/"
     } else {
@@ -364,6 +369,7 @@ fn clean_path(path: &str) -> Option<String> {
     Some(format!("/{}{tail}", kept.join("/")))
 }
 
+/// The response to a path without a route.
 fn unknown(api: &Api, path: &str, method: &Method) -> Response {
     if (path == "/" || path == "/ui") && (method == Method::GET || method == Method::HEAD) {
         return if api.identity.console {
@@ -374,6 +380,7 @@ fn unknown(api: &Api, path: &str, method: &Method) -> Response {
             reply::text(StatusCode::OK, text)
         };
     }
+
     let text = if let Some(why) = absent::reason(path) {
         format!("Invalid URL path: not a recognized HTTP API endpoint: {why}\n")
     } else if path.contains("/v1/") {

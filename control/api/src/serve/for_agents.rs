@@ -6,9 +6,9 @@
 
 use callboard_cluster::acl::{AccessRules, Secret};
 use callboard_cluster::{AccessControl, Agent, AgentResponse};
+use callboard_proto::NodeName;
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::{CheckId, NodeName};
 use callboard_registry::{Command, Registration};
 use http::Request;
 use http::header::ACCEPT;
@@ -57,6 +57,7 @@ impl AccessControl for Api {
                         .map(BodyExt::boxed_unsync);
                 }
             }
+
             // The agent collects the response, so it has to end.
             if head
                 .headers
@@ -65,16 +66,18 @@ impl AccessControl for Api {
             {
                 head.headers.remove(ACCEPT);
             }
+
             if let Some(node) = self.node_of(&agent) {
                 head.extensions.insert(FromAgent(node));
             }
-            let peer = dispatch::Peer {
-                address: None,
-                tls: false,
-            };
-            dispatch::handle(self, Request::from_parts(head, body), peer)
-                .await
-                .map(BodyExt::boxed_unsync)
+
+            dispatch::handle(
+                self,
+                Request::from_parts(head, body),
+                dispatch::Peer::INTERNAL,
+            )
+            .await
+            .map(BodyExt::boxed_unsync)
         })
     }
 }
@@ -93,7 +96,7 @@ impl Api {
 /// Checks that an agent on the node `own` may write a command with its token.
 fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<(), Failure> {
     let is_own = |node: &NodeName| own.is_some_and(|own| own.folded() == node.folded());
-    let of_check = |node: &NodeName, id: &CheckId| call.permit_check(node, id);
+
     match command {
         Command::Register(registration)
             if is_own(&registration.node.name) && is_node_only(registration) =>
@@ -103,7 +106,7 @@ fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<
         Command::Register(registration) => call.permit_registration(registration),
         Command::UpdateCheck { node, .. } if is_own(node) => Ok(()),
         Command::UpdateCheck { node, id, .. } | Command::DeregisterCheck { node, id, .. } => {
-            of_check(node, id)
+            call.permit_check(node, id)
         }
         Command::DeregisterInstance { node, id, .. } => call.permit_instance(node, id),
         Command::SetCoordinates(rows) => rows
@@ -113,6 +116,7 @@ fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<
         Command::KvSet { key, .. } | Command::KvDelete { key, .. } => {
             call.permit(Resource::Key, key, Level::Write)
         }
+        // A command that is not listed above must be refused, also one that is added later.
         _ => Err(Failure::Forbidden(
             "Permission denied: a client agent sends such writes as HTTP requests".to_owned(),
         )),

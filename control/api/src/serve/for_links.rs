@@ -27,12 +27,14 @@ impl LinkHandler for Api {
         if let Some(node) = node.and_then(|node| NodeName::parse(&node).ok()) {
             request.extensions_mut().insert(FromAgent(node));
         }
+
         let link = if request.headers().contains_key(FOR_PRIMARY) {
             FromLink::ForPrimary
         } else {
             FromLink::Named
         };
         request.extensions_mut().insert(link);
+
         // The default token of this server is for its own clients.
         if request
             .headers()
@@ -43,16 +45,10 @@ impl LinkHandler for Api {
                 .headers_mut()
                 .insert(TOKEN, HeaderValue::from_static(ANONYMOUS_SECRET));
         }
+
         Box::pin(async move {
-            let mut response = dispatch::handle(
-                self,
-                request,
-                Peer {
-                    address: None,
-                    tls: false,
-                },
-            )
-            .await;
+            let mut response = dispatch::handle(self, request, Peer::INTERNAL).await;
+            // The secondary holds its response until its replication has reached this index.
             if link == FromLink::ForPrimary {
                 response.headers_mut().insert(
                     GLOBAL_INDEX,

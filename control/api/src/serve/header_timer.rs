@@ -57,6 +57,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimer<S> {
         let this = &mut *self;
         let filled = buffer.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(context, buffer);
+
+        // A deadline holds only for the request whose headers started it.
         let count = this.requests.count();
         this.running = this.running.take().filter(|(begun, _)| *begun == count);
         if read.is_pending() {
@@ -69,6 +71,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimer<S> {
                 .poll(context)
                 .map(|()| Err(io::ErrorKind::TimedOut.into()));
         }
+
+        // Bytes that arrive while a request is handled may be its body, so they start no deadline.
         let is_answering = count % 2 == 1;
         if !is_answering && buffer.filled().len() > filled && this.running.is_none() {
             this.running = Some((count, None));

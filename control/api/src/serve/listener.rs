@@ -100,31 +100,31 @@ impl Security {
 }
 
 /// An accepted connection.
-enum Accepted {
+enum AcceptedStream {
     Tcp(TcpStream),
     Tls(TcpStream, TlsAcceptor),
     Unix(UnixStream),
 }
 
 impl HttpListener {
-    async fn accept(&self) -> io::Result<(Accepted, IpAddr)> {
+    async fn accept(&self) -> io::Result<(AcceptedStream, IpAddr)> {
         match self {
             HttpListener::Tcp(listener) => listener
                 .accept()
                 .await
-                .map(|(stream, peer)| (Accepted::Tcp(stream), peer.ip())),
+                .map(|(stream, peer)| (AcceptedStream::Tcp(stream), peer.ip())),
             HttpListener::Tls(listener, tls) => {
                 let (stream, peer) = listener.accept().await?;
                 // Read for each connection, because certificates can be reloaded.
                 Ok((
-                    Accepted::Tls(stream, TlsAcceptor::from(tls.server_config())),
+                    AcceptedStream::Tls(stream, TlsAcceptor::from(tls.server_config())),
                     peer.ip(),
                 ))
             }
             HttpListener::Unix(listener) => listener
                 .accept()
                 .await
-                .map(|(stream, _)| (Accepted::Unix(stream), LOCAL)),
+                .map(|(stream, _)| (AcceptedStream::Unix(stream), LOCAL)),
         }
     }
 }
@@ -170,6 +170,7 @@ async fn clear_caches(api: &Api) {
     }
 }
 
+/// Accepts the connections of one socket until `stop` is cancelled, and gives each a task.
 async fn accept(
     api: &Arc<Api>,
     listener: &HttpListener,
@@ -194,41 +195,49 @@ async fn accept(
                 continue;
             }
         };
-        let (place, descriptor) = match admit(api, clients, peer) {
+
+        let (permit, descriptor) = match admit(api, clients, peer) {
             Ok(admitted) => admitted,
             Err(rejection) => {
-                let Ok(descriptor) = Descriptor::take(Purpose::Refusal) else {
-                    continue;
-                };
-                let release = |()| drop(descriptor);
-                match arrived {
-                    Accepted::Tcp(stream) => {
-                        connections.spawn(refuse(stream, rejection).map(release))
-                    }
-                    Accepted::Unix(stream) => {
-                        connections.spawn(refuse(stream, rejection).map(release))
-                    }
-                    // A client that expects TLS could not read a plain text response.
-                    Accepted::Tls(..) => continue,
-                };
+                spawn_refusal(connections, arrived, rejection);
                 continue;
             }
         };
+
         // Each poll of a token takes its lock, so connections do not share one.
         let api = api.clone();
         let stop = stop.child_token();
         let release = |()| drop(descriptor);
         match arrived {
-            Accepted::Tcp(stream) => {
-                connections.spawn(over_tcp(api, stream, place, stop).map(release))
+            AcceptedStream::Tcp(stream) => {
+                connections.spawn(over_tcp(api, stream, permit, stop).map(release))
             }
-            Accepted::Tls(stream, tls) => {
-                connections.spawn(over_tls(api, tls, stream, place, stop).map(release))
+            AcceptedStream::Tls(stream, tls) => {
+                connections.spawn(over_tls(api, tls, stream, permit, stop).map(release))
             }
-            Accepted::Unix(stream) => {
-                connections.spawn(over_unix(api, stream, place, stop).map(release))
+            AcceptedStream::Unix(stream) => {
+                connections.spawn(over_unix(api, stream, permit, stop).map(release))
             }
         };
+    }
+}
+
+/// Tells a client why its connection is rejected. Without a descriptor for that, it is only closed.
+fn spawn_refusal(connections: &TaskTracker, arrived: AcceptedStream, rejection: Rejection) {
+    let Ok(descriptor) = Descriptor::take(Purpose::Refusal) else {
+        return;
+    };
+
+    let release = |()| drop(descriptor);
+    match arrived {
+        AcceptedStream::Tcp(stream) => {
+            connections.spawn(refuse(stream, rejection).map(release));
+        }
+        AcceptedStream::Unix(stream) => {
+            connections.spawn(refuse(stream, rejection).map(release));
+        }
+        // A client that expects TLS could not read a plain text response.
+        AcceptedStream::Tls(..) => {}
     }
 }
 
@@ -239,7 +248,7 @@ fn admit(
     peer: IpAddr,
 ) -> Result<(ConnectionPermit, Descriptor), Rejection> {
     let max = api.limits.load().connections_per_client;
-    let Some(place) = clients.enter(peer, max) else {
+    let Some(permit) = clients.enter(peer, max) else {
         let text = format!(
             "Your IP is issuing too many concurrent connections, please rate limit your calls \
              (limits.http_max_conns_per_client = {max})\n"
@@ -248,79 +257,57 @@ fn admit(
     };
     let descriptor = Descriptor::take(Purpose::Client);
     Ok((
-        place,
+        permit,
         descriptor.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")))?,
     ))
 }
 
+/// Serves a connection without TLS, in the version of HTTP that its first bytes show.
 async fn over_tcp(
     api: Arc<Api>,
     stream: TcpStream,
-    place: ConnectionPermit,
+    permit: ConnectionPermit,
     stop: CancellationToken,
 ) {
     configure(&stream);
     let _open = api.telemetry.connection();
-    let begins = tokio::select! {
-        begins = begins_with_preface(&stream) => begins,
+
+    let is_http2 = tokio::select! {
+        is_http2 = begins_with_preface(&stream) => is_http2,
         () = stop.cancelled() => return,
     };
-    let result = match begins {
-        Err(error) => {
-            debug!(
-                error = &error as &dyn std::error::Error,
-                "HTTP connection closed with an error"
-            );
-            return;
-        }
+
+    let peer = Some(permit.address);
+    let result = match is_http2 {
         // Boxed, so that a blocked HTTP/1 connection does not carry the larger state of an HTTP/2
         // one.
-        Ok(true) => {
-            Box::pin(multiplexed(
-                &api,
-                stream,
-                Security::None,
-                Some(place.address),
-                stop,
-            ))
-            .await
-        }
-        Ok(false) => {
-            plain(
-                &api,
-                stream,
-                Security::None,
-                Some(place.address),
-                &place,
-                stop,
-            )
-            .await
-        }
+        Ok(true) => Box::pin(serve_http2(&api, stream, Security::None, peer, stop)).await,
+        Ok(false) => serve_http1(&api, stream, Security::None, peer, &permit, stop).await,
+        Err(error) => Err(error),
     };
-    if let Err(error) = result {
-        debug!(
-            error = &error as &dyn std::error::Error,
-            "HTTP connection closed with an error"
-        );
-    }
-    drop(place);
+    log_close(result);
+    drop(permit);
 }
 
+/// Serves a connection with TLS, in the version of HTTP that ALPN selects.
 async fn over_tls(
     api: Arc<Api>,
     acceptor: TlsAcceptor,
     stream: TcpStream,
-    place: ConnectionPermit,
+    permit: ConnectionPermit,
     stop: CancellationToken,
 ) {
     configure(&stream);
     let _open = api.telemetry.connection();
-    let agreed = tokio::select! {
-        agreed = tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(stream)) => agreed,
+
+    let handshake = tokio::select! {
+        handshake = tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(stream)) => handshake,
         () = stop.cancelled() => return,
     };
-    let result = match agreed {
-        Err(_) => {
+
+    let peer = Some(permit.address);
+    let result = match handshake {
+        Err(_elapsed) => {
             debug!("TLS handshake timed out");
             return;
         }
@@ -331,53 +318,43 @@ async fn over_tls(
             );
             return;
         }
-        Ok(Ok(stream)) => match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => {
-                Box::pin(multiplexed(
-                    &api,
-                    stream,
-                    Security::Tls,
-                    Some(place.address),
-                    stop,
-                ))
-                .await
-            }
-            _ => {
-                Box::pin(plain(
-                    &api,
-                    stream,
-                    Security::Tls,
-                    Some(place.address),
-                    &place,
-                    stop,
-                ))
-                .await
-            }
-        },
+        Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
+            Box::pin(serve_http2(&api, stream, Security::Tls, peer, stop)).await
+        }
+        Ok(Ok(stream)) => {
+            Box::pin(serve_http1(
+                &api,
+                stream,
+                Security::Tls,
+                peer,
+                &permit,
+                stop,
+            ))
+            .await
+        }
     };
+    log_close(result);
+    drop(permit);
+}
+
+async fn over_unix(
+    api: Arc<Api>,
+    stream: UnixStream,
+    permit: ConnectionPermit,
+    stop: CancellationToken,
+) {
+    let _open = api.telemetry.connection();
+    log_close(serve_http1(&api, stream, Security::None, None, &permit, stop).await);
+    drop(permit);
+}
+
+fn log_close(result: io::Result<()>) {
     if let Err(error) = result {
         debug!(
             error = &error as &dyn std::error::Error,
             "HTTP connection closed with an error"
         );
     }
-    drop(place);
-}
-
-async fn over_unix(
-    api: Arc<Api>,
-    stream: UnixStream,
-    place: ConnectionPermit,
-    stop: CancellationToken,
-) {
-    let _open = api.telemetry.connection();
-    if let Err(error) = plain(&api, stream, Security::None, None, &place, stop).await {
-        debug!(
-            error = &error as &dyn std::error::Error,
-            "HTTP connection closed with an error"
-        );
-    }
-    drop(place);
 }
 
 /// Sets the options of a socket. Requests are served even if this fails.
@@ -400,6 +377,7 @@ fn configure(stream: &TcpStream) {
 async fn begins_with_preface(stream: &TcpStream) -> io::Result<bool> {
     let mut start = [0; PREFACE_START.len()];
     stream.peek(&mut start).await?;
+
     let over = tokio::time::Instant::now() + HEADER_MAX;
     loop {
         let length = stream.peek(&mut start).await?;
@@ -416,30 +394,26 @@ async fn begins_with_preface(stream: &TcpStream) -> io::Result<bool> {
 }
 
 /// Serves HTTP/1.1.
-async fn plain<S>(
+async fn serve_http1<S>(
     api: &Api,
     stream: S,
     security: Security,
     peer: Option<IpAddr>,
-    place: &ConnectionPermit,
+    permit: &ConnectionPermit,
     stop: CancellationToken,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    let peer = Peer {
+        address: peer,
+        tls: security == Security::Tls,
+    };
     let answer = |request| async move {
-        let mut response = handle(
-            api,
-            request,
-            Peer {
-                address: peer,
-                tls: security == Security::Tls,
-            },
-        )
-        .await;
+        let mut response = handle(api, request, peer).await;
         security.mark(&mut response);
         if response.extensions().get::<CountedApart>().is_some() {
-            place.count_apart(api.limits.load().connections_per_client);
+            permit.count_apart(api.limits.load().connections_per_client);
         }
         response
     };
@@ -468,11 +442,13 @@ where
             .inspect(|_| requests.step())
             .map(Ok::<_, Infallible>)
     });
+
     let mut connection = pin!(
         http1::Builder::new()
             .max_buf_size(header_bytes_max)
             .serve_connection(stream, service)
     );
+
     let served = tokio::select! {
         // A request that has arrived must be read before the shutdown.
         biased;
@@ -486,7 +462,7 @@ where
 }
 
 /// Serves HTTP/2: concurrent requests, each in its own task.
-async fn multiplexed<S>(
+async fn serve_http2<S>(
     api: &Arc<Api>,
     stream: S,
     security: Security,
@@ -496,22 +472,19 @@ async fn multiplexed<S>(
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    let peer = Peer {
+        address: peer,
+        tls: security == Security::Tls,
+    };
     let service = service_fn(|request: Request<Incoming>| {
         let api = api.clone();
         async move {
-            let mut response = handle(
-                &api,
-                request,
-                Peer {
-                    address: peer,
-                    tls: security == Security::Tls,
-                },
-            )
-            .await;
+            let mut response = handle(&api, request, peer).await;
             security.mark(&mut response);
             Ok::<_, Infallible>(response)
         }
     });
+
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
@@ -522,6 +495,8 @@ where
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
+
+    // At a stop, the open streams may still finish.
     let mut connection = pin!(connection);
     let served = tokio::select! {
         result = connection.as_mut() => result,
@@ -533,6 +508,7 @@ where
     served.map_err(io::Error::other)
 }
 
+/// Writes an HTTP/1.1 response without reading a request, and closes the connection.
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, (status, text): Rejection) {
     let answer = format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: \

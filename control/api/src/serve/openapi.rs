@@ -53,11 +53,13 @@ pub(crate) fn describe(routes: impl Iterator<Item = &'static Route>) -> Value {
         settings.meta_schema = None;
     });
     let mut generator = settings.into_generator();
+
     let mut paths = json!({});
     for route in routes {
         paths[route.template][route.method.to_lowercase()] =
             describe_operation(route, &mut generator);
     }
+
     let mut schemas = generator.take_definitions(true);
     for (name, schema) in &mut schemas {
         // Handlers decide which fields are required.
@@ -66,6 +68,7 @@ pub(crate) fn describe(routes: impl Iterator<Item = &'static Route>) -> Value {
         }
     }
     schemas.insert("ChangeLine".to_owned(), change_line());
+
     let errors: Map<String, Value> = STATUSES
         .iter()
         .map(|(status, meaning)| {
@@ -76,6 +79,7 @@ pub(crate) fn describe(routes: impl Iterator<Item = &'static Route>) -> Value {
             )
         })
         .collect();
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -107,6 +111,7 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     }
     let stated = route.parameters.iter().copied().flatten();
     parameters.extend(EVERY.iter().chain(stated).map(describe_parameter));
+
     let mut responses = Map::new();
     let mut answer = content(route.answer, generator);
     if let Some(Value::Object(kinds)) = &mut answer
@@ -122,12 +127,14 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
         |content| json!({"description": "Done", "content": content}),
     );
     responses.insert("200".to_owned(), success);
+
     for (status, _) in STATUSES {
         responses.insert(
             status.to_owned(),
             json!({"$ref": format!("#/components/responses/{status}")}),
         );
     }
+    // These statuses have the body of a success, which replaces the common description.
     for status in route.also {
         let content = content(route.answer, generator);
         responses.insert(
@@ -135,6 +142,7 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
             json!({"description": "Failed", "content": content}),
         );
     }
+
     let mut described = json!({
         "operationId": operation_id(route),
         "summary": route.about,
@@ -143,6 +151,7 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
         "responses": responses,
         "x-callboard-origin": if route.is(Mark::Extension) { "callboard" } else { "consul" },
     });
+
     if let Some(mut content) = content(route.body, generator) {
         // Handlers decide which fields are required.
         strip_required(&mut content);
@@ -223,6 +232,7 @@ fn describe_parameter(parameter: &Parameter) -> Value {
     json!({"name": parameter.name, "in": "query", "description": parameter.about, "schema": schema})
 }
 
+/// The `content` object of a body: its schema by media type. `None` if there is no body.
 fn content(body: Body, generator: &mut SchemaGenerator) -> Option<Value> {
     match body {
         Body::Empty => None,
@@ -236,13 +246,9 @@ fn content(body: Body, generator: &mut SchemaGenerator) -> Option<Value> {
         Body::Several(bodies) => {
             let mut all = Map::new();
             for content in bodies.iter().filter_map(|body| content(*body, generator)) {
-                all.extend(
-                    content
-                        .as_object()
-                        .into_iter()
-                        .flatten()
-                        .map(|(kind, body)| (kind.clone(), body.clone())),
-                );
+                if let Value::Object(media_types) = content {
+                    all.extend(media_types);
+                }
             }
             Some(Value::Object(all))
         }

@@ -97,7 +97,7 @@ pub(crate) struct Entry {
     /// The `Allow` header for `OPTIONS`.
     pub(crate) allowed: HeaderValue,
     /// The index in [`names`].
-    pub(crate) place: usize,
+    pub(crate) index: usize,
 }
 
 impl Entry {
@@ -110,14 +110,14 @@ impl Entry {
 
 /// Sorted by path.
 static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
-    let entry = |(place, routes): (usize, &'static [Route])| {
+    let entry = |(index, routes): (usize, &'static [Route])| {
         let methods: Vec<&str> = routes.iter().map(|route| route.method).collect();
         let allowed = HeaderValue::try_from(format!("OPTIONS,{}", methods.join(",")));
         Entry {
             path: routes[0].path(),
             routes,
             allowed: allowed.expect("names of methods fit into a header"),
-            place,
+            index,
         }
     };
     let mut entries: Vec<Entry> = by_path().enumerate().map(entry).collect();

@@ -9,17 +9,18 @@ use crate::placement::catch_up::catch_up;
 use crate::placement::copy_read;
 use crate::placement::destination::{Destination, NodeState, RequestScope, destination};
 use crate::placement::forward::{to_datacenter, to_leader, to_primary};
-use crate::placement::{given_up, move_in_keys, moving, server_read};
+use crate::placement::{bridge, server_read};
 use crate::read::blocking::{prepare, read};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};
-use crate::route::{Bridged, Handler, Host, Mark, Place, ResponseFuture, Right, Route};
+use crate::route::{Handler, Host, Mark, Place, ResponseFuture, Right, Route};
 
 /// The largest body, in bytes, that is decoded for a caller who may write nothing of its kind. The
 /// refusal of such a body can name the object.
 const UNADMITTED_BODY_MAX: u64 = 16 * 1024;
 
-/// Runs a route on this node, or passes the request on. `target` is its path and query as received.
+/// Runs a route on this node, or passes the request on. `of_path` are all routes of its path, and
+/// `target` is the path and query as received.
 pub(crate) async fn run(
     call: &mut Call<'_>,
     of_path: &[Route],
@@ -32,6 +33,7 @@ pub(crate) async fn run(
         role,
         is_leader,
         is_guarded: role == Role::ReadReplica && call.api.acl.is_leader_guarded(),
+        is_bridging: bridge::concerns(call, route),
     };
     let mut datacenter = call
         .other_datacenter()
@@ -42,18 +44,14 @@ pub(crate) async fn run(
     } else {
         RequestScope::OtherDatacenter
     };
+
     loop {
         // Boxed, because the state of the largest branch is copied for every request.
-        match destination(route, node, scope, call.link) {
-            // The body, or the object that it changes, can show that the request belongs elsewhere.
-            Destination::Here => match at_home(call, of_path, route, target).await {
-                Err(Failure::NotPrimary) => scope = RequestScope::Global,
-                Err(Failure::Elsewhere(named)) => {
-                    scope = RequestScope::OtherDatacenter;
-                    datacenter = named;
-                }
-                response => return response,
-            },
+        let result = match destination(route, node, scope, call.link) {
+            Destination::Here => here(call, of_path, route).await,
+            Destination::Bridge => {
+                Box::pin(bridge::run(call, of_path, route, target, here_boxed)).await
+            }
             Destination::Server => return Box::pin(server_read::read(call, route, target)).await,
             Destination::Leader => return Box::pin(to_leader(call, route, target)).await,
             Destination::Copy => {
@@ -64,10 +62,22 @@ pub(crate) async fn run(
             }
             Destination::Primary => return Box::pin(to_primary(call, route, target)).await,
             Destination::Nowhere => return Err(refusal(scope)),
+        };
+
+        // The body, or the object that it changes, can show that the request belongs elsewhere.
+        // Neither scope leads back to this node, so there is at most one more pass.
+        match result {
+            Err(Failure::NotPrimary) => scope = RequestScope::Global,
+            Err(Failure::Elsewhere(named)) => {
+                scope = RequestScope::OtherDatacenter;
+                datacenter = named;
+            }
+            result => return result,
         }
     }
 }
 
+/// What a request is about, if it names no other datacenter.
 fn scope(call: &Call<'_>, route: &Route) -> RequestScope {
     let is_other = |node: &str| !node.eq_ignore_ascii_case(call.api.identity.node_name.as_str());
     match route.host {
@@ -94,53 +104,23 @@ fn refusal(scope: RequestScope) -> Failure {
     }
 }
 
-fn is_bridged(call: &Call<'_>, route: &Route) -> bool {
-    route.bridged != Bridged::No
-        && call
-            .api
-            .consul
-            .current(&call.api.cluster.registry())
-            .is_some()
+fn here_boxed<'a>(
+    call: &'a mut Call<'_>,
+    of_path: &'a [Route],
+    route: &'a Route,
+) -> ResponseFuture<'a> {
+    Box::pin(here(call, of_path, route))
 }
 
-/// Runs a route here, unless a move from Consul gives its data another home.
-async fn at_home(
-    call: &mut Call<'_>,
-    of_path: &[Route],
-    route: &Route,
-    target: &str,
-) -> Result<Response, Failure> {
-    let api = call.api;
-    move_in_keys::refuse_outdated(call, route)?;
-    while is_bridged(call, route)
-        && let Some(link) = Box::pin(moving::settled(call, route)).await?
-    {
-        let response: ResponseFuture<'_> = Box::pin(async {
-            match moving::intercept(call, route, target, &link).await? {
-                Some(response) => Ok(response),
-                None => here(call, of_path, route).await,
-            }
-        });
-        // A read that waits begins again at the new home.
-        tokio::select! {
-            biased;
-            () = Box::pin(moving::changed(api, &link)), if !route.writes() => {}
-            response = response => return response,
-        }
-    }
-
-    if given_up::concerns(api, route) {
-        Box::pin(given_up::refuse_locks(call, route)).await?;
-    }
-    here(call, of_path, route).await
-}
-
+/// Runs a route on this node. The refusals of its handler become responses, except those that send
+/// the request elsewhere.
 async fn here(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<Response, Failure> {
     let unconfirmed = catch_up(call, route).await?;
     let mut response = match respond(call, of_path, route).await {
         elsewhere @ Err(Failure::NotPrimary | Failure::Elsewhere(_)) => return elsewhere,
         response => response.unwrap_or_else(Failure::into_response),
     };
+
     call.report_unknown(&mut response);
     mistaken_durations::report(call, route, &mut response);
     Ok(match unconfirmed {
@@ -158,17 +138,18 @@ async fn respond(
     if route.writes() {
         call.note_undeclared(of_path, route).await?;
     }
+
     match route.handler {
         Handler::Run(run) => run(call).await,
         Handler::Query(build) => {
             let mut options = call.read_options()?;
             let mut query = prepare(call, &options, |options| build(call, options)).await?;
             query.has_stream &= route.streams();
-            // An index that this cluster has not reached is one of Consul's.
-            options.index.take_if(|seen| {
-                is_bridged(call, route)
-                    && *seen > query.index(&call.api.cluster.registry()).on_wire()
-            });
+            if call.may_have_foreign_index {
+                // An index that this cluster has not reached would block for the whole wait.
+                let current = query.index(&call.api.cluster.registry()).on_wire();
+                options.index.take_if(|seen| *seen > current);
+            }
             Box::pin(read(call, &options, query)).await
         }
     }
@@ -183,6 +164,7 @@ fn admit(call: &Call<'_>, route: &Route) -> Result<(), Failure> {
             Ok(())
         };
     }
+
     let is_large = call
         .body
         .as_ref()

@@ -39,12 +39,36 @@ const GENERAL: [&str; 6] = [
 /// request.
 static LOGGED: LazyLock<Cache<(&str, String), ()>> = LazyLock::new(|| Cache::new(256));
 
+fn is_known_parameter(of_path: &[Route], name: &str) -> bool {
+    let declared = of_path
+        .iter()
+        .flat_map(|route| route.parameters)
+        .copied()
+        .flatten();
+    declared
+        .chain(EVERY)
+        .chain(READ)
+        .any(|known| known.name == name)
+        || GENERAL.contains(&name)
+}
+
 impl Call<'_> {
     /// Decodes a body, and notes its unknown fields.
     pub(crate) fn decode<T: DeserializeOwned>(&mut self, body: &[u8]) -> Result<T, DecodeError> {
         let (decoded, unknown) = decode::with_unknown_fields(decode::parse(body)?)?;
         self.unknown.extend(unknown);
         Ok(decoded)
+    }
+
+    /// As [`Self::decode`] for a body that may be missing.
+    pub(crate) fn decode_or_default<T: DeserializeOwned + Default>(
+        &mut self,
+        body: &[u8],
+    ) -> Result<T, DecodeError> {
+        if body.is_empty() {
+            return Ok(T::default());
+        }
+        self.decode(body)
     }
 
     /// Notes the unknown fields in a part of a body that is kept as JSON. Its other faults are
@@ -67,30 +91,19 @@ impl Call<'_> {
         of_path: &[Route],
         route: &Route,
     ) -> Result<(), Failure> {
-        let is_known = |name: &str| {
-            let declared = of_path
-                .iter()
-                .flat_map(|route| route.parameters)
-                .copied()
-                .flatten();
-            declared
-                .chain(EVERY)
-                .chain(READ)
-                .any(|known| known.name == name)
-                || GENERAL.contains(&name)
-        };
-        self.unknown.extend(
-            self.params
-                .names()
-                .filter(|name| !is_known(name))
-                .map(|name| format!("?{}", clip(name))),
-        );
-        if matches!(route.body, Body::Empty)
-            && self
-                .body
-                .as_ref()
-                .is_some_and(|body| !body.is_longer_than(BODY_MAX as u64))
-        {
+        let unknown = self
+            .params
+            .names()
+            .filter(|name| !is_known_parameter(of_path, name));
+        self.unknown
+            .extend(unknown.map(|name| format!("?{}", clip(name))));
+
+        // The handler would ignore this body, so a long one must not fail the request here.
+        let has_short_body = self
+            .body
+            .as_ref()
+            .is_some_and(|body| !body.is_longer_than(BODY_MAX as u64));
+        if matches!(route.body, Body::Empty) && has_short_body {
             let body = self.body(BODY_MAX).await?;
             if let Ok(Value::Object(fields)) = decode::parse(&body) {
                 self.unknown.extend(fields.keys().map(|name| clip(name)));
@@ -134,6 +147,7 @@ impl Call<'_> {
         if self.unknown.is_empty() {
             return;
         }
+
         let names = self
             .unknown
             .iter()
@@ -145,6 +159,7 @@ impl Call<'_> {
             HEADER,
             HeaderValue::from_str(&names).expect("escaped names are printable"),
         );
+
         let mistake = (self.route, names);
         if response.status().is_success() && LOGGED.get(&mistake).is_none() {
             let client = self.from.map(tracing::field::display);

@@ -199,6 +199,7 @@ async fn change_method(call: &mut Call<'_>) -> Result<Response, Failure> {
     put_method(call, AuthMethod { name, ..request }, Write::Update).await
 }
 
+/// Validates and stores an auth method, and responds with the stored row.
 async fn put_method(
     call: &Call<'_>,
     request: AuthMethod,
@@ -243,10 +244,12 @@ async fn put_method(
         created: Index::ZERO,
         modified: Index::ZERO,
     });
+
     call.api
         .cluster
         .propose(Command::Acl(AclCommand::AuthMethodPut { method, write }))
         .await?;
+
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_auth_method(&name)
@@ -304,6 +307,7 @@ async fn change_rule(call: &mut Call<'_>) -> Result<Response, Failure> {
     put_rule(call, id, request, Write::Update).await
 }
 
+/// Validates and stores a binding rule, and responds with the stored row.
 async fn put_rule(
     call: &Call<'_>,
     id: Text,
@@ -338,6 +342,7 @@ async fn put_rule(
             write,
         }))
         .await?;
+
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_binding_rule(&id)

@@ -1,14 +1,18 @@
 //! `/v1/acl/replication` and `/v1/internal/acl/authorize`: replication status, and permission
 //! checks for a token.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::Authorization;
+use callboard_proto::text::Text;
 use serde_json::json;
 
 use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
+use crate::response::timestamp::rfc3339;
 use crate::route::schema::*;
 use crate::route::{Mark, Route, get, post, ready};
 
@@ -28,13 +32,13 @@ pub(crate) const ROUTES: &[Route] = &[
         "Check several permissions of the caller's token",
         |call| Box::pin(authorize(call)),
     )
-    .with(&[WHOSE])
+    .with(&[ACCESSOR])
     .accepts(schema_of::<Vec<Authorization>>())
     .returns(schema_of::<Vec<Authorization>>())
     .marked(Mark::AccessControl),
 ];
 
-const WHOSE: &[Parameter] = &[parameter(
+const ACCESSOR: &[Parameter] = &[parameter(
     "accessor",
     "Callboard: check the token with this accessor ID instead, which needs the permission acl:read",
     Value::Text,
@@ -58,21 +62,11 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         Default::default()
     };
-    let index = call
-        .api
-        .links
-        .primary_row()
-        .filter(|_| is_on)
-        .unwrap_or_default()
-        .replicated;
-    let (failed, reason) = state.failure.unzip();
-    let [success, failed] = [state.last_success, failed].map(|time| {
-        let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
-        since.map_or_else(
-            || "0001-01-01T00:00:00Z".into(),
-            |since| crate::response::timestamp::rfc3339(since.as_secs().cast_signed()),
-        )
-    });
+    let primary = call.api.links.primary_row().filter(|_| is_on);
+    let index = primary.unwrap_or_default().replicated;
+    let (failed_at, reason) = state.failure.unzip();
+
+    // Consul replicates policies, roles and tokens apart. Here they share one index.
     let status = json!({
         "Enabled": is_on,
         "Running": is_on,
@@ -81,11 +75,19 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
         "ReplicatedIndex": index,
         "ReplicatedRoleIndex": index,
         "ReplicatedTokenIndex": index,
-        "LastSuccess": success,
-        "LastError": failed,
+        "LastSuccess": time_text(state.last_success),
+        "LastError": time_text(failed_at),
         "LastErrorMessage": reason.unwrap_or_default(),
     });
     Ok(json(&status, call.pretty()))
+}
+
+/// A time in RFC 3339. A missing one is Go's zero time.
+fn time_text(time: Option<SystemTime>) -> Text {
+    match time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
+        Some(since) => rfc3339(since.as_secs().cast_signed()),
+        None => "0001-01-01T00:00:00Z".into(),
+    }
 }
 
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -97,6 +99,8 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
         );
         return Err(Failure::BadRequest(text));
     }
+
+    // `?accessor=` asks for another token than the caller's.
     let access = match call.params.filled("accessor") {
         None => call.access()?,
         Some(accessor) => {
@@ -111,6 +115,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
             call.api.acl.access_of(&registry, accessor)
         }
     };
+
     for question in &mut questions {
         let resource = Resource::from_word(&question.resource);
         let resource =

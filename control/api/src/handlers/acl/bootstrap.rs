@@ -39,6 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .needs(Right::Agent(Level::Write)),
 ];
 
+/// Creates the first management token. The state machine refuses a second one without a reset.
 async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     if call.api.replication.is_secondary() {
@@ -52,42 +53,24 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     } else {
         from_slice(&body, Unknown::Refuse)?
     };
-    let secret = match request.bootstrap_secret.as_str() {
-        "" => uuid::Uuid::new_v4().to_string(),
-        text => {
-            // The cause would repeat the text, which may be a secret.
-            uuid("BootstrapSecret", text).map_err(|_with_the_text| {
-                Failure::BadRequest("Invalid BootstrapSecret: a UUID is expected".to_owned())
-            })?;
-            text.to_owned()
-        }
-    };
-    let secret = Secret::new(&secret);
-    let reset = reset(call);
-    let settings = call.api.acl.settings();
-    let registry = call.api.cluster.registry();
-    if registry.acl_policy(MANAGEMENT).is_none() {
-        // The leader has just been elected, and has not written the policy of the token yet.
-        let management = settings.initial_management.as_ref();
-        let seed = settings
-            .with_secret(
-                &call.api.cluster,
-                seed::command(management, now()),
-                management,
-            )
-            .await;
-        call.api.cluster.propose(Command::Acl(seed)).await?;
-    }
+    let secret = bootstrap_secret(&request)?;
+    let reset = reset_index(call);
+
+    seed_if_missing(call).await?;
     let token = seed::management(&secret, "Bootstrap Token (Global Management)", now());
     let accessor = token.accessor.clone();
     let command = AclCommand::Bootstrap {
         token: Box::new(token),
         reset,
     };
-    let command = settings
+    let command = call
+        .api
+        .acl
+        .settings()
         .with_secret(&call.api.cluster, command, Some(&secret))
         .await;
     call.api.cluster.propose(Command::Acl(command)).await?;
+
     if let (Some(_), Some(path)) = (reset, &call.api.acl.settings().reset_file)
         && let Err(error) = std::fs::remove_file(path)
     {
@@ -97,6 +80,7 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
             "could not delete the ACL bootstrap reset file; it has no further effect"
         );
     }
+
     let registry = call.api.cluster.registry();
     let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
     let token = shown(&registry, row, secret.reveal());
@@ -109,8 +93,39 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     ))
 }
 
+/// The secret that the request chooses, or a new one.
+fn bootstrap_secret(request: &BootstrapRequest) -> Result<Secret, Failure> {
+    let given = request.bootstrap_secret.as_str();
+    if given.is_empty() {
+        return Ok(Secret::new(&uuid::Uuid::new_v4().to_string()));
+    }
+
+    // The cause would repeat the text, which may be a secret.
+    uuid("BootstrapSecret", given).map_err(|_with_the_text| {
+        Failure::BadRequest("Invalid BootstrapSecret: a UUID is expected".to_owned())
+    })?;
+    Ok(Secret::new(given))
+}
+
+/// Writes the built-in rows if a leader that has just been elected has not done so yet. The
+/// management token needs their policy.
+async fn seed_if_missing(call: &Call<'_>) -> Result<(), Failure> {
+    let cluster = &call.api.cluster;
+    if cluster.registry().acl_policy(MANAGEMENT).is_some() {
+        return Ok(());
+    }
+
+    let settings = call.api.acl.settings();
+    let management = settings.initial_management.as_ref();
+    let seed = settings
+        .with_secret(cluster, seed::command(management, now()), management)
+        .await;
+    cluster.propose(Command::Acl(seed)).await?;
+    Ok(())
+}
+
 /// The reset index that an operator wrote into the data directory to allow another bootstrap.
-fn reset(call: &Call<'_>) -> Option<Index> {
+fn reset_index(call: &Call<'_>) -> Option<Index> {
     let path = call.api.acl.settings().reset_file.as_ref()?;
     let text = match std::fs::read_to_string(path) {
         Ok(text) => text,
@@ -124,6 +139,7 @@ fn reset(call: &Call<'_>) -> Option<Index> {
             return None;
         }
     };
+
     let index = text.trim().parse().ok();
     if index.is_none() {
         warn!(
@@ -140,6 +156,7 @@ async fn agent_token(call: &mut Call<'_>) -> Result<Response, Failure> {
         .ok_or_else(|| Failure::NotFound(format!("Token {:?} is unknown", clip(call.rest))))?;
     let body = call.body(BODY_MAX).await?;
     let request: AgentTokenRequest = call.decode(&body)?;
+
     call.api
         .acl
         .set_token(token_use, &request.token)

@@ -110,6 +110,7 @@ pub(crate) fn ids<'a>(
     by_name: impl Fn(&str) -> Option<&'a Text>,
 ) -> Result<Vec<Text>, Failure> {
     bounded(kind, links.len())?;
+
     let mut seen = BTreeSet::new();
     let mut ids = Vec::new();
     for link in links {

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use callboard_cluster::acl::{Secret, UnknownToken, login, now};
+use callboard_cluster::acl::{Secret, login, now};
 use callboard_node::kubernetes::Kubernetes;
 use callboard_proto::api::acl::{LoginRequest, Token};
-use callboard_registry::{AclCommand, Command, Write};
+use callboard_registry::{AclCommand, Command};
 use tokio::sync::Semaphore;
 
-use super::show::shown;
+use super::token_write::store_new;
 use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
 use crate::route::{Bridged, Mark, Route, post};
 
-/// The token reviews that run at a time. Anybody may try to log in, and must not flood the API
-/// server by that.
+/// The token reviews that run at a time. A login needs no token, so this keeps callers from
+/// flooding the API server of Kubernetes.
 static REVIEWS: Semaphore = Semaphore::const_new(8);
 /// How long a login waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -43,6 +43,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .marked(Mark::Referring),
 ];
 
+/// Exchanges the proof of an identity for a token with the permissions that binding rules give it.
 async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: LoginRequest = call.acl_body("Login").await?;
     let method = call
@@ -57,6 +58,7 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
                 clip(&request.auth_method)
             ))
         })?;
+
     let claims = match &*method.kind {
         "kubernetes" => review(&method.config, &request.bearer_token).await?,
         "jwt" => {
@@ -82,27 +84,14 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
         &secret,
         now(),
     )?;
-    let global = |_| {
+
+    // A global token would have to be written in the primary, which does not have this method.
+    call.stay_for(Some(&token)).map_err(|_not_primary| {
         Failure::Refused(
             "TokenLocality global needs an auth method of the primary datacenter".to_owned(),
         )
-    };
-    call.stay_for(Some(&token)).map_err(global)?;
-    let accessor = token.accessor.clone();
-    let command = AclCommand::TokenPut {
-        token: Box::new(token),
-        write: Write::Create,
-    };
-    let command = call
-        .api
-        .acl
-        .settings()
-        .with_secret(&call.api.cluster, command, Some(&secret))
-        .await;
-    call.api.cluster.propose(Command::Acl(command)).await?;
-    let registry = call.api.cluster.registry();
-    let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
-    Ok(json(&shown(&registry, row, secret.reveal()), call.pretty()))
+    })?;
+    store_new(call, token, &secret).await
 }
 
 /// Has Kubernetes verify a token.

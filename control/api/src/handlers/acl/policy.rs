@@ -170,6 +170,7 @@ async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     put_policy(call, id, &request, Write::Update).await
 }
 
+/// Validates and stores a policy, and responds with the stored row.
 async fn put_policy(
     call: &mut Call<'_>,
     id: Text,
@@ -178,6 +179,7 @@ async fn put_policy(
 ) -> Result<Response, Failure> {
     let read = call.api.heavy(|| RuleSet::read_known(&request.rules)).await;
     let (_, ignored) = read.map_err(|error| Failure::Refused(error.to_string()))?;
+    // Rules with unknown names are stored only if every server runs a release that ignores them.
     if !ignored.is_empty() && !call.is_upgraded().await {
         return Err(Failure::NeedsUpgrade);
     }
@@ -186,6 +188,7 @@ async fn put_policy(
             .iter()
             .map(|name| format!("Rules.{}", crate::guard::input::clip(name))),
     );
+
     let registry = call.api.cluster.registry();
     let policy = PolicyRow {
         // A built-in policy keeps its name, which is invalid for new policies.
@@ -209,6 +212,7 @@ async fn put_policy(
         .cluster
         .propose(Command::Acl(AclCommand::PolicyPut { policy, write }))
         .await?;
+
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_policy(&id)

@@ -8,7 +8,7 @@ use callboard_registry::{AclTopic, Registry, Topic};
 use http::StatusCode;
 use serde::Serialize;
 
-use crate::query::Kept;
+use crate::query::Storable;
 use crate::query::{Answer, Query};
 use crate::read::row_filter::filter;
 use crate::response::reply::Failure;
@@ -20,7 +20,7 @@ pub(crate) type Missing = (StatusCode, &'static str);
 pub(crate) fn rows<S: Shape + 'static, T: Serialize>(
     options: &ReadOptions,
     table: AclTopic,
-    rows: impl Fn(&Registry, &Access) -> Vec<T> + Kept,
+    rows: impl Fn(&Registry, &Access) -> Vec<T> + Storable,
 ) -> Result<Query, Failure> {
     let filter = filter::<Document<S>>(options)?;
     let query = Query::json(vec![Topic::Acl(table)], move |registry, access| {
@@ -34,7 +34,7 @@ pub(crate) fn rows<S: Shape + 'static, T: Serialize>(
 /// One row of a table.
 pub(crate) fn row<T: Serialize>(
     table: AclTopic,
-    row: impl Fn(&Registry) -> Option<T> + Kept,
+    row: impl Fn(&Registry) -> Option<T> + Storable,
     (status, text): Missing,
 ) -> Query {
     Query::one(

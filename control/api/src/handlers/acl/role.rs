@@ -129,6 +129,7 @@ async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     put_role(call, id, request, Write::Update).await
 }
 
+/// Validates and stores a role, and responds with the stored row.
 async fn put_role(
     call: &Call<'_>,
     id: Text,
@@ -146,22 +147,22 @@ async fn put_role(
     let description = description(&request.description)?;
     let sources = sources(&registry, &given)?;
     check_role(&registry, &id, &sources)?;
-    let hash = digest(&(&name, &description, &sources));
-    let created = Index::ZERO;
-    let modified = Index::ZERO;
+
     let role = Box::new(RoleRow {
         id: id.clone(),
+        hash: digest(&(&name, &description, &sources)),
         name,
         description,
         sources,
-        hash,
-        created,
-        modified,
+        // The state machine sets the indexes.
+        created: Index::ZERO,
+        modified: Index::ZERO,
     });
     call.api
         .cluster
         .propose(Command::Acl(AclCommand::RolePut { role, write }))
         .await?;
+
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_role(&id)

@@ -1,7 +1,7 @@
 //! Tokens, roles and policies as the API shows them.
 
 use callboard_cluster::acl::digest;
-use callboard_proto::acl::rows::{PolicyRow, RoleRow, Sources, TokenRow};
+use callboard_proto::acl::rows::{PolicyRow, RoleRow, Sources, TemplatedRow, TokenRow};
 use callboard_proto::acl::templates::{Template, hcl};
 use callboard_proto::api::acl::{
     Expanded, Link, NodeIdentity, Policy, PolicySources, Role, ServiceIdentity, TemplateVariables,
@@ -12,47 +12,42 @@ use callboard_registry::Registry;
 
 use crate::api::Api;
 
-/// The permissions of a token or role.
+/// The permissions of a token or role. A link to a policy that does not exist is left out.
 pub(crate) fn given(registry: &Registry, sources: &Sources) -> PolicySources {
     let policies = sources
         .policies
         .iter()
         .filter_map(|id| registry.acl_policy(id));
+    let policies = policies.map(|policy| Link {
+        id: policy.id.to_string(),
+        name: policy.name.to_string(),
+    });
+
+    let services = sources.services.iter().map(|row| ServiceIdentity {
+        service_name: row.service.to_string(),
+        datacenters: texts(&row.datacenters),
+    });
+    let nodes = sources.nodes.iter().map(|row| NodeIdentity {
+        node_name: row.node.to_string(),
+        datacenter: row.datacenter.to_string(),
+    });
+
     PolicySources {
-        policies: policies
-            .map(|policy| Link {
-                id: policy.id.to_string(),
-                name: policy.name.to_string(),
-            })
-            .collect(),
-        services: sources
-            .services
-            .iter()
-            .map(|row| ServiceIdentity {
-                service_name: row.service.to_string(),
-                datacenters: texts(&row.datacenters),
-            })
-            .collect(),
-        nodes: sources
-            .nodes
-            .iter()
-            .map(|row| NodeIdentity {
-                node_name: row.node.to_string(),
-                datacenter: row.datacenter.to_string(),
-            })
-            .collect(),
-        templated: sources
-            .templated
-            .iter()
-            .map(|row| TemplatedPolicy {
-                template_name: row.template.to_string(),
-                template_variables: (!row.name.is_empty()).then(|| TemplateVariables {
-                    name: row.name.to_string(),
-                }),
-                datacenters: texts(&row.datacenters),
-                ..TemplatedPolicy::default()
-            })
-            .collect(),
+        policies: policies.collect(),
+        services: services.collect(),
+        nodes: nodes.collect(),
+        templated: sources.templated.iter().map(shown_templated).collect(),
+    }
+}
+
+fn shown_templated(row: &TemplatedRow) -> TemplatedPolicy {
+    TemplatedPolicy {
+        template_name: row.template.to_string(),
+        template_variables: (!row.name.is_empty()).then(|| TemplateVariables {
+            name: row.name.to_string(),
+        }),
+        datacenters: texts(&row.datacenters),
+        ..TemplatedPolicy::default()
     }
 }
 
@@ -96,7 +91,7 @@ pub(crate) fn shown_role(registry: &Registry, row: &RoleRow) -> Role {
     }
 }
 
-/// A token.
+/// A token. The caller decides what is shown as its `secret`.
 pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token {
     let PolicySources {
         policies,
@@ -105,6 +100,7 @@ pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token 
         templated,
     } = given(registry, &row.sources);
     let roles = row.roles.iter().filter_map(|id| registry.acl_role(id));
+
     Token {
         id: String::new(),
         accessor_id: row.accessor.to_string(),
@@ -157,6 +153,7 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
         datacenters: (!datacenters.is_empty()).then(|| Some(texts(datacenters))),
         ..policy
     };
+
     let services = sources.services.iter().map(|row| {
         let description = format!("synthetic policy for service identity {:?}", row.service);
         within(
@@ -164,6 +161,7 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
             &row.datacenters,
         )
     });
+
     let nodes = sources.nodes.iter().map(|row| {
         let description = format!("synthetic policy for node identity {:?}", row.node);
         within(
@@ -171,6 +169,7 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
             std::slice::from_ref(&row.datacenter),
         )
     });
+
     let templated = sources.templated.iter().filter_map(|row| {
         let description = format!(
             "synthetic policy generated from templated policy: {}",
@@ -182,6 +181,7 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
             &row.datacenters,
         ))
     });
+
     services.chain(nodes).chain(templated).collect()
 }
 
@@ -192,6 +192,8 @@ pub(crate) fn expanded(api: &Api, registry: &Registry, row: &TokenRow, secret: &
         .iter()
         .filter_map(|id| registry.acl_role(id))
         .collect();
+
+    // The token and its roles may link to the same policy.
     let of_roles = roles.iter().flat_map(|role| role.sources.policies.iter());
     let mut policies: Vec<&Text> = row.sources.policies.iter().chain(of_roles).collect();
     policies.sort();
@@ -200,10 +202,13 @@ pub(crate) fn expanded(api: &Api, registry: &Registry, row: &TokenRow, secret: &
         .into_iter()
         .filter_map(|id| registry.acl_policy(id))
         .map(|policy| shown_policy(policy));
+
+    // They may also have the same identity, which is listed once for each set of datacenters.
     let sources = roles.iter().map(|role| &role.sources).chain([&row.sources]);
     let mut synthetic: Vec<Policy> = sources.flat_map(synthetic_policies).collect();
     synthetic.sort_by(|one, other| one.id.cmp(&other.id));
     synthetic.dedup_by(|one, other| one.id == other.id && one.datacenters == other.datacenters);
+
     let expanded = Expanded {
         expanded_policies: policies.chain(synthetic).collect(),
         expanded_roles: roles

@@ -5,6 +5,7 @@ use std::time::Duration;
 use callboard_cluster::acl::{Secret, now, seed};
 use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
 use callboard_proto::api::acl::{HIDDEN, Link, PolicySources, TokenRequest, parse_timestamp};
+use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, Command, Registry, Write};
 use serde::Deserialize;
@@ -16,8 +17,8 @@ use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 
-/// The default limits for the lifetime of a token.
-const EXPIRATION: (Duration, Duration) =
+/// The default minimum and maximum lifetime of a token.
+const LIFETIME_LIMITS: (Duration, Duration) =
     (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
 /// The prefix of ids reserved for built-in tokens.
 const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
@@ -47,6 +48,7 @@ fn expires(
     now: Duration,
 ) -> Result<Option<Duration>, Failure> {
     let ttl = request.expiration_ttl.and_then(|ttl| ttl.positive());
+    // Go clients send the zero time for "not set".
     let time = request
         .expiration_time
         .as_deref()
@@ -65,25 +67,34 @@ fn expires(
             ))
         })?,
     };
+
+    // An imported token keeps what is left of its lifetime, whatever the limits here.
     if call.imports() {
         return Ok(Some(ends));
     }
-    let (min, max) = call.api.acl.settings().expiration.unwrap_or(EXPIRATION);
-    let left = ends.checked_sub(now).unwrap_or_default();
-    let go = callboard_proto::duration::GoDuration::from;
-    if left < min {
-        return Err(Failure::Refused(format!(
-            "Invalid Token: it cannot end less than {} in the future",
-            go(min)
-        )));
-    }
-    if left > max {
-        return Err(Failure::Refused(format!(
-            "Invalid Token: it cannot end more than {} in the future",
-            go(max)
-        )));
-    }
+    check_lifetime(call, ends.saturating_sub(now))?;
     Ok(Some(ends))
+}
+
+fn check_lifetime(call: &Call<'_>, lifetime: Duration) -> Result<(), Failure> {
+    let (min, max) = call
+        .api
+        .acl
+        .settings()
+        .expiration
+        .unwrap_or(LIFETIME_LIMITS);
+    let (comparison, limit) = if lifetime < min {
+        ("less", min)
+    } else if lifetime > max {
+        ("more", max)
+    } else {
+        return Ok(());
+    };
+
+    Err(Failure::Refused(format!(
+        "Invalid Token: it cannot end {comparison} than {} in the future",
+        GoDuration::from(limit)
+    )))
 }
 
 fn roles(registry: &Registry, links: &[Link]) -> Result<Vec<Text>, Failure> {
@@ -117,6 +128,7 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
         let text = "Invalid Token: AuthMethod is set by a login only";
         return Err(Failure::BadRequest(text.to_owned()));
     }
+
     // Consul's legacy tokens and configured management tokens can have any text as their secret.
     let is_kept = call.imports() && !["", HIDDEN].contains(&request.secret_id.as_str());
     let secret = if is_kept {
@@ -124,6 +136,7 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     } else {
         secret(&request.secret_id)?
     };
+
     let started = now();
     let mut token = seed::token(&secret, "", sources(&registry, &split(&request))?, started);
     token.description = description(&request.description)?;
@@ -140,7 +153,15 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
 /// Creates a token, and responds with its secret.
 async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Response, Failure> {
     call.stay_for(Some(&token))?;
-    let token = seed::digested(token);
+    store_new(call, seed::digested(token), secret).await
+}
+
+/// Writes a new token that has its hash, and responds with the stored row and its secret.
+pub(super) async fn store_new(
+    call: &Call<'_>,
+    token: TokenRow,
+    secret: &Secret,
+) -> Result<Response, Failure> {
     let accessor = token.accessor.clone();
     let command = AclCommand::TokenPut {
         token: Box::new(token),
@@ -153,6 +174,7 @@ async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Re
         .with_secret(&call.api.cluster, command, Some(secret))
         .await;
     call.api.cluster.propose(Command::Acl(command)).await?;
+
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_token(&accessor)
@@ -160,6 +182,7 @@ async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Re
     Ok(json(&shown(&registry, row, secret.reveal()), call.pretty()))
 }
 
+/// Replaces the description and the permissions of a token, or copies it for a path with `/clone`.
 pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     if let Some(accessor) = call.rest.strip_suffix("/clone") {
         return copy(call, accessor).await;
@@ -170,25 +193,14 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         let text = "Token Accessor ID in URL and payload do not match";
         return Err(Failure::BadRequest(text.to_owned()));
     }
+
     let registry = call.api.cluster.registry();
     call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     let known = registry
         .acl_token(&accessor)
         .ok_or(callboard_cluster::acl::UnknownToken)?;
-    if !same_secret(&request.secret_id, &known.secret) {
-        return Err(Failure::Refused(
-            "Changing a token's SecretID is not permitted".to_owned(),
-        ));
-    }
-    let time = request
-        .expiration_time
-        .as_deref()
-        .filter(|text| !text.is_empty());
-    if time.is_some_and(|text| parse_timestamp(text) != known.expires) {
-        return Err(Failure::Refused(
-            "Changing a token's ExpirationTime is not permitted".to_owned(),
-        ));
-    }
+    check_immutable_fields(&request, known)?;
+
     let token = TokenRow {
         description: description(&request.description)?,
         sources: sources(&registry, &split(&request))?,
@@ -201,6 +213,7 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         write: Write::Update,
     };
     call.api.cluster.propose(Command::Acl(command)).await?;
+
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_token(&accessor)
@@ -211,6 +224,26 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         .settings()
         .shown_secret(&registry, &call.access_in(&registry)?, row);
     Ok(json(&shown(&registry, row, secret), call.pretty()))
+}
+
+/// An update may repeat the secret and the expiration time, but not change them.
+fn check_immutable_fields(request: &TokenRequest, known: &TokenRow) -> Result<(), Failure> {
+    if !same_secret(&request.secret_id, &known.secret) {
+        return Err(Failure::Refused(
+            "Changing a token's SecretID is not permitted".to_owned(),
+        ));
+    }
+
+    let time = request
+        .expiration_time
+        .as_deref()
+        .filter(|text| !text.is_empty());
+    if time.is_some_and(|text| parse_timestamp(text) != known.expires) {
+        return Err(Failure::Refused(
+            "Changing a token's ExpirationTime is not permitted".to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// Whether the secret in an update is empty, hidden or unchanged.
@@ -225,6 +258,7 @@ struct CopyRequest {
     description: String,
 }
 
+/// Creates a token with a new secret, and the permissions and the expiration time of another.
 async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> {
     let request = match call.body(BODY_MAX).await? {
         body if body.is_empty() => CopyRequest::default(),
@@ -232,6 +266,7 @@ async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> 
             Failure::BadRequest(format!("Token decoding failed: {}", error.detail()))
         })?,
     };
+
     let registry = call.api.cluster.registry();
     let known = registry
         .acl_token(accessor)
@@ -241,6 +276,7 @@ async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> 
             "Cannot clone a token that was created by a login".to_owned(),
         ));
     }
+
     let secret = secret("")?;
     let text = if request.description.is_empty() {
         &*known.description
@@ -261,6 +297,7 @@ pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     if &*accessor != ANONYMOUS {
         uuid("Token AccessorID", &accessor)?;
     }
+
     let registry = call.api.cluster.registry();
     if call
         .access_in(&registry)?
@@ -270,6 +307,7 @@ pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
         let text = "Deletion of the request's authorization token is not permitted";
         return Err(Failure::Refused(text.to_owned()));
     }
+
     call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     check_token_deletion(&registry, &accessor)?;
     let command = AclCommand::TokensDelete {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_cluster::acl::of_check;
 use callboard_node::check::{Heartbeat, HeartbeatError};
-use callboard_node::local_state::{Answer, Written, is_final};
+use callboard_node::local_state::{Answer, is_final};
 use callboard_proto::acl::Level;
 use callboard_proto::acl::Resource;
 use callboard_proto::api::check::{CheckRequest, CheckUpdate};
@@ -130,9 +130,7 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let new = request.validate(&scope.node.name, instance, None, None)?;
     call.api.checks.allows(&new.check)?;
-    let node = scope.node.name.clone();
-    let id = new.check.id.clone();
-    let owner = scope.owner;
+
     let mut registration = Registration {
         node: scope.node,
         node_update: scope.update,
@@ -141,13 +139,7 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
         checks_replace: false,
     };
     call.permit_own_registration(&mut registration)?;
-    if call
-        .write_as(owner, Command::Register(Box::new(registration)))
-        .await?
-        == Written::Registry
-    {
-        call.api.checks.registered(&node, vec![id]).await;
-    }
+    call.register_as(scope.owner, registration).await?;
     Ok(reply::empty())
 }
 
@@ -196,6 +188,7 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     deliver(call, status, update.output, update.figures).await
 }
 
+/// Records a heartbeat of a TTL check. For a check of this agent it succeeds without a leader too.
 async fn deliver(
     call: &Call<'_>,
     status: CheckStatus,
@@ -213,10 +206,15 @@ async fn deliver(
         presence,
     };
     call.permit_check(&beat.node, &beat.id)?;
+
+    // Only the checks in the agent's local state can keep a status until there is a leader.
     if scope.owner == Owner::Elsewhere || !call.api.local.has_check(&beat.id) {
         call.api.checks.heartbeat(beat).await?;
         return Ok(reply::empty());
     }
+
+    // A success or a final error is the response. Other errors, and an attempt without a result,
+    // fall through.
     let checks = call.api.checks.clone();
     let sent = beat.clone();
     let delivered = async move |answer: Answer| {
@@ -231,6 +229,7 @@ async fn deliver(
         }
         None => {}
     }
+
     // The registry gets the status as soon as there is a leader.
     let registry = call.api.local.view();
     let (status, output) = call.api.checks.judge(&registry, &beat)?;

@@ -57,6 +57,7 @@ const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 const KNOWN_LEADER: HeaderName = HeaderName::from_static(meta::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(meta::LAST_CONTACT);
 
+/// Responds with a certificate and key for a service. With an index, waits for a newer one.
 async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let service = call.argument("Missing service name")?;
@@ -66,6 +67,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
         ));
     }
     call.permit(Resource::Service, service, Level::Write)?;
+
     // Counted as a blocked read, like every read with an index.
     let _waits = options.index.map(|_| call.api.telemetry.waiter());
     let wait = Wait::begin(call.api, options.wait);
@@ -76,6 +78,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     let leaf = call.api.authority.leaf(service, seen, wait.left()).await?;
     // The permission may have been removed during the wait.
     call.permit(Resource::Service, service, Level::Write)?;
+
     let view = call
         .api
         .cluster
@@ -96,6 +99,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
+/// Decides by the intentions whether the owner of a certificate may connect to a service.
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let body = call.body(BODY_MAX).await?;
@@ -105,6 +109,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
             "Target service must be specified".to_owned(),
         ));
     }
+
     for (field, given) in [
         ("Namespace", &asked.namespace),
         ("Partition", &asked.partition),
@@ -121,6 +126,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
             "ClientCertURI not a valid Connect identifier; expected {expected}"
         ))
     })?;
+
     call.permit(Resource::Service, &asked.target, Level::Write)?;
     let view = call.view(&options).await?;
     let default = call.api.authority.default_action();

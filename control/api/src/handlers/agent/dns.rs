@@ -31,6 +31,7 @@ async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
     if service != "consul" {
         call.permit(Resource::Service, service, Level::Read)?;
     }
+
     // With a dot or a leading underscore, the name could select another service than the permitted
     // one.
     let is_plain = service
@@ -42,6 +43,7 @@ async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
             clip(service)
         )));
     }
+
     let listener = identity.settings.load()["DNSAddrs"][0]
         .as_str()
         .and_then(|text| text.parse::<SocketAddr>().ok());

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::checks::shown;
 use super::instances::local;
-use super::services::Shown;
+use super::services::LocatedService;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::*;
@@ -41,7 +41,7 @@ pub(crate) const ROUTES: &[Route] = &[
 #[serde(rename_all = "PascalCase")]
 struct Health {
     aggregated_status: &'static str,
-    service: Option<Shown>,
+    service: Option<LocatedService>,
     checks: Option<Vec<HealthCheck>>,
 }
 
@@ -63,7 +63,7 @@ fn health(
         .map(|check| shown(call.api, check))
         .collect();
     let status = AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status)));
-    let service = Shown::of(AgentService::of(instance, call.api.datacenter()));
+    let service = LocatedService::of(AgentService::of(instance, call.api.datacenter()));
     (
         status,
         Health {
@@ -88,7 +88,8 @@ fn wants_text(call: &Call<'_>) -> bool {
     call.params.get("format") == Some("text") || call.accept_text
 }
 
-fn unhealthy(mut response: Response, status: StatusCode, reason: &str) -> Response {
+/// Sets the status of a response, and the header with its reason.
+fn with_status(mut response: Response, status: StatusCode, reason: &str) -> Response {
     *response.status_mut() = status;
     if let Ok(reason) = HeaderValue::from_str(reason) {
         response.headers_mut().insert(
@@ -99,11 +100,13 @@ fn unhealthy(mut response: Response, status: StatusCode, reason: &str) -> Respon
     response
 }
 
+/// The health of one instance. The HTTP status tells it too, for load balancers that read no body.
 fn health_by_id(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let id = call.argument("Missing serviceID")?;
     let registry = call.api.local.view();
     let access = call.access_in(&registry)?;
+
     let Some(instance) =
         local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id)
     else {
@@ -118,8 +121,9 @@ fn health_by_id(call: &Call<'_>) -> Result<Response, Failure> {
         } else {
             json(&absent, call.pretty())
         };
-        return Ok(unhealthy(body, StatusCode::NOT_FOUND, &reason));
+        return Ok(with_status(body, StatusCode::NOT_FOUND, &reason));
     };
+
     access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
     let (status, health) = health(call, &registry, &scope.node.name, instance);
     let body = if wants_text(call) {
@@ -127,9 +131,10 @@ fn health_by_id(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         json(&health, call.pretty())
     };
-    Ok(unhealthy(body, health_status(status), status.as_str()))
+    Ok(with_status(body, health_status(status), status.as_str()))
 }
 
+/// The health of a service's instances on a node. The worst of them decides the HTTP status.
 fn health_by_name(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let name = call.argument("Missing service Name")?;
@@ -139,6 +144,7 @@ fn health_by_name(call: &Call<'_>) -> Result<Response, Failure> {
         .filter(|instance| instance.service.as_str().eq_ignore_ascii_case(name))
         .map(|instance| health(call, &registry, &scope.node.name, instance))
         .collect();
+
     // Maintenance ranks above critical.
     let rank = |status: &AggregatedStatus| match status {
         AggregatedStatus::Status(status) => *status as u8,
@@ -152,13 +158,14 @@ fn health_by_name(call: &Call<'_>) -> Result<Response, Failure> {
         } else {
             json(&nothing, call.pretty())
         };
-        return Ok(unhealthy(body, StatusCode::NOT_FOUND, &reason));
+        return Ok(with_status(body, StatusCode::NOT_FOUND, &reason));
     };
+
     let list: Vec<_> = found.into_iter().map(|(_, health)| health).collect();
     let body = if wants_text(call) {
         reply::text(StatusCode::OK, worst.as_str())
     } else {
         json(&list, call.pretty())
     };
-    Ok(unhealthy(body, health_status(worst), worst.as_str()))
+    Ok(with_status(body, health_status(worst), worst.as_str()))
 }

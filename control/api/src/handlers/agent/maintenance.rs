@@ -70,6 +70,7 @@ async fn node_maintenance(call: &Call<'_>) -> Result<Response, Failure> {
     maintenance(call, InstanceId::none(), enable).await
 }
 
+/// Registers or removes the maintenance check of an instance, or of the node if `instance` is none.
 async fn maintenance(
     call: &Call<'_>,
     instance: InstanceId,
@@ -82,11 +83,9 @@ async fn maintenance(
             check: maintenance_check(call, node, instance)?,
             status_given: true,
         }];
-        let node = scope.node;
-        let node_update = scope.update;
         Command::Register(Box::new(Registration {
-            node,
-            node_update,
+            node: scope.node,
+            node_update: scope.update,
             instance: None,
             checks,
             checks_replace: false,
@@ -98,6 +97,7 @@ async fn maintenance(
             missing: Missing::Ignore,
         }
     };
+
     call.write_as(scope.owner, command).await?;
     Ok(reply::empty())
 }
@@ -118,6 +118,7 @@ pub(crate) fn maintenance_check(
         "Maintenance mode is enabled for this {of}, but no reason was provided. This is a default \
          message."
     );
+
     Ok(Check {
         node,
         id: check_id(&instance)?,

@@ -60,12 +60,8 @@ fn flag(call: &Call<'_>, name: &str) -> bool {
         .is_some_and(|value| value.is_empty() || value == "1" || value == "true")
 }
 
-/// A member as the API shows it.
-fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
-    let mut tags = json!({
-        "dc": info.datacenter, "id": info.node_id, "build": format!("{VERSION}:callboard"),
-        "vsn": "2", "vsn_min": "2", "vsn_max": "3", "segment": "",
-    });
+/// What a member has announced about itself by gossip, as tags. Defaults are left out.
+fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
     let stated = api
         .cluster
         .gossip()
@@ -76,11 +72,16 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
             tags[name] = json!(value);
         }
     }
-    if stated.diverged {
-        tags["diverged"] = json!("1");
-    }
     if let Some(is_on) = stated.rpc_tls {
         tags["rpc_tls"] = json!(u8::from(is_on).to_string());
+    }
+    if let Some((from, until)) = stated.certificate {
+        tags["cert_from"] = json!(from.to_string());
+        tags["cert_until"] = json!(until.to_string());
+    }
+
+    if stated.diverged {
+        tags["diverged"] = json!("1");
     }
     if stated.cut_off {
         tags["cut_off"] = json!("1");
@@ -91,53 +92,57 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
     if stated.quota_percent > 0 {
         tags["quota_percent"] = json!(stated.quota_percent.to_string());
     }
-    if let Some((from, until)) = stated.certificate {
-        tags["cert_from"] = json!(from.to_string());
-        tags["cert_until"] = json!(until.to_string());
-    }
-    match info.role {
-        MemberRole::Client => tags["role"] = json!("node"),
-        MemberRole::Server { bootstrap, expect } => {
-            let is_own = info.raft_id == api.cluster.node_id();
-            let more = [
-                ("role", "consul".to_owned()),
-                ("port", info.rpc.port().to_string()),
-                ("raft_vsn", "3".to_owned()),
-                ("wan_join_port", info.wan_port.to_string()),
-                ("acls", u8::from(api.acl.is_enabled()).to_string()),
-                ("ft_fs", "1".to_owned()),
-                ("ft_si", "1".to_owned()),
-                // Other members do not announce their gRPC ports.
-                (
-                    "grpc_port",
-                    if is_own {
-                        api.identity.grpc_ports.0
-                    } else {
-                        -1
-                    }
-                    .to_string(),
-                ),
-                (
-                    "grpc_tls_port",
-                    if is_own {
-                        api.identity.grpc_ports.1
-                    } else {
-                        -1
-                    }
-                    .to_string(),
-                ),
-            ];
-            for (name, value) in more {
-                tags[name] = json!(value);
-            }
-            if bootstrap {
-                tags["bootstrap"] = json!("1");
-            }
-            if expect > 0 {
-                tags["expect"] = json!(expect.to_string());
-            }
+}
+
+/// The tags of a member's role, with the names and values that Consul's members have.
+fn add_role_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
+    let (bootstrap, expect) = match info.role {
+        MemberRole::Client => {
+            tags["role"] = json!("node");
+            return;
         }
+        MemberRole::Server { bootstrap, expect } => (bootstrap, expect),
+    };
+
+    // Other members do not announce their gRPC ports.
+    let is_own = info.raft_id == api.cluster.node_id();
+    let (grpc_port, grpc_tls_port) = if is_own {
+        api.identity.grpc_ports
+    } else {
+        (-1, -1)
+    };
+    let of_server = [
+        ("role", "consul".to_owned()),
+        ("port", info.rpc.port().to_string()),
+        ("raft_vsn", "3".to_owned()),
+        ("wan_join_port", info.wan_port.to_string()),
+        ("acls", u8::from(api.acl.is_enabled()).to_string()),
+        ("ft_fs", "1".to_owned()),
+        ("ft_si", "1".to_owned()),
+        ("grpc_port", grpc_port.to_string()),
+        ("grpc_tls_port", grpc_tls_port.to_string()),
+    ];
+    for (name, value) in of_server {
+        tags[name] = json!(value);
     }
+
+    if bootstrap {
+        tags["bootstrap"] = json!("1");
+    }
+    if expect > 0 {
+        tags["expect"] = json!(expect.to_string());
+    }
+}
+
+/// A member as the API shows it. The protocol versions are constants for Consul's clients.
+fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
+    let mut tags = json!({
+        "dc": info.datacenter, "id": info.node_id, "build": format!("{VERSION}:callboard"),
+        "vsn": "2", "vsn_min": "2", "vsn_max": "3", "segment": "",
+    });
+    add_announced_tags(&mut tags, api, info);
+    add_role_tags(&mut tags, api, info);
+
     json!({
         "Name": info.name,
         "Addr": info.gossip.ip().to_string(),
@@ -171,11 +176,13 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
         .all()
         .into_iter()
         .map(|link| (link.datacenter, link.servers, link.error.is_none()));
+    let own = (links.own().to_owned(), links.own_servers(), true);
+
     let mut rows = Vec::new();
-    for (datacenter, servers, is_reached) in
-        std::iter::once((links.own().to_owned(), links.own_servers(), true)).chain(others)
-    {
+    for (datacenter, servers, is_reached) in std::iter::once(own).chain(others) {
         for server in servers {
+            // Only the servers of this datacenter are gossip members here. Of the others, the links
+            // know no more than a name, an id and an address.
             let own = members
                 .get(&server.name)
                 .filter(|_| datacenter == links.own())
@@ -197,6 +204,7 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
                 ),
                 incarnation: 0,
             };
+
             let status = if server.is_up && is_reached {
                 MemberStatus::Alive
             } else {
@@ -206,6 +214,20 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
         }
     }
     rows
+}
+
+/// The members of this datacenter, with their node names.
+fn lan_members(api: &Api) -> Vec<(String, Value)> {
+    let members = api.cluster.members();
+    members
+        .iter()
+        .map(|member| {
+            (
+                member.info.name.clone(),
+                shown(api, &member.info, member.status),
+            )
+        })
+        .collect()
 }
 
 fn members(call: &Call<'_>) -> Result<Response, Failure> {
@@ -220,34 +242,26 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
         );
         return Err(Failure::BadRequest(text));
     }
+
     let access = call.access()?;
-    let members = call.api.cluster.members();
-    let wan = flag(call, "wan");
     let filter = filter::<Document<Members>>(&call.read_options()?)?;
-    let asked: Vec<(String, Value)> = if wan {
+    let mut rows = if flag(call, "wan") {
         wan_members(call.api)
     } else {
-        members
-            .iter()
-            .map(|member| {
-                (
-                    member.info.name.clone(),
-                    shown(call.api, &member.info, member.status),
-                )
-            })
-            .collect()
+        lan_members(call.api)
     };
-    let count = asked.len();
-    let seen: Vec<Value> = asked
+
+    // Permissions apply before the filter, so that the header does not reveal what a hidden member
+    // matches.
+    let count = rows.len();
+    rows.retain(|(node, _)| access.may(Resource::Node, node, Level::Read));
+    let left_out = rows.len() < count;
+    let members: Vec<Value> = rows
         .into_iter()
-        .filter(|(node, _)| access.may(Resource::Node, node, Level::Read))
         .map(|(_, row)| row)
-        .collect();
-    let left_out = seen.len() < count;
-    let members: Vec<Value> = seen
-        .into_iter()
         .filter(|row| filter.matches(&Document::of(row)))
         .collect();
+
     let mut response = reply::json(&members, call.pretty());
     if left_out {
         reply::mark_filtered(&mut response);
@@ -263,6 +277,8 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
             .join(address)
             .await
             .map_err(Failure::Refused)?;
+
+        // The caller should learn now if the link to the primary does not lead to replication.
         let has_primary = call.api.links.status(&call.api.links.primary()).is_some();
         if has_primary && !call.api.cluster.leader_address().is_empty() {
             call.api.replication.check().await.map_err(|reason| {
@@ -271,6 +287,7 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
         }
         return Ok(reply::empty());
     }
+
     call.api
         .cluster
         .gossip()
@@ -301,6 +318,7 @@ async fn force_leave(call: &Call<'_>) -> Result<Response, Failure> {
             .strip_suffix(&format!(".{}", call.api.datacenter()))
             .unwrap_or(name);
     }
+
     let result = call
         .api
         .cluster

@@ -60,6 +60,7 @@ fn open(call: &Call<'_>) -> Result<Response, Failure> {
             "The response does not end: send the header Accept: {MEDIA_TYPE}"
         )));
     }
+
     let id = fastrand::u64(..);
     let presence = Presence {
         api: call.api.shared()?,
@@ -80,6 +81,7 @@ fn open(call: &Call<'_>) -> Result<Response, Failure> {
             ))
         },
     );
+
     let mut response = Response::new(ResponseBody::Stream(LineStream(Box::pin(lines))));
     response
         .headers_mut()

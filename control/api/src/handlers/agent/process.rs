@@ -146,6 +146,7 @@ fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
             call.pretty(),
         ));
     }
+
     let Some(text) = telemetry.consul_prometheus(cluster) else {
         let mut response = reply::empty();
         let reason = "Prometheus is not enabled since its retention time is not positive";
@@ -155,6 +156,7 @@ fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
             .insert(name, HeaderValue::from_static(reason));
         return Ok(response);
     };
+
     let mut response = reply::text(StatusCode::OK, text);
     response.headers_mut().insert(
         CONTENT_TYPE,
@@ -202,6 +204,7 @@ fn log_level(text: &str) -> Option<LogLevel> {
     }
 }
 
+/// Streams the log of this node until the client leaves or the node stops.
 fn monitor(call: &Call<'_>) -> Result<Response, Failure> {
     let text = call.params.get("loglevel").unwrap_or("");
     let level = log_level(text).ok_or_else(|| {
@@ -214,6 +217,7 @@ fn monitor(call: &Call<'_>) -> Result<Response, Failure> {
             "at most {SUBSCRIBERS_MAX} clients can stream the log at a time"
         )));
     };
+
     let (send, payload) = ResponseBody::pieces();
     let stop = call.api.stop.clone();
     tokio::spawn(async move {

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::instances::local;
 use super::members;
+use crate::api::Api;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};
 use crate::route::schema::*;
@@ -33,18 +34,8 @@ pub(crate) const ROUTES: &[Route] = &[get(
 fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     let api = call.api;
     let identity = &api.identity;
-    let acl = api.acl.is_enabled();
-    let registry = api.cluster.registry();
-    let status = api.cluster.status();
-    let members = api.cluster.members();
-    let checks: Vec<_> = registry
-        .checks_on(&identity.node_name)
-        .filter(|check| check.owner == CheckOwner::Agent)
-        .collect();
-    let beaten = checks.iter().filter(|check| &*check.kind == "ttl").count();
-    let services = local(&registry, &identity.node_name).count();
-    let meta: serde_json::Map<String, Value> = identity
-        .node()
+    let node = identity.node();
+    let meta: serde_json::Map<String, Value> = node
         .meta
         .iter()
         .map(|(key, value)| (key.to_string(), json!(value)))
@@ -64,44 +55,7 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
         "DebugConfig": debug_config(call),
         "Coord": api.cluster.gossip().coordinate(),
         "Member": members::own(api),
-        "Stats": {
-            "agent": {
-                "check_monitors": (checks.len() - beaten).to_string(),
-                "check_ttls": beaten.to_string(),
-                "checks": checks.len().to_string(),
-                "services": services.to_string(),
-            },
-            "build": {"prerelease": "", "revision": "", "version": VERSION, "version_metadata": ""},
-            "consul": {
-                "acl": if acl { "enabled" } else { "disabled" },
-                "bootstrap": identity.bootstrap.to_string(),
-                "known_datacenters": "1",
-                "leader": api.cluster.is_leader().to_string(),
-                "leader_addr": api.cluster.leader_address(),
-                "server": identity.server.to_string(),
-            },
-            "raft": {
-                "term": status.term.to_string(),
-                "last_log_index": status.last_log.to_string(),
-                "commit_index": status.committed.to_string(),
-                "applied_index": status.applied.to_string(),
-                "last_snapshot_index": status.checkpoint.to_string(),
-                "state": format!("{:?}", status.role),
-                "num_peers": status.voters.len().saturating_sub(1).to_string(),
-            },
-            "runtime": {
-                "arch": std::env::consts::ARCH,
-                "os": std::env::consts::OS,
-                "cpu_count": std::thread::available_parallelism().map_or(1, usize::from).to_string(),
-            },
-            "serf_lan": {
-                "members": members.len().to_string(),
-                "failed": members.count(MemberStatus::Failed).to_string(),
-                "left": members.count(MemberStatus::Left).to_string(),
-                "encrypted": api.cluster.gossip().keyring().is_encrypting().to_string(),
-            },
-            "serf_wan": {"members": "1", "failed": "0", "left": "0"},
-        },
+        "Stats": stats(api),
         "Meta": meta,
         "xDS": {
             "SupportedProxies": {"envoy": ENVOY_VERSIONS},
@@ -110,6 +64,66 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
         },
     });
     Ok(reply::json(&body, call.pretty()))
+}
+
+/// Builds `Stats`, in which Consul has every value as a string.
+fn stats(api: &Api) -> Value {
+    let identity = &api.identity;
+    let status = api.cluster.status();
+    let members = api.cluster.members();
+    let cpu_count = std::thread::available_parallelism().map_or(1, usize::from);
+
+    json!({
+        "agent": agent_stats(api),
+        "build": {"prerelease": "", "revision": "", "version": VERSION, "version_metadata": ""},
+        "consul": {
+            "acl": if api.acl.is_enabled() { "enabled" } else { "disabled" },
+            "bootstrap": identity.bootstrap.to_string(),
+            "known_datacenters": "1",
+            "leader": api.cluster.is_leader().to_string(),
+            "leader_addr": api.cluster.leader_address(),
+            "server": identity.server.to_string(),
+        },
+        "raft": {
+            "term": status.term.to_string(),
+            "last_log_index": status.last_log.to_string(),
+            "commit_index": status.committed.to_string(),
+            "applied_index": status.applied.to_string(),
+            "last_snapshot_index": status.checkpoint.to_string(),
+            "state": format!("{:?}", status.role),
+            "num_peers": status.voters.len().saturating_sub(1).to_string(),
+        },
+        "runtime": {
+            "arch": std::env::consts::ARCH,
+            "os": std::env::consts::OS,
+            "cpu_count": cpu_count.to_string(),
+        },
+        "serf_lan": {
+            "members": members.len().to_string(),
+            "failed": members.count(MemberStatus::Failed).to_string(),
+            "left": members.count(MemberStatus::Left).to_string(),
+            "encrypted": api.cluster.gossip().keyring().is_encrypting().to_string(),
+        },
+        "serf_wan": {"members": "1", "failed": "0", "left": "0"},
+    })
+}
+
+/// Counts the services on this node, and the checks that its agent owns.
+fn agent_stats(api: &Api) -> Value {
+    let registry = api.cluster.registry();
+    let node = &api.identity.node_name;
+    let checks: Vec<_> = registry
+        .checks_on(node)
+        .filter(|check| check.owner == CheckOwner::Agent)
+        .collect();
+    let ttl_checks = checks.iter().filter(|check| &*check.kind == "ttl").count();
+
+    json!({
+        "check_monitors": (checks.len() - ttl_checks).to_string(),
+        "check_ttls": ttl_checks.to_string(),
+        "checks": checks.len().to_string(),
+        "services": local(&registry, node).count().to_string(),
+    })
 }
 
 /// Builds `DebugConfig`: the addresses and ports of this node, and the settings in effect.

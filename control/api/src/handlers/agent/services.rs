@@ -5,15 +5,14 @@
 use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 
-use callboard_node::local_state::Written;
+use callboard_proto::InstanceId;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{AgentService, ServiceRequest};
 use callboard_proto::api::decode::{Unknown, from_slice};
-use callboard_proto::api::query::{ReadOptions, parse_bool};
+use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::instance::STARTED_META;
 use callboard_proto::text::Text;
-use callboard_proto::{CheckId, InstanceId};
 use callboard_registry::{Command, Missing, Prune, Registration, Topic};
 use http::{HeaderName, HeaderValue};
 use serde::Serialize;
@@ -65,7 +64,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
 /// An instance with its locality, which is stored as metadata.
 #[derive(Serialize)]
-pub(super) struct Shown {
+pub(super) struct LocatedService {
     #[serde(flatten)]
     service: AgentService,
     #[serde(rename = "Locality", skip_serializing_if = "Option::is_none")]
@@ -79,7 +78,7 @@ struct Locality {
     zone: Text,
 }
 
-impl Shown {
+impl LocatedService {
     pub(super) fn of(service: AgentService) -> Self {
         let place = |key: &str| service.meta.get(key).cloned();
         let region = place("region");
@@ -98,7 +97,7 @@ fn services(call: &Call<'_>) -> Result<Response, Failure> {
     let filter = filter::<AgentService>(&options)?;
     let registry = call.api.local.view();
     let access = call.access_in(&registry)?;
-    let services: BTreeMap<&InstanceId, Shown> = local(&registry, &scope.node.name)
+    let services: BTreeMap<&InstanceId, LocatedService> = local(&registry, &scope.node.name)
         .filter(|instance| access.allows(Resource::Service, instance.service.as_str(), Level::Read))
         .map(|instance| {
             (
@@ -107,7 +106,7 @@ fn services(call: &Call<'_>) -> Result<Response, Failure> {
             )
         })
         .filter(|(_, service)| filter.matches(service))
-        .map(|(id, service)| (id, Shown::of(service)))
+        .map(|(id, service)| (id, LocatedService::of(service)))
         .collect();
     Ok(call.filtered(&services, &access))
 }
@@ -122,6 +121,7 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
             .map_err(|_not_a_duration| callboard_proto::api::query::QueryError::Wait)?
             .positive(),
     };
+
     let seen = call.params.filled("hash");
     let mut subscription = call.api.cluster.hub().subscribe(&[Topic::Services]);
     let wait = Wait::begin(call.api, wait);
@@ -134,6 +134,7 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
             return Err(Failure::NotFound(format!("unknown service ID: {id}")));
         };
         access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
+
         // The SDK compares this with its definition, and would register again whenever it saw an
         // operator's weights.
         let is_of_sdk = instance.meta.get(STARTED_META).is_some();
@@ -146,8 +147,9 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
         if seen == Some(&hash) && wait.until(subscription.changed()).await {
             continue;
         }
+
         service.content_hash = hash.as_str().into();
-        let mut response = json(&Shown::of(service), call.pretty());
+        let mut response = json(&LocatedService::of(service), call.pretty());
         if let Ok(hash) = HeaderValue::from_str(&hash) {
             let name = HeaderName::from_static(callboard_proto::api::meta::CONTENT_HASH);
             response.headers_mut().insert(name, hash);
@@ -162,53 +164,46 @@ fn content_hash(service: &AgentService) -> String {
     format!("{:016x}", hasher.finish())
 }
 
+/// Registers an instance with its checks, and then the sidecar proxy that the request may describe.
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
     let mut request: ServiceRequest = from_slice(&body, Unknown::Refuse)?;
-    let along = sidecar::ready(call, &mut request, &scope.node.name).await?;
+
+    // Both registrations are validated and permitted before either is written.
+    let proxy = sidecar::prepare(call, &mut request, &scope.node.name).await?;
     let (instance, checks) = request.validate(&scope.node.name)?;
     for new in &checks {
         call.api.checks.allows(&new.check)?;
     }
-    let replace = call
-        .params
-        .get("replace-existing-checks")
-        .is_some_and(|text| text.is_empty() || parse_bool(text) == Some(true));
-    let beaten: Vec<CheckId> = checks.iter().map(|new| new.check.id.clone()).collect();
-    let node = scope.node.name.clone();
-    let owner = scope.owner;
     let mut registration = Registration {
         node: scope.node,
         node_update: scope.update,
         instance: Some(instance),
         checks,
-        checks_replace: replace,
+        checks_replace: call.is_on("replace-existing-checks"),
     };
     call.permit_own_registration(&mut registration)?;
+
     if let Some(instance) = &registration.instance {
         debug!(
-            node = node.as_str(),
+            node = registration.node.name.as_str(),
             instance = instance.id.as_str(),
             "registering an instance"
         );
     }
-    if call
-        .write_as(owner, Command::Register(Box::new(registration)))
-        .await?
-        == Written::Registry
-    {
-        call.api.checks.registered(&node, beaten).await;
-    }
-    if let Some(along) = along {
-        along.register(call, owner).await?;
+    call.register_as(scope.owner, registration).await?;
+    if let Some(proxy) = proxy {
+        proxy.register(call, scope.owner).await?;
     }
     Ok(reply::empty())
 }
 
+/// Deregisters an instance, and then its sidecar proxy.
 async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let id = instance_id(call.rest)?;
+    // A node without an agent is removed once it has no instances and checks.
     let prune = if scope.owner == Owner::Elsewhere {
         Prune::EmptyNode
     } else {
@@ -217,26 +212,18 @@ async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let node = scope.node.name;
     let owner = scope.owner;
     call.permit_instance(&node, &id)?;
-    let along = sidecar::of(&call.api.local.view(), &node, &id);
-    let command = Command::DeregisterInstance {
+
+    let proxy = sidecar::of(&call.api.local.view(), &node, &id);
+    let removal = |id, missing| Command::DeregisterInstance {
         node: node.clone(),
         id,
         prune,
-        missing: Missing::Refuse,
+        missing,
     };
-    call.write_as(owner, command).await?;
-    if let Some(along) = along {
-        let missing = Missing::Ignore;
-        call.write_as(
-            owner,
-            Command::DeregisterInstance {
-                node,
-                id: along,
-                prune,
-                missing,
-            },
-        )
-        .await?;
+    call.write_as(owner, removal(id, Missing::Refuse)).await?;
+    if let Some(proxy) = proxy {
+        call.write_as(owner, removal(proxy, Missing::Ignore))
+            .await?;
     }
     Ok(reply::empty())
 }

@@ -5,59 +5,42 @@
 
 use std::collections::BTreeSet;
 
-use callboard_node::local_state::Written;
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::sidecar::{Sidecar, free_port, sidecar_id};
 use callboard_proto::{InstanceId, NodeName};
-use callboard_registry::{Command, NodeUpdate, Registration, Registry};
+use callboard_registry::{NodeUpdate, Registration, Registry};
 use tokio::sync::MutexGuard;
 
 use crate::request::call::{Call, Owner};
 use crate::response::reply::Failure;
 
 /// A proxy with its port. No other proxy gets a port while it exists.
-pub(crate) struct Ready<'a> {
+pub(crate) struct PreparedProxy<'a> {
     registration: Registration,
     _turn: MutexGuard<'a, ()>,
 }
 
 /// Extracts the proxy from a service's registration and assigns a port.
-pub(crate) async fn ready<'a>(
+pub(crate) async fn prepare<'a>(
     call: &Call<'a>,
     request: &mut ServiceRequest,
     node: &NodeName,
-) -> Result<Option<Ready<'a>>, Failure> {
+) -> Result<Option<PreparedProxy<'a>>, Failure> {
     let Some(sidecar) = Sidecar::take(request)? else {
         return Ok(None);
     };
+
+    // Held until the proxy is registered, so that two requests do not choose the same port.
     let turn = call.api.sidecar_turn.lock().await;
-    let registry = call.api.local.view();
     let port = match sidecar.port() {
         Some(port) => port,
-        None => {
-            let known = registry
-                .instances_on(node)
-                .find(|instance| instance.id.as_str() == sidecar.id());
-            let used: BTreeSet<u16> = registry
-                .instances_on(node)
-                .map(|instance| instance.port)
-                .collect();
-            let (first, last) = call.api.sidecar_ports;
-            free_port((first, last), &used, known.map(|instance| instance.port)).ok_or_else(
-                || {
-                    let text = format!(
-                        "Invalid SidecarService: no free port between {first} and {last} \
-                         (ports.sidecar_min_port, ports.sidecar_max_port)"
-                    );
-                    Failure::BadRequest(text)
-                },
-            )?
-        }
+        None => choose_port(call, &sidecar, node)?,
     };
     let (instance, checks) = sidecar.at(port).validate(node)?;
     for new in &checks {
         call.api.checks.allows(&new.check)?;
     }
+
     let node = callboard_proto::Node {
         name: node.clone(),
         ..callboard_proto::Node::default()
@@ -72,30 +55,36 @@ pub(crate) async fn ready<'a>(
         checks_replace: true,
     };
     call.permit_own_registration(&mut registration)?;
-    Ok(Some(Ready {
+    Ok(Some(PreparedProxy {
         registration,
         _turn: turn,
     }))
 }
 
-impl Ready<'_> {
+/// A port of the configured range that no other instance on the node has.
+fn choose_port(call: &Call<'_>, sidecar: &Sidecar, node: &NodeName) -> Result<u16, Failure> {
+    let registry = call.api.local.view();
+    let known = registry
+        .instances_on(node)
+        .find(|instance| instance.id.as_str() == sidecar.id());
+    let used: BTreeSet<u16> = registry
+        .instances_on(node)
+        .map(|instance| instance.port)
+        .collect();
+
+    let (first, last) = call.api.sidecar_ports;
+    free_port((first, last), &used, known.map(|instance| instance.port)).ok_or_else(|| {
+        Failure::BadRequest(format!(
+            "Invalid SidecarService: no free port between {first} and {last} \
+             (ports.sidecar_min_port, ports.sidecar_max_port)"
+        ))
+    })
+}
+
+impl PreparedProxy<'_> {
     /// Registers the proxy.
     pub(crate) async fn register(self, call: &Call<'_>, owner: Owner) -> Result<(), Failure> {
-        let node = self.registration.node.name.clone();
-        let beaten: Vec<_> = self
-            .registration
-            .checks
-            .iter()
-            .map(|new| new.check.id.clone())
-            .collect();
-        if call
-            .write_as(owner, Command::Register(Box::new(self.registration)))
-            .await?
-            == Written::Registry
-        {
-            call.api.checks.registered(&node, beaten).await;
-        }
-        Ok(())
+        call.register_as(owner, self.registration).await
     }
 }
 
@@ -106,6 +95,6 @@ pub(crate) fn of(registry: &Registry, node: &NodeName, id: &InstanceId) -> Optio
         .instances_on(node)
         .find(|instance| instance.id.as_str() == wanted)?;
     let proxy: serde_json::Value = serde_json::from_str(&found.proxy).ok()?;
-    let goes = &*found.kind == "connect-proxy" && proxy["DestinationServiceID"] == id.as_str();
-    goes.then(|| found.id.clone())
+    let belongs = &*found.kind == "connect-proxy" && proxy["DestinationServiceID"] == id.as_str();
+    belongs.then(|| found.id.clone())
 }

@@ -101,6 +101,7 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
             .filter(|node| filter.matches(node))
     };
     let show_row = show.clone();
+
     // The order by distance can change without the rows.
     let has_rows = options.near.is_none();
     let query = Query::json(vec![Topic::Nodes], move |registry, access| {
@@ -111,6 +112,8 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
         sort_near(registry, &options, &mut nodes, |node| &node.node);
         nodes
     });
+
+    // A change stream compares the nodes one by one. It always visits all of them.
     Ok(query
         .shared()
         .with_rows(move |registry, access, since, see| {
@@ -126,9 +129,11 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
         }))
 }
 
+/// The names of the services, each with the tags of all its instances.
 fn services(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter(&options)?;
     let datacenter = call.api.datacenter().clone();
+    // Without a selection the response ignores nodes, and their changes must not wake the reader.
     let needs_nodes =
         !options.node_meta.is_empty() || options.filter.is_some() || options.peer.is_some();
     let topics = if needs_nodes {
@@ -136,6 +141,7 @@ fn services(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     } else {
         vec![Topic::Services]
     };
+
     let query = Query::new(topics, move |registry, access, pretty| {
         let mut services: BTreeMap<&ServiceName, BTreeSet<&Text>> = BTreeMap::new();
         for row in registry
@@ -190,8 +196,10 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
     };
     let filter = filter(options)?;
     let datacenter = call.api.datacenter().clone();
+    // There are no peers, so no node comes from one.
     let is_local = options.peer.is_none();
-    let rows = Topic::Node(name.folded());
+    let of_node = Topic::Node(name.folded());
+
     let query = Query::new(
         central.topics(vec![Topic::Nodes, Topic::Services]),
         move |registry, access, pretty| {
@@ -199,6 +207,7 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
                 .node(&name)
                 .or_else(|| registry.node_by_id(name.as_str()));
             let node = node.filter(|node| is_local && can_read_node(access, node));
+
             let mut merger = central.merger(registry);
             let instances = node
                 .into_iter()
@@ -213,6 +222,7 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
                     shown
                 })
                 .filter(|service| filter.matches(service));
+
             let node = node.map(|node| NodeShown::of(node, &datacenter));
             Answer::Json(if as_list {
                 encode(
@@ -230,5 +240,7 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
             })
         },
     );
-    Ok(query.large_if(move |registry| registry.is_large(&rows)))
+
+    // The query waits on whole tables, but reads only the rows of one node.
+    Ok(query.large_if(move |registry| registry.is_large(&of_node)))
 }

@@ -18,6 +18,7 @@ use callboard_proto::{
 };
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 
+use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
@@ -58,6 +59,7 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     );
     call.stay_in(&request.datacenter)?;
     let mut registration = registration(request)?;
+
     // A node that does not exist is created all the same, which needs the permission to write it.
     let is_new = || {
         call.api
@@ -69,6 +71,7 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     if registration.node_update == NodeUpdate::Skip && is_new() {
         registration.node_update = NodeUpdate::Put;
     }
+
     call.permit_own_registration(&mut registration)?;
     call.api
         .cluster
@@ -91,6 +94,8 @@ pub(crate) fn note_nested<'a>(
     }
 }
 
+/// Validates a request and converts it to a registration. The order of the checks decides which
+/// error a client gets.
 pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Failure> {
     if request.node.is_empty() {
         return Err(refused("Must provide node"));
@@ -101,9 +106,10 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
     if !request.id.is_empty() && uuid::Uuid::parse_str(&request.id).is_err() {
         return Err(refused(format!(
             "Bad node ID: {:?} is not a UUID",
-            request.id.chars().take(64).collect::<String>()
+            clip(&request.id)
         )));
     }
+
     let name = NodeName::parse(&request.node)
         .map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
     let node = Node {
@@ -115,6 +121,7 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
         created: Index::ZERO,
         modified: Index::ZERO,
     };
+
     let instance = match request.service {
         None => None,
         Some(service) if service.service.is_empty() && service.id.is_empty() => None,
@@ -123,6 +130,7 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
         }
         Some(service) => Some(service_request(service).instance()?),
     };
+    // A request may have both `Checks` and `Check`.
     let checks: Vec<CatalogCheckRequest> =
         request.checks.into_iter().chain(request.check).collect();
     if checks.len() > callboard_proto::api::agent::CHECKS_MAX {
@@ -136,6 +144,7 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
         .into_iter()
         .map(|check| new_check(check, &name))
         .collect::<Result<_, _>>()?;
+
     let node_update = if request.skip_node_update {
         NodeUpdate::Skip
     } else {
@@ -192,6 +201,8 @@ pub(crate) fn service_request(service: CatalogServiceRequest) -> ServiceRequest 
     }
 }
 
+/// Validates a check of a catalog registration on `node`. Without an id its name is the id, and
+/// without a status it is critical.
 pub(crate) fn new_check(
     request: CatalogCheckRequest,
     node: &NodeName,
@@ -203,6 +214,7 @@ pub(crate) fn new_check(
             node.as_str()
         )));
     }
+
     let id = if request.id.is_empty() {
         &request.name
     } else {
@@ -221,12 +233,14 @@ pub(crate) fn new_check(
         text => InstanceId::parse(text)
             .map_err(|error| InvalidRequest(format!("Invalid ServiceID: {error}")))?,
     };
+
     let (definition, stated_kind, shown_definition) = definition(request.definition)?;
     let kind = if request.kind.is_empty() {
         stated_kind
     } else {
         &request.kind
     };
+
     Ok(NewCheck {
         status_given: true,
         check: Check {
@@ -269,6 +283,7 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
         serde_json::Value::Object(shown).to_string().as_bytes(),
         Unknown::Ignore,
     )?;
+
     let probes = [
         ("http", &request.http),
         ("tcp", &request.tcp),
@@ -280,6 +295,7 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
         .iter()
         .find(|(_, address)| !address.is_empty())
         .map_or("", |(kind, _)| kind);
+
     // Consul stores a URL without a scheme, too, for monitors outside the cluster. The control
     // nodes cannot run it.
     let runs = request.http.is_empty() || request.http.contains("://");
@@ -291,17 +307,20 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
     Ok((definition, kind, text("check Definition", &body, TEXT_MAX)?))
 }
 
+/// Removes an instance if the request names one, else a check, else the whole node.
 async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let request: DeregisterRequest = call.decode(&body)?;
     // A misspelt ServiceID would remove the whole node.
     call.refuse_unknown_fields("Request decode failed")?;
     call.stay_in(&request.datacenter)?;
+
     if request.node.is_empty() {
         return Err(refused("Must provide node"));
     }
     let node = NodeName::parse(&request.node)
         .map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
+
     let command = if let Ok(id) = InstanceId::parse(&request.service_id) {
         call.permit_removal(&node, Some(&id), None)?;
         Command::DeregisterInstance {
@@ -321,6 +340,7 @@ async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
         call.permit_removal(&node, None, None)?;
         Command::DeregisterNode { node }
     } else {
+        // An invalid id must not be taken for a missing one, which would remove the node.
         return Err(Failure::BadRequest(
             "Invalid ServiceID or CheckID: too long, or contains control characters".to_owned(),
         ));

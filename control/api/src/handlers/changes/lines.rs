@@ -47,24 +47,24 @@ impl Freshness {
 }
 
 /// The source of a stream's lines.
-pub(super) trait News: Send + 'static {
-    /// A line as JSON. Without `silent`, `None` if there is nothing new.
+pub(super) trait LineSource: Send + 'static {
+    /// A line as JSON. Without `needs_keepalive`, `None` if there is nothing new.
     fn line(
         &mut self,
         api: &Api,
         access: &Access,
         freshness: Freshness,
-        silent: bool,
+        needs_keepalive: bool,
     ) -> Option<Bytes>;
 }
 
 /// Starts the response.
-pub(super) fn open(call: &Call<'_>, news: impl News) -> Result<Response, Failure> {
+pub(super) fn open(call: &Call<'_>, source: impl LineSource) -> Result<Response, Failure> {
     let api = call.api.shared()?;
     let lines = Lines {
         changed: api.changes.subscribe(),
         token: call.token.clone(),
-        news,
+        source,
         sent: None,
         end: Instant::now() + LIFE.mul_f64(1.0 + fastrand::f64() / 2.0),
         _waits: api.telemetry.waiter(),
@@ -84,7 +84,7 @@ struct Lines<N> {
     api: Arc<Api>,
     token: Option<Secret>,
     changed: watch::Receiver<u64>,
-    news: N,
+    source: N,
     /// When the last line was sent.
     sent: Option<Instant>,
     end: Instant,
@@ -92,29 +92,33 @@ struct Lines<N> {
     _waits: GaugeGuard,
 }
 
-impl<N: News> Lines<N> {
+impl<N: LineSource> Lines<N> {
     /// Waits for the next line; `None` ends the stream. The client reconnects, and then receives
     /// any error.
     async fn next(&mut self) -> Option<Bytes> {
         // The first line tells that the stream has begun.
-        let mut silent = self.sent.is_none();
+        let mut needs_keepalive = self.sent.is_none();
         loop {
             let access = self
                 .api
                 .access(&self.api.cluster.registry(), self.token.as_ref())
                 .ok()?;
             let freshness = Freshness::of(&self.api).await.ok()?;
-            if let Some(line) = self.news.line(&self.api, &access, freshness, silent) {
+            if let Some(line) = self
+                .source
+                .line(&self.api, &access, freshness, needs_keepalive)
+            {
                 self.sent = Some(Instant::now());
                 return Some(line);
             }
+
             let sent = self.sent.unwrap_or_else(Instant::now);
             tokio::select! {
                 changed = self.changed.changed() => {
                     changed.ok()?;
                     tokio::time::sleep_until(sent + GATHER).await;
                 }
-                () = tokio::time::sleep_until(sent + SILENCE_MAX) => silent = true,
+                () = tokio::time::sleep_until(sent + SILENCE_MAX) => needs_keepalive = true,
                 () = self.api.stop.cancelled() => return None,
             }
             if Instant::now() >= self.end {

@@ -106,11 +106,13 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
             },
         );
     }
+
     let mut changed = log.subscribe();
     let wait = Wait::begin(call.api, options.wait);
     let mut over = false;
     loop {
         let rows = selection.rows(log, &access, 0);
+        // The index of this route is the id of the last row, not one of the registry.
         let last = rows.last().map_or(1, |row| row.id);
         if options.index.is_none_or(|index| index.0 != last) || over {
             let mut response = call.filtered(&rows, &access);
@@ -143,13 +145,13 @@ struct RowLine<'a> {
     freshness: Option<Freshness>,
 }
 
-impl lines::News for Rows {
+impl lines::LineSource for Rows {
     fn line(
         &mut self,
         api: &Api,
         access: &Access,
         freshness: Freshness,
-        silent: bool,
+        needs_keepalive: bool,
     ) -> Option<Bytes> {
         let rows = self
             .selection
@@ -162,7 +164,7 @@ impl lines::News for Rows {
         } else {
             (None, &*rows)
         };
-        (silent || !rows.is_empty()).then(|| {
+        (needs_keepalive || !rows.is_empty()).then(|| {
             line(&RowLine {
                 index,
                 all,

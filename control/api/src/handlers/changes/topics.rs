@@ -42,6 +42,7 @@ struct ChangedTopics {
     freshness: Freshness,
 }
 
+/// Tells which topics changed after `?index=`, and waits if none has yet.
 async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let index = options.index.filter(|index| *index > Index::ZERO);
@@ -59,21 +60,24 @@ async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
             },
         );
     }
+
     let mut changed = log.subscribe();
     let begun = Instant::now();
     let wait = Wait::begin(api, options.wait);
-    let mut news = log.since_index(index, &access);
+    let mut changes = log.since_index(index, &access);
     if index.is_some() {
-        while news.subjects.is_empty() && wait.until(changed.changed()).await {
+        while changes.subjects.is_empty() && wait.until(changed.changed()).await {
+            // A fast series of changes arrives as one response.
             tokio::time::sleep_until(begun + GATHER).await;
-            news = log.since(news.position, &call.access()?);
+            changes = log.since(changes.position, &call.access()?);
         }
     }
+
     let view = call.view(&options).await?;
     let freshness = Freshness::of(api).await?;
     let answer = ChangedTopics {
-        index: news.index,
-        topics: news.subjects,
+        index: changes.index,
+        topics: changes.subjects,
         freshness,
     };
     let mut response = json(&answer, call.pretty());
@@ -90,28 +94,28 @@ struct Topics {
     rights: Option<Text>,
 }
 
-impl lines::News for Topics {
+impl lines::LineSource for Topics {
     fn line(
         &mut self,
         api: &Api,
         access: &Access,
         freshness: Freshness,
-        silent: bool,
+        needs_keepalive: bool,
     ) -> Option<Bytes> {
-        let mut news = match self.position {
+        let mut changes = match self.position {
             Some(position) => api.changes.since(position, access),
             None => api.changes.since_index(self.index, access),
         };
-        self.position = Some(news.position);
+        self.position = Some(changes.position);
         if access.fingerprint() != self.rights.as_deref() {
             self.rights = access.fingerprint().map(Text::from);
-            news.subjects = Subjects::all();
+            changes.subjects = Subjects::all();
         }
-        let is_due = silent || !news.subjects.is_empty();
+        let is_due = needs_keepalive || !changes.subjects.is_empty();
         is_due.then(|| {
             line(&ChangedTopics {
-                index: news.index,
-                topics: news.subjects,
+                index: changes.index,
+                topics: changes.subjects,
                 freshness,
             })
         })

@@ -5,7 +5,6 @@ use callboard_cluster::acl::Access;
 use callboard_node::connect::{Error, domain};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::connect::{CaConfigurationShown, CaRootShown, CaRoots};
-use callboard_proto::api::query::parse_bool;
 use callboard_proto::text::Text;
 use callboard_registry::{CaRoot, Registry, Topic};
 use http::HeaderValue;
@@ -94,11 +93,7 @@ impl From<Error> for Failure {
 pub(crate) async fn roots(call: &mut Call<'_>, shape: Shape) -> Result<Response, Failure> {
     let options = call.read_options()?;
     call.api.authority.started().await?;
-    let pem = shape == Shape::AsAsked
-        && call
-            .params
-            .get("pem")
-            .is_some_and(|asked| asked.is_empty() || parse_bool(asked) == Some(true));
+    let pem = shape == Shape::AsAsked && call.is_on("pem");
     let topics = vec![Topic::CaRoots];
     let query = if pem {
         Query::new(topics, |registry, _, _| as_pem(registry))

@@ -41,11 +41,13 @@ const COMPILE: &[Parameter] = &[parameter(
     Value::Text,
 )];
 
+/// Responds with the compiled route of a service. A POST may bring overrides in its body.
 async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let body = call.body(BODY_MAX).await?;
     let service = call.argument("Missing chain name")?.to_owned();
     call.permit(Resource::Service, &service, Level::Read)?;
+
     let request: ChainRequest = if body.is_empty() {
         ChainRequest::default()
     } else {
@@ -61,11 +63,13 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
             "Invalid OverrideMeshGateway.Mode: expected none, local or remote".to_owned(),
         ));
     }
+
     // The names of targets end with the trust domain, which is empty without a service mesh.
     match call.api.authority.started().await {
         Ok(_) | Err(Error::Disabled) => {}
         Err(error) => return Err(error.into()),
     }
+
     let datacenter = call
         .params
         .filled("compile-dc")
@@ -78,22 +82,20 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
         .collect();
     let query = Query::new(topics, move |registry, _, pretty| {
         let trust_domain = &domain(registry.trust_domain());
-        match registry.chain(CompileRequest {
+        let compile = CompileRequest {
             service: &service,
             datacenter: &datacenter,
             trust_domain,
             request: &request,
-        }) {
+        };
+        match registry.chain(compile) {
             Ok(chain) => Answer::Json(encode(&ChainAnswer { chain }, pretty)),
             Err(error) => Answer::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
     });
-    read(
-        call,
-        &options,
-        query
-            .cacheable()
-            .needs(Resource::Service, call.rest, Level::Read),
-    )
-    .await
+
+    let query = query
+        .cacheable()
+        .needs(Resource::Service, call.rest, Level::Read);
+    read(call, &options, query).await
 }

@@ -27,6 +27,8 @@ const KIND: EntryKind = EntryKind::ServiceIntentions;
 /// Changes the sources of an entry.
 type Edit<'a> = dyn Fn(&mut Vec<SourceIntention>) -> Result<(), Failure> + Sync + 'a;
 
+/// Changes the sources in the entry of a destination: reads it, applies `change`, and writes it if
+/// it is unchanged since. Otherwise it begins again, so `change` may run several times.
 async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(), Failure> {
     for _ in 0..TRIES {
         let registry = call.api.cluster.query(Consistency::Leader).await?.registry;
@@ -40,6 +42,7 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         };
         let before = entry.sources.clone();
         change(&mut entry.sources)?;
+
         // An unusable intention from an earlier release must not prevent a denial of another
         // source.
         let changed = entry
@@ -51,30 +54,21 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
                 .and_then(|()| changed.clone().try_for_each(check_source))
         };
         call.api.heavy(check).await.map_err(Failure::BadRequest)?;
-        let seen = row.map_or(Index::ZERO, |row| row.modified);
-        let command = if entry.sources.is_empty() {
-            if row.is_none() {
-                return Ok(());
+
+        let cas = Some(row.map_or(Index::ZERO, |row| row.modified));
+        let command = if !entry.sources.is_empty() {
+            Command::ConfigSet {
+                body: validated_body(call, entry).await?,
+                cas,
             }
+        } else if row.is_some() {
             Command::ConfigDelete {
                 kind: KIND,
                 name: destination.into(),
-                cas: Some(seen),
+                cas,
             }
         } else {
-            entry.normalise();
-            let entry = ConfigEntry::Intentions(Box::new(entry));
-            call.api
-                .heavy(|| entry.validate())
-                .await
-                .map_err(|error| Failure::BadRequest(error.to_string()))?;
-            let body = String::from_utf8_lossy(&encode(&entry, false))
-                .as_ref()
-                .into();
-            Command::ConfigSet {
-                body,
-                cas: Some(seen),
-            }
+            return Ok(());
         };
         if call.propose_recorded(command).await? == Outcome::ConditionMet(true) {
             return Ok(());
@@ -83,6 +77,19 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
     Err(Failure::Refused(
         "the intentions of this service are being changed by other requests; try again".to_owned(),
     ))
+}
+
+/// Normalizes and validates an entry, and encodes it for the log.
+async fn validated_body(call: &Call<'_>, mut entry: ServiceIntentions) -> Result<Text, Failure> {
+    entry.normalise();
+    let entry = ConfigEntry::Intentions(Box::new(entry));
+    call.api
+        .heavy(|| entry.validate())
+        .await
+        .map_err(|error| Failure::BadRequest(error.to_string()))?;
+    Ok(String::from_utf8_lossy(&encode(&entry, false))
+        .as_ref()
+        .into())
 }
 
 async fn body(call: &mut Call<'_>) -> Result<IntentionBody, Failure> {
@@ -108,9 +115,11 @@ fn is_named(source: &SourceIntention, name: &str) -> bool {
     source.name.eq_ignore_ascii_case(name)
 }
 
+/// Creates or replaces the intention between the source and the destination in the query.
 pub(crate) async fn put_exact(call: &mut Call<'_>) -> Result<Response, Failure> {
     let (source, destination) = ends(call)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
+
     let body = body(call).await?;
     for (field, given, known) in [
         ("SourceName", &body.source_name, &source),
@@ -127,6 +136,7 @@ pub(crate) async fn put_exact(call: &mut Call<'_>) -> Result<Response, Failure> 
             "Meta must not be specified; it belongs to the service-intentions entry".to_owned(),
         ));
     }
+
     let new = body.source(&source).map_err(Failure::BadRequest)?;
     edit(call, &destination, &|sources| {
         match sources.iter_mut().find(|known| is_named(known, &source)) {
@@ -167,6 +177,7 @@ fn with_id(
     })
 }
 
+/// Creates an intention with a new id, as Consul's older API does.
 pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = body(call).await?;
     for (field, name) in [
@@ -185,6 +196,7 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
             "ID must be empty when creating a new intention".to_owned(),
         ));
     }
+
     let id = uuid::Uuid::new_v4().to_string();
     let new = with_id(&body, &source, &id, &rfc3339(now()))?;
     edit(call, &destination, &|sources| {
@@ -210,9 +222,12 @@ async fn holder(call: &Call<'_>, id: &str) -> Result<Option<(String, SourceInten
     Ok(found)
 }
 
+/// Replaces the intention with an id. It keeps its destination and its time of creation.
 pub(crate) async fn put_by_id(call: &mut Call<'_>) -> Result<Response, Failure> {
     let id = call.argument("Missing intention ID")?.to_owned();
     let body = body(call).await?;
+
+    // The permission is that of the destination, which is known only after the look-up.
     let missing = || Failure::NotFound(format!("Intention not found: {id}"));
     let (destination, old) = holder(call, &id).await?.ok_or_else(missing)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
@@ -223,6 +238,7 @@ pub(crate) async fn put_by_id(call: &mut Call<'_>) -> Result<Response, Failure> 
             "DestinationName of an intention cannot be changed; delete it and create a new one";
         return Err(Failure::BadRequest(text.to_owned()));
     }
+
     let source = if body.source_name.is_empty() {
         &old.name
     } else {

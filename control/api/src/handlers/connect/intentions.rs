@@ -177,6 +177,7 @@ fn list(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     }))
 }
 
+/// Lists the intentions that can apply to calls from or to some services, and names the default.
 async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let end = match call.params.get("by").unwrap_or("") {
@@ -202,6 +203,7 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
             "required query parameter 'name' not set".to_owned(),
         ));
     }
+
     // An empty list instead of a refusal would lift the denials of a proxy.
     let needing =
         |query: Query, name: &String| query.needs(Resource::Intention, name.as_str(), Level::Read);
@@ -211,6 +213,7 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
         names.iter().fold(matched(end, names.clone()), needing),
     )
     .await?;
+
     let default = HeaderValue::from_static(call.api.authority.default_action().as_str());
     response
         .headers_mut()

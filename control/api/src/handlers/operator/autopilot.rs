@@ -1,7 +1,6 @@
 //! `/v1/operator/autopilot/…`: settings of autopilot, and the health of the servers.
 
 use callboard_cluster::identity::VERSION;
-use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::operator::{
     AutopilotConfig, AutopilotHealth, AutopilotState, ServerHealth, ServerState,
@@ -14,7 +13,6 @@ use callboard_registry::{
 };
 use http::StatusCode;
 
-use crate::guard::input::index;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::response::timestamp::rfc3339;
@@ -108,11 +106,7 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let cas: Option<Index> = call
-        .params
-        .get("cas")
-        .map(|text| index("cas", text))
-        .transpose()?;
+    let cas = call.index_parameter("cas")?;
     let body = call.body(BODY_MAX).await?;
     let settings = settings(call.decode(&body)?)?;
     let command = AutopilotCommand::Set { settings, cas };
@@ -152,6 +146,7 @@ fn since(row: &callboard_cluster::ServerHealth) -> Text {
     rfc3339(i64::try_from(row.since.as_secs()).unwrap_or(i64::MAX))
 }
 
+/// The health of each server. As in Consul, the status is 429 unless all are healthy.
 async fn health(call: &Call<'_>) -> Result<Response, Failure> {
     let health = servers(call).await?;
     let one = |row: &callboard_cluster::ServerHealth| ServerHealth {
@@ -168,6 +163,7 @@ async fn health(call: &Call<'_>) -> Result<Response, Failure> {
         voter: row.server.voter,
         stable_since: since(row),
     };
+
     let shown = AutopilotHealth {
         healthy: health.is_healthy(),
         failure_tolerance: health.tolerance(),
@@ -180,12 +176,15 @@ async fn health(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
-async fn state(call: &Call<'_>) -> Result<Response, Failure> {
-    let health = servers(call).await?;
-    let rows = &health.servers;
-    let id = |row: &callboard_cluster::ServerHealth| Text::from(row.server.id.as_str());
-    let one = |row: &callboard_cluster::ServerHealth| ServerState {
-        id: id(row),
+fn server_state(row: &callboard_cluster::ServerHealth) -> ServerState {
+    let role = match (row.server.leader, row.server.voter) {
+        (true, _) => "leader",
+        (false, true) => "voter",
+        (false, false) => "non-voter",
+    };
+
+    ServerState {
+        id: row.server.id.as_str().into(),
         name: row.server.name.as_str().into(),
         address: row.server.address.as_str().into(),
         node_status: status(row),
@@ -196,21 +195,26 @@ async fn state(call: &Call<'_>) -> Result<Response, Failure> {
         healthy: row.healthy,
         stable_since: since(row),
         read_replica: false,
-        status: match (row.server.leader, row.server.voter) {
-            (true, _) => "leader",
-            (false, true) => "voter",
-            (false, false) => "non-voter",
-        }
-        .into(),
+        status: role.into(),
         meta: None,
         node_type: "voter".into(),
-    };
+    }
+}
+
+async fn state(call: &Call<'_>) -> Result<Response, Failure> {
+    let health = servers(call).await?;
+    let rows = &health.servers;
+    let id = |row: &callboard_cluster::ServerHealth| Text::from(row.server.id.as_str());
+
     let tolerance = health.tolerance();
     let shown = AutopilotState {
         healthy: health.is_healthy(),
         failure_tolerance: tolerance,
         optimistic_failure_tolerance: tolerance,
-        servers: rows.iter().map(|row| (id(row), one(row))).collect(),
+        servers: rows
+            .iter()
+            .map(|row| (id(row), server_state(row)))
+            .collect(),
         leader: rows
             .iter()
             .find(|row| row.server.leader)

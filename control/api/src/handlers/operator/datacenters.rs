@@ -3,7 +3,6 @@
 use callboard_node::datacenter_report::{DatacenterReport, report};
 use callboard_node::replication::Promotion;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::query::parse_bool;
 
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};
@@ -79,10 +78,7 @@ fn list(call: &Call<'_>) -> Result<Response, Failure> {
 /// flag.
 fn permitted(call: &Call<'_>, flag: &str) -> Result<bool, Failure> {
     call.permit(Resource::Acl, "", Level::Write)?;
-    Ok(call
-        .params
-        .get(flag)
-        .is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true)))
+    Ok(call.is_on(flag))
 }
 
 async fn promote(call: &Call<'_>) -> Result<Response, Failure> {

@@ -80,6 +80,7 @@ async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
         .params
         .get("local-only")
         .is_some_and(|value| value.is_empty() || value == "true");
+
     let report = call
         .api
         .cluster
@@ -92,6 +93,9 @@ async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
             "1/1 nodes reported failure: {reason}"
         )));
     }
+
+    // Consul lists the keys of each gossip pool: that of the servers (WAN), then that of all
+    // members.
     let pool = |report: &KeyReport, wan: bool| {
         json!({
             "WAN": wan,

@@ -36,7 +36,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Transfer leadership to another server",
         |call| Box::pin(transfer(call)),
     )
-    .with(&[HEIR])
+    .with(&[SUCCESSOR])
     .returns(schema_of::<BTreeMap<String, Value>>())
     .marked(Mark::Leaderless)
     .needs(Right::Global(Resource::Operator, Level::Write)),
@@ -59,6 +59,7 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
         Ok(Ok(health)) => health.servers.into_iter().map(|row| row.server).collect(),
         Ok(Err(_)) | Err(_) => cluster.servers(),
     };
+
     let servers: Vec<Value> = servers
         .into_iter()
         .map(|server| {
@@ -100,18 +101,19 @@ async fn remove_peer(call: &Call<'_>) -> Result<Response, Failure> {
             known == address
         })?,
     };
+
     call.api.cluster.remove_server(id).await?;
     Ok(reply::empty())
 }
 
 async fn transfer(call: &Call<'_>) -> Result<Response, Failure> {
-    let heir = match call.params.filled("id") {
+    let successor = match call.params.filled("id") {
         None => None,
         Some(id) => Some(server(call, &format!("id {id:?}"), |known, _| {
             known.eq_ignore_ascii_case(id)
         })?),
     };
-    if call.api.cluster.transfer_leader(heir).await? {
+    if call.api.cluster.transfer_leader(successor).await? {
         Ok(reply::json(&json!({"Success": true}), call.pretty()))
     } else {
         Err(Failure::Refused("cannot find peer".to_owned()))

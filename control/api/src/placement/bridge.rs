@@ -1,0 +1,69 @@
+//! The placement of a request during a move from Consul, and after one that was given up.
+//!
+//! `serve::run` enters here for [`Destination::Bridge`](super::destination::Destination::Bridge).
+//! The route's [`Bridged`] says what a move means for it.
+
+use callboard_proto::bridge::STATE;
+
+use crate::placement::{given_up, move_in_keys, moving};
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response};
+use crate::route::{Bridged, ResponseFuture, Route};
+
+/// Runs a route on this node, given all routes of its path.
+pub(crate) type RunHere =
+    for<'a> fn(&'a mut Call<'_>, &'a [Route], &'a Route) -> ResponseFuture<'a>;
+
+/// Whether a move can change the response to a request.
+pub(crate) fn concerns(call: &Call<'_>, route: &Route) -> bool {
+    // Only its argument shows that a request comes from an outdated bridge.
+    if call.rest == STATE {
+        return true;
+    }
+    route.bridged != Bridged::No && (is_moving(call, route) || given_up::applies(call.api))
+}
+
+/// Whether a move is under way, and the route is declared to follow it.
+fn is_moving(call: &Call<'_>, route: &Route) -> bool {
+    let api = call.api;
+    route.bridged != Bridged::No && api.consul.current(&api.cluster.registry()).is_some()
+}
+
+/// Has Consul respond to a request, refuses it, or runs it `here`.
+pub(crate) async fn run(
+    call: &mut Call<'_>,
+    of_path: &[Route],
+    route: &Route,
+    target: &str,
+    here: RunHere,
+) -> Result<Response, Failure> {
+    let api = call.api;
+    move_in_keys::refuse_outdated(call, route)?;
+
+    while is_moving(call, route)
+        && let Some(link) = moving::settled(call, route).await?
+    {
+        let response: ResponseFuture<'_> = Box::pin(async {
+            if let Some(response) = moving::intercept(call, route, target, &link).await? {
+                return Ok(response);
+            }
+            call.may_have_foreign_index = true;
+            here(call, of_path, route).await
+        });
+        // A read that waits begins again at the new home. A write may have taken effect, so it is
+        // never repeated.
+        tokio::select! {
+            biased;
+            () = moving::changed(api, &link), if !route.writes() => {}
+            response = response => return response,
+        }
+    }
+
+    // This comes last, because the move may have been given up while the request waited above.
+    if given_up::may_take_lock(api, route) {
+        given_up::refuse_locks(call, route).await?;
+    }
+    call.wait_limit = given_up::longest_wait(call);
+    call.may_have_foreign_index = is_moving(call, route);
+    here(call, of_path, route).await
+}
