@@ -114,10 +114,11 @@ pub(crate) async fn run(bridge: Bridge) -> CommandResult {
                 .map(|()| 0);
         }
     };
-    match (
-        bridge::send(&client.api()?.current().remote(), &request).await?,
-        request,
-    ) {
+
+    // The running bridge carries these out. An inner error is its own refusal, or its report of
+    // conflicts.
+    let outcome = bridge::send(&client.api()?.current().remote(), &request).await?;
+    match (outcome, request) {
         (Ok(text), _) => print_line(text).map(|()| 0),
         (Err(text), Request::Status | Request::Overwrite) => {
             print_line(text).map(|()| PROBLEMS_FOUND)
@@ -141,6 +142,7 @@ async fn start(consul: Consul) -> CommandResult {
         ));
         tokio::spawn(serve_metrics(listener, reports));
     }
+
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
     let stop = futures_util::future::select(Box::pin(interrupt.recv()), Box::pin(terminate.recv()));
@@ -161,6 +163,7 @@ async fn serve_metrics(listener: TcpListener, report: watch::Receiver<Report>) -
                 continue;
             }
         };
+
         let report = report.clone();
         let service = service_fn(move |_| {
             let response = http::Response::builder()

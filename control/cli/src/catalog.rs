@@ -1,12 +1,15 @@
 //! `catalog`: datacenters, nodes and services.
 
-use clap::{Args, Subcommand};
-use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use crate::client::{ClientFlags, Target, rows};
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+
+use crate::client::{Api, ClientFlags, Target};
 use crate::error::{CommandResult, Failure};
 use crate::flags::ListFlag;
-use crate::output::{cells, pairs, print_line, print_note, table, text, write};
+use crate::output::{cells, joined_pairs, print_line, print_note, table, write};
+use crate::responses::{NodeInstances, WithJson, or_default};
 
 /// List datacenters, nodes and services
 #[derive(Debug, Args)]
@@ -108,6 +111,40 @@ fn with_meta(mut target: Target, pairs: &[String]) -> Result<Target, Failure> {
     Ok(target)
 }
 
+/// A row of the list of nodes, or the node in a row of a service.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct NodeRow {
+    node: String,
+    #[serde(rename = "ID")]
+    id: String,
+    address: String,
+    datacenter: String,
+    #[serde(deserialize_with = "or_default")]
+    tagged_addresses: BTreeMap<String, String>,
+    #[serde(alias = "NodeMeta", deserialize_with = "or_default")]
+    meta: BTreeMap<String, String>,
+}
+
+impl NodeRow {
+    /// The columns of the table. The short form has only the first group of the id.
+    fn cells(&self, detailed: bool) -> Vec<String> {
+        let id = if detailed {
+            &self.id
+        } else {
+            self.id.split('-').next().unwrap_or_default()
+        };
+        let mut line = cells([&self.node, id, &self.address, &self.datacenter]);
+        if detailed {
+            line.extend([
+                joined_pairs(&self.tagged_addresses),
+                joined_pairs(&self.meta),
+            ]);
+        }
+        line
+    }
+}
+
 async fn nodes(flags: Nodes) -> Result<(), Failure> {
     let target = match &flags.service {
         Some(service) => Target::of("/v1/catalog/service/", service),
@@ -116,107 +153,37 @@ async fn nodes(flags: Nodes) -> Result<(), Failure> {
     let target = with_meta(target, &flags.node_meta)?
         .maybe("near", flags.near.as_deref())
         .maybe("filter", flags.filter.as_deref());
-    let mut found = rows(
-        flags
-            .client
-            .api()?
-            .json("Error listing nodes", target)
-            .await?,
-    );
+    let api = flags.client.api()?;
+    let mut found: Vec<WithJson<NodeRow>> = api.list("Error listing nodes", target).await?;
+
     // A node can have several instances.
-    let mut seen = std::collections::HashSet::new();
-    found.retain(|row| seen.insert(text(row, "Node")));
+    let mut seen = HashSet::new();
+    found.retain(|row| seen.insert(row.node.clone()));
+    // With -near, the server has sorted by distance.
     if flags.near.is_none() {
-        found.sort_by_key(|row| text(row, "Node"));
+        found.sort_by(|one, other| one.node.cmp(&other.node));
     }
+
     if flags.shape.is_data() {
-        return flags
-            .shape
-            .print(&found, found.iter().map(|row| text(row, "Node")));
+        return flags.shape.print(&found, found.iter().map(|row| &row.node));
     }
     if found.is_empty() {
         print_note("No nodes match the given query - try expanding your search");
         return Ok(());
     }
+
     let detailed = flags.detailed || flags.shape.is_wide();
-    let meta = if flags.service.is_some() {
-        "NodeMeta"
-    } else {
-        "Meta"
-    };
-    let line = |row: &Value| {
-        let id = text(row, "ID");
-        let begin = |id: &str| {
-            vec![
-                text(row, "Node"),
-                id.to_owned(),
-                text(row, "Address"),
-                text(row, "Datacenter"),
-            ]
-        };
-        if detailed {
-            [
-                begin(&id),
-                vec![pairs(&row["TaggedAddresses"]), pairs(&row[meta])],
-            ]
-            .concat()
-        } else {
-            begin(id.split('-').next().unwrap_or_default())
-        }
-    };
-    let head = if detailed {
-        cells(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"])
-    } else {
-        cells(["Node", "ID", "Address", "DC"])
-    };
-    write(table(&[vec![head], found.iter().map(line).collect()].concat()).as_bytes())
+    let mut lines = vec![cells(["Node", "ID", "Address", "DC"])];
+    if detailed {
+        lines[0].extend(cells(["TaggedAddresses", "Meta"]));
+    }
+    lines.extend(found.iter().map(|row| row.cells(detailed)));
+    write(table(&lines).as_bytes())
 }
 
 async fn services(flags: Services) -> Result<(), Failure> {
-    let api = flags.client.api()?;
-    let doing = "Error listing services";
-    let mut found: Vec<(String, Vec<String>)> = Vec::new();
-    let tags = |list: &Value| {
-        rows(list.clone())
-            .iter()
-            .filter_map(|tag| tag.as_str().map(str::to_owned))
-            .collect()
-    };
-    match &flags.node {
-        None => {
-            let target = with_meta(Target::new("/v1/catalog/services"), &flags.node_meta)?;
-            let all: Value = api.json(doing, target).await?;
-            found.extend(
-                all.as_object()
-                    .into_iter()
-                    .flatten()
-                    .map(|(name, list)| (name.clone(), tags(list))),
-            );
-        }
-        Some(node) => {
-            let target = with_meta(Target::of("/v1/catalog/node/", node), &flags.node_meta)?;
-            let all: Value = api.json(doing, target).await?;
-            for row in all["Services"]
-                .as_object()
-                .into_iter()
-                .flat_map(|rows| rows.values())
-            {
-                let name = text(row, "Service");
-                let more: Vec<String> = tags(&row["Tags"]);
-                match found.iter_mut().find(|(known, _)| *known == name) {
-                    Some((_, known)) => known.extend(more),
-                    None => found.push((name, more)),
-                }
-            }
-        }
-    }
-    for (_, tags) in &mut found {
-        tags.sort();
-        tags.dedup();
-    }
-    found.sort();
+    let found = tags_by_service(&flags.client.api()?, &flags).await?;
     if flags.shape.is_data() {
-        let found: std::collections::BTreeMap<_, _> = found.into_iter().collect();
         return flags.shape.print(&found, found.keys());
     }
     if found.is_empty() {
@@ -224,11 +191,40 @@ async fn services(flags: Services) -> Result<(), Failure> {
         return Ok(());
     }
     if !flags.tags && !flags.shape.is_wide() {
-        return found.iter().try_for_each(|(name, _)| print_line(name));
+        return found.keys().try_for_each(print_line);
     }
+
     let lines: Vec<Vec<String>> = found
         .into_iter()
-        .map(|(name, tags)| cells([name, tags.join(",")]))
+        .map(|(name, tags)| cells([name, Vec::from_iter(tags).join(",")]))
         .collect();
     write(table(&lines).as_bytes())
+}
+
+/// The services that the flags select, each with the tags of all its instances.
+async fn tags_by_service(
+    api: &Api,
+    flags: &Services,
+) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+    let doing = "Error listing services";
+    let Some(node) = &flags.node else {
+        let target = with_meta(Target::new("/v1/catalog/services"), &flags.node_meta)?;
+        let all: Option<BTreeMap<String, Option<BTreeSet<String>>>> =
+            api.json(doing, target).await?;
+        let all = all.into_iter().flatten();
+        return Ok(all
+            .map(|(name, tags)| (name, tags.unwrap_or_default()))
+            .collect());
+    };
+
+    let target = with_meta(Target::of("/v1/catalog/node/", node), &flags.node_meta)?;
+    let node: Option<NodeInstances> = api.json(doing, target).await?;
+    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for instance in node.unwrap_or_default().services.into_values() {
+        found
+            .entry(instance.service)
+            .or_default()
+            .extend(instance.tags);
+    }
+    Ok(found)
 }

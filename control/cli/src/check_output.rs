@@ -24,6 +24,7 @@ pub(crate) async fn fill_outputs<'a>(
     if missing.peek().is_none() || api.remote_datacenter().await?.is_some() {
         return Ok(());
     }
+
     let own: ReadResult<BTreeMap<String, HealthCheck>> =
         api.look(Target::new("/v1/agent/checks")).await?;
     let Some(own) = own.value() else {

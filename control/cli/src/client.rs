@@ -26,7 +26,7 @@ use crate::output::print_note;
 pub(crate) use callboard_node::api_target::Target;
 
 /// The timeout of requests that do not wait for anything.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A string that is never printed.
 #[derive(Clone)]
@@ -272,7 +272,7 @@ fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
                 .filter(|text| !text.is_empty()),
         )
         .stale_reads(false)
-        .request_timeout(PATIENCE);
+        .request_timeout(TIMEOUT);
     match token.filter(|token| !token.0.is_empty()) {
         Some(Secret(token)) => builder.token(token),
         None => builder,
@@ -303,6 +303,11 @@ impl Api {
             datacenter: flags.datacenter.clone(),
             stale: flags.stale,
         })
+    }
+
+    /// Whether an address of the agent begins with `https://`.
+    pub(crate) fn uses_https(&self) -> bool {
+        self.client.servers().iter().any(Address::is_https)
     }
 
     /// The same cluster, for copying.
@@ -369,19 +374,23 @@ impl Api {
         method: Method,
         target: Target,
         body: impl Into<Bytes>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Answer, Failure> {
         let target = self.full(target, method == Method::GET);
         let answer = self
             .client
             .raw()
-            .request_within(method, &target, body, patience)
+            .request_within(method, &target, body, timeout)
             .await?;
+
         // Warn only once, because some commands send many requests.
-        static TOLD: AtomicBool = AtomicBool::new(false);
-        if answer.header(FILTERED_BY_ACLS) == Some("true") && !TOLD.swap(true, Ordering::Relaxed) {
+        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+        if answer.header(FILTERED_BY_ACLS) == Some("true")
+            && !HAS_WARNED.swap(true, Ordering::Relaxed)
+        {
             print_note("The result is incomplete: the token may not read all of it");
         }
+
         let ignored = answer
             .header("x-callboard-ignored")
             .filter(|_| target.as_str().starts_with("/v1/acl/policy"));
@@ -397,8 +406,7 @@ impl Api {
     pub(crate) async fn get(&self, doing: &str, target: Target) -> Result<Answer, Failure> {
         success(
             doing,
-            self.ask(Method::GET, target, Bytes::new(), PATIENCE)
-                .await?,
+            self.ask(Method::GET, target, Bytes::new(), TIMEOUT).await?,
         )
     }
 
@@ -411,15 +419,23 @@ impl Api {
         decode(doing, &self.get(doing, target).await?)
     }
 
+    /// Reads a JSON list, which Consul writes as `null` when it is empty.
+    pub(crate) async fn list<T: DeserializeOwned>(
+        &self,
+        doing: &str,
+        target: Target,
+    ) -> Result<Vec<T>, Failure> {
+        let rows: Option<Vec<T>> = self.json(doing, target).await?;
+        Ok(rows.unwrap_or_default())
+    }
+
     /// Reads JSON; `None` for status 404.
     pub(crate) async fn json_if<T: DeserializeOwned>(
         &self,
         doing: &str,
         target: Target,
     ) -> Result<Option<T>, Failure> {
-        let answer = self
-            .ask(Method::GET, target, Bytes::new(), PATIENCE)
-            .await?;
+        let answer = self.ask(Method::GET, target, Bytes::new(), TIMEOUT).await?;
         if answer.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
@@ -460,7 +476,7 @@ impl Api {
         target: Target,
         body: impl Into<Bytes>,
     ) -> Result<Answer, Failure> {
-        success(doing, self.ask(method, target, body, PATIENCE).await?)
+        success(doing, self.ask(method, target, body, TIMEOUT).await?)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_error, print_line};
 
 /// The timeout of `leave`, which waits until the other nodes know.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(120);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often a pod that the other servers need asks whether they still do.
 const NEEDED_POLL: Duration = Duration::from_secs(2);
 /// How long that pod goes on without an answer. An uninstalled chart has taken its rights away.
@@ -82,6 +82,7 @@ pub(crate) async fn join(join: Join) -> CommandResult {
             }
         }
     }
+
     if joined == 0 {
         return Err(Failure::new(
             last.unwrap_or(Kind::Failed),
@@ -106,8 +107,9 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
         };
         wait_for_turn(&api, ordinal).await;
     }
+
     let answer = api
-        .ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE)
+        .ask(Method::PUT, target, Bytes::new(), LEAVE_TIMEOUT)
         .await?;
     success("Error leaving", answer)?;
     print_line("Graceful leave complete")?;

@@ -159,6 +159,7 @@ pub(crate) fn run(
     if exit_codes == ExitCodes::Own {
         confirm::ask_on_terminal(matches)?;
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

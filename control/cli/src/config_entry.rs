@@ -3,14 +3,16 @@
 use callboard_proto::api::loose;
 use clap::{Args, Subcommand};
 use http::StatusCode;
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::{Api, ClientFlags, Target, decode, rows};
+use crate::client::{Api, ClientFlags, Target, decode};
 use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
 use crate::history::{History, Listing, Purging, Span};
-use crate::output::{print_json, print_line, text};
+use crate::output::{print_json, print_line};
+use crate::responses::WithJson;
 
 /// Read and write config entries
 #[derive(Debug, Args)]
@@ -191,31 +193,19 @@ fn entry(path: &str) -> Result<(Value, String, String), Failure> {
         path,
         "Failed to decode config entry input",
     )?);
-    let member = |name: &str| {
-        let map = value.as_object()?;
-        map.iter()
-            .find(|(key, _)| key.eq_ignore_ascii_case(name))?
-            .1
-            .as_str()
-            .map(str::to_owned)
-    };
-    match (member("kind"), member("name")) {
-        (Some(kind), name) => {
-            // Some kinds have a single entry, whose name can be omitted.
-            let name = name.unwrap_or_else(|| {
-                if kind == "mesh" {
-                    "mesh".into()
-                } else {
-                    String::new()
-                }
-            });
-            Ok((value, kind, name))
-        }
-        _ => Err(Failure::usage(
+    let Some(kind) = definition_file::field(&value, "kind").map(str::to_owned) else {
+        return Err(Failure::usage(
             "Failed to decode config entry input: payload does not contain a kind/Kind key at the \
              top level",
-        )),
-    }
+        ));
+    };
+
+    // There is only one entry of the kind `mesh`, so its name can be omitted.
+    let default_name = if kind == "mesh" { "mesh" } else { "" };
+    let name = definition_file::field(&value, "name")
+        .unwrap_or(default_name)
+        .to_owned();
+    Ok((value, kind, name))
 }
 
 async fn put(write: Write) -> CommandResult {
@@ -244,10 +234,16 @@ async fn written(api: &Api, doing: &str, target: Target, value: &Value) -> Resul
 }
 
 async fn names(list: List) -> CommandResult {
+    #[derive(Deserialize)]
+    struct Entry {
+        #[serde(rename = "Name", default)]
+        name: String,
+    }
+
     let doing = format!("Error listing config entries for kind {:?}", list.kind);
     let target = Target::of("/v1/config/", &list.kind).maybe("filter", list.filter.as_deref());
-    let found = rows(list.client.api()?.json(&doing, target).await?);
-    let mut names = found.iter().map(|row| text(row, "Name"));
+    let found: Vec<WithJson<Entry>> = list.client.api()?.list(&doing, target).await?;
+    let mut names = found.iter().map(|row| &row.name);
     if list.shape.is_data() {
         list.shape.print(&found, names)?;
     } else {
@@ -269,6 +265,7 @@ async fn remove(delete: Delete) -> CommandResult {
     if delete.modify_index > 0 && !delete.cas {
         return Err(Failure::usage("Cannot specify -modify-index without -cas"));
     }
+
     let doing = format!("Error deleting config entry {kind}/{name}");
     let target = entry_path(&kind, &name);
     let target = if delete.cas {
@@ -277,6 +274,8 @@ async fn remove(delete: Delete) -> CommandResult {
         target
     };
     let answer = delete.client.api()?.delete(&doing, target).await?;
+
+    // A condition that fails is no error status: the body says `false`.
     let refused =
         delete.cas && answer.status == StatusCode::OK && answer.body.starts_with(b"false");
     if refused {

@@ -110,6 +110,7 @@ pub(crate) fn ask_on_terminal(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
+/// The prompt for a parsed command line; `None` if the command has none, or has `-yes`.
 fn question(mut matches: &ArgMatches) -> Option<String> {
     let mut path = Vec::new();
     while let Some((name, inner)) = matches.subcommand() {
@@ -119,6 +120,7 @@ fn question(mut matches: &ArgMatches) -> Option<String> {
     let (path, arguments, question) = QUESTIONS
         .iter()
         .find(|(known, ..)| *known == path.join(" "))?;
+
     let values = arguments
         .iter()
         .filter_map(|id| matches.get_raw(id))

@@ -53,6 +53,7 @@ pub(crate) async fn run(ca: Ca) -> CommandResult {
                 .await?;
             print_json(&found)?;
         }
+
         CaCommand::SetConfig(flags) => {
             let mut body = parse_json(
                 &format!("reading {}", flags.config_file),
@@ -67,6 +68,7 @@ pub(crate) async fn run(ca: Ca) -> CommandResult {
             if flags.force_without_cross_signing {
                 body["ForceWithoutCrossSigning"] = Value::Bool(true);
             }
+
             flags
                 .client
                 .api()?

@@ -37,6 +37,7 @@ struct Folder {
     folder: PathBuf,
 }
 
+/// Runs a subcommand of `data-dir`. The node must be stopped.
 pub(crate) fn run(arguments: &DataDir) -> CommandResult {
     let (DataDirCommand::Downgrade(Folder { folder })
     | DataDirCommand::Truncate {
@@ -44,6 +45,7 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
         ..
     }) = &arguments.command;
     check_owner(folder)?;
+
     let result = match &arguments.command {
         DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| {
             if changed {
@@ -66,6 +68,7 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
             })
         }
     };
+
     print_line(result.map_err(|error| {
         Failure::caused_by(Kind::Failed, "Error changing the data directory", &error)
     })?)?;
@@ -87,6 +90,7 @@ fn check_owner(folder: &Path) -> Result<(), Failure> {
     if owner == rustix::process::geteuid().as_raw() {
         return Ok(());
     }
+
     let failure = Failure::new(
         Kind::Denied,
         format!("{} belongs to user {owner}", folder.display()),

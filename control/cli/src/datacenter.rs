@@ -25,7 +25,7 @@ pub(crate) const HEAD: [&str; 6] = [
     "REPLICATION",
 ];
 /// The timeout of a change, for which a server may wait for the primary twice.
-const PATIENCE: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 #[derive(Debug, Args)]
 pub(crate) struct Datacenter {
@@ -125,9 +125,10 @@ pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
             "The datacenter is admitted",
         ),
     };
+
     success(
         doing,
-        client.api()?.ask(Method::PUT, target, "", PATIENCE).await?,
+        client.api()?.ask(Method::PUT, target, "", TIMEOUT).await?,
     )?;
     print_line(done)?;
     Ok(0)
@@ -148,7 +149,7 @@ async fn promote(flags: Promote) -> CommandResult {
 
     let doing = "promoting the datacenter";
     let target = Target::new("/v1/operator/datacenters/promote").flag("force", flags.force);
-    let response = success(doing, api.ask(Method::PUT, target, "", PATIENCE).await?)?;
+    let response = success(doing, api.ask(Method::PUT, target, "", TIMEOUT).await?)?;
 
     // Servers of earlier releases respond without a body.
     if !response.body.is_empty() {
@@ -224,21 +225,24 @@ async fn list(List { shape, client }: List) -> CommandResult {
 
 /// A datacenter as a row of a table.
 pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
-    let link = row
-        .link
-        .as_ref()
-        .map_or(if row.local { "local" } else { "-" }, |link| {
-            match link.state {
-                LinkState::Up => "up",
-                LinkState::Leaderless => "leaderless",
-                LinkState::Connecting => "connecting",
-                LinkState::Down => "down",
-            }
-        });
-    let round_trip = row
-        .link
-        .as_ref()
-        .and_then(|link| Some(format!("{:.1}ms", link.round_trip_seconds? * 1000.0)));
+    let role = if row.expelled {
+        "expelled"
+    } else if row.primary {
+        "primary"
+    } else {
+        "secondary"
+    };
+    let link = match row.link.as_ref().map(|link| &link.state) {
+        Some(LinkState::Up) => "up",
+        Some(LinkState::Leaderless) => "leaderless",
+        Some(LinkState::Connecting) => "connecting",
+        Some(LinkState::Down) => "down",
+        None if row.local => "local",
+        None => "-",
+    };
+
+    let round_trip = row.link.as_ref().and_then(|link| link.round_trip_seconds);
+    let round_trip = round_trip.map(|seconds| format!("{:.1}ms", seconds * 1000.0));
     let copies = row.copies.as_ref().map(|copies| match copies.stale {
         0 => copies.services.to_string(),
         stale => format!(
@@ -247,36 +251,29 @@ pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
             age(copies.age_seconds)
         ),
     });
-    let replication = row.replication.as_ref().map(|replication| {
-        match (replication.lag_seconds, &replication.error) {
-            (None, _) => "starting".to_owned(),
-            (Some(_), None) => "current".to_owned(),
-            (Some(lag), Some(_)) => format!("{} behind", age(lag)),
-        }
-    });
-    let following = row.following.as_ref().map(|state| {
-        if state.error.is_some() {
-            "stopped"
-        } else {
-            "current"
-        }
-    });
-    let replication = replication.or(following.map(str::to_owned));
-    let role = if row.expelled {
-        "expelled"
-    } else if row.primary {
-        "primary"
-    } else {
-        "secondary"
-    };
+
     [
         row.name.clone(),
         role.to_owned(),
         link.to_owned(),
         or_dash(round_trip),
         or_dash(copies),
-        or_dash(replication),
+        or_dash(replication_text(row)),
     ]
+}
+
+/// How well this datacenter replicates that of the row, or else how well that one follows.
+fn replication_text(row: &DatacenterReport) -> Option<String> {
+    if let Some(replication) = &row.replication {
+        return Some(match (replication.lag_seconds, &replication.error) {
+            (None, _) => "starting".to_owned(),
+            (Some(_), None) => "current".to_owned(),
+            (Some(lag), Some(_)) => format!("{} behind", age(lag)),
+        });
+    }
+
+    let has_stopped = row.following.as_ref()?.error.is_some();
+    Some(if has_stopped { "stopped" } else { "current" }.to_owned())
 }
 
 fn or_dash(text: Option<String>) -> String {

@@ -14,7 +14,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use crate::client::{Api, ClientFlags, PATIENCE, Target};
+use crate::client::{Api, ClientFlags, TIMEOUT, Target};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_error, print_line, print_note};
 use crate::progress::{Progress, Unit};
@@ -70,118 +70,140 @@ fn time(flag: &str, text: &str) -> Result<Duration, Failure> {
     })
 }
 
+impl Debug {
+    fn wants(&self, capture: Capture) -> bool {
+        self.capture.is_empty() || self.capture.contains(&capture)
+    }
+}
+
+/// The files of the archive so far.
+#[derive(Default)]
+struct Archive {
+    pieces: Vec<Piece>,
+    /// Why a file is missing, by its name.
+    missing: Map<String, Value>,
+}
+
 /// Runs `debug`.
 pub(crate) async fn run(debug: Debug) -> CommandResult {
     let duration = time("-duration", &debug.duration)?;
     let interval = time("-interval", &debug.interval)?;
-    let rounds = (duration.as_nanos() / interval.as_nanos()).max(1);
-    let rounds = u32::try_from(rounds)
-        .ok()
-        .filter(|rounds| *rounds <= ROUNDS_MAX);
-    let Some(rounds) = rounds else {
-        return Err(Failure::usage(format!(
-            "-duration is more than {ROUNDS_MAX} times -interval"
-        )));
-    };
+    let rounds = rounds(duration, interval)?;
     let api = debug.client.api()?;
-    let wants = |capture: Capture| debug.capture.is_empty() || debug.capture.contains(&capture);
+
     let began = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map(|time| time.as_secs())
         .unwrap_or_default();
     let folder = format!("consul-debug-{began}");
-    let path = debug
-        .output
-        .clone()
-        .unwrap_or_else(|| PathBuf::from(&folder));
+    let path = debug.output.as_deref().unwrap_or(Path::new(&folder));
     let path = PathBuf::from(format!("{}.tar.gz", path.display()));
-    let mut pieces: Vec<Piece> = Vec::new();
-    let mut missing = Map::new();
-    let single = [
+
+    let mut archive = Archive::default();
+    let captured_once = [
         (Capture::Agent, "agent.json", "/v1/agent/self"),
         (Capture::Host, "host.json", "/v1/agent/host"),
         (Capture::Members, "members.json", "/v1/agent/members"),
     ];
-    for (capture, name, target) in single {
-        if wants(capture) {
-            capture_response(&api, name, target, &mut pieces, &mut missing).await?;
+    for (capture, name, target) in captured_once {
+        if debug.wants(capture) {
+            archive.capture(&api, name, target).await?;
         }
     }
+
+    // The log and the metrics cover the same time.
     print_note(format!("capturing for {duration:?}"));
     let logs = async {
-        if wants(Capture::Logs) {
+        if debug.wants(Capture::Logs) {
             log(&api, duration).await
         } else {
             Ok(Vec::new())
         }
     };
-    let numbers = async {
+    let metrics = archive.capture_rounds(&api, rounds, interval, debug.wants(Capture::Metrics));
+    let (log, metrics) = tokio::join!(logs, metrics);
+    metrics?;
+    archive.add_log(log);
+
+    let index = json!({
+        "Began": began,
+        "Duration": debug.duration,
+        "Interval": debug.interval,
+        "Lacks": archive.missing,
+    });
+    archive.add("index.json", index.to_string());
+    pack(&path, &folder, &archive.pieces)?;
+    print_line(format!("Saved debug archive: {}", path.display()))?;
+    Ok(0)
+}
+
+/// How often the metrics are captured: at least once.
+fn rounds(duration: Duration, interval: Duration) -> Result<u32, Failure> {
+    let rounds = (duration.as_nanos() / interval.as_nanos()).max(1);
+    u32::try_from(rounds)
+        .ok()
+        .filter(|rounds| *rounds <= ROUNDS_MAX)
+        .ok_or_else(|| {
+            Failure::usage(format!(
+                "-duration is more than {ROUNDS_MAX} times -interval"
+            ))
+        })
+}
+
+impl Archive {
+    fn add(&mut self, name: &str, text: String) {
+        self.pieces.push((name.to_owned(), text.into_bytes()));
+    }
+
+    fn note_missing(&mut self, name: &str, failure: &Failure) {
+        self.missing.insert(name.to_owned(), json!(failure.text));
+        print_error(failure);
+    }
+
+    /// Captures one response, or notes the error.
+    async fn capture(&mut self, api: &Api, name: &str, target: &str) -> Result<(), Failure> {
+        let doing = format!("Error capturing {name}");
+        match api.json::<Value>(&doing, Target::new(target)).await {
+            Ok(mut value) => {
+                mask_json(&mut value);
+                self.add(name, value.to_string());
+            }
+            // Without an agent there is nothing to collect.
+            Err(failure) if failure.kind == Kind::Unreachable => return Err(failure),
+            Err(failure) => self.note_missing(name, &failure),
+        }
+        Ok(())
+    }
+
+    /// Lets the rounds pass with a display of the progress, and captures the metrics in each if
+    /// they are wanted.
+    async fn capture_rounds(
+        &mut self,
+        api: &Api,
+        rounds: u32,
+        interval: Duration,
+        wants_metrics: bool,
+    ) -> Result<(), Failure> {
         let mut progress = Progress::new("capturing", Some(u64::from(rounds)), Unit::Items);
-        let mut pieces = Vec::new();
-        let mut missing = Map::new();
         let start = Instant::now();
         for round in 0..rounds {
-            if wants(Capture::Metrics) {
+            if wants_metrics {
                 let name = format!("metrics/{round:04}.json");
-                capture_response(&api, &name, "/v1/agent/metrics", &mut pieces, &mut missing)
-                    .await?;
+                self.capture(api, &name, "/v1/agent/metrics").await?;
             }
             tokio::time::sleep_until(start + interval * (round + 1)).await;
             progress.add(1);
         }
         progress.end();
-        Ok::<_, Failure>((pieces, missing))
-    };
-    let (log, numbers) = tokio::join!(logs, numbers);
-    let (more, also_missing) = numbers?;
-    pieces.extend(more);
-    missing.extend(also_missing);
-    match log {
-        Ok(bytes) if bytes.is_empty() => {}
-        Ok(bytes) => pieces.push((
-            "consul.log".to_owned(),
-            mask(&String::from_utf8_lossy(&bytes)).as_bytes().to_vec(),
-        )),
-        Err(failure) => {
-            missing.insert("consul.log".to_owned(), json!(failure.text));
-            print_error(&failure);
-        }
+        Ok(())
     }
-    let index = json!({
-        "Began": began,
-        "Duration": debug.duration,
-        "Interval": debug.interval,
-        "Lacks": missing,
-    });
-    pieces.push(("index.json".to_owned(), index.to_string().into_bytes()));
-    pack(&path, &folder, &pieces)?;
-    print_line(format!("Saved debug archive: {}", path.display()))?;
-    Ok(0)
-}
 
-/// Captures one response, or notes the error.
-async fn capture_response(
-    api: &Api,
-    name: &str,
-    target: &str,
-    pieces: &mut Vec<Piece>,
-    missing: &mut Map<String, Value>,
-) -> Result<(), Failure> {
-    match api
-        .json::<Value>(&format!("Error capturing {name}"), Target::new(target))
-        .await
-    {
-        Ok(mut value) => {
-            mask_json(&mut value);
-            pieces.push((name.to_owned(), value.to_string().into_bytes()));
-            Ok(())
-        }
-        // Without an agent there is nothing to collect.
-        Err(failure) if failure.kind == Kind::Unreachable => Err(failure),
-        Err(failure) => {
-            missing.insert(name.to_owned(), json!(failure.text));
-            print_error(&failure);
-            Ok(())
+    fn add_log(&mut self, log: Result<Vec<u8>, Failure>) {
+        const NAME: &str = "consul.log";
+        match log {
+            Ok(bytes) if bytes.is_empty() => {}
+            Ok(bytes) => self.add(NAME, mask(&String::from_utf8_lossy(&bytes)).to_string()),
+            Err(failure) => self.note_missing(NAME, &failure),
         }
     }
 }
@@ -195,7 +217,7 @@ async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
     let mut answer = api
         .client
         .raw()
-        .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
+        .request_streamed(Method::GET, &target, Bytes::new(), TIMEOUT)
         .await?;
     if !answer.status.is_success() {
         return Err(Failure::from_response(
@@ -203,6 +225,7 @@ async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
             &answer.whole().await?,
         ));
     }
+
     let end = Instant::now() + duration;
     let mut bytes = Vec::new();
     while let Ok(piece) = tokio::time::timeout_at(end, answer.piece()).await {

@@ -21,3 +21,10 @@ pub(crate) fn read(path: &str, context: &str) -> Result<Value, Failure> {
     }
     Ok(value)
 }
+
+/// A string in a definition, whose names can be in any case.
+pub(crate) fn field<'a>(definition: &'a Value, name: &str) -> Option<&'a str> {
+    let mut fields = definition.as_object()?.iter();
+    let (_, value) = fields.find(|(key, _)| key.eq_ignore_ascii_case(name))?;
+    value.as_str()
+}

@@ -1,6 +1,7 @@
 //! `connect envoy`: starts Envoy as the proxy of a registered service, or prints its bootstrap
 //! file.
 
+use std::collections::BTreeMap;
 use std::io::{Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use callboard_node::connect::envoy::{Entries, ProxySettings};
 use callboard_proto::api::decode::Unknown;
 use callboard_proto::api::proxy::ProxyRequest;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::{Api, ClientFlags, Target};
@@ -18,6 +20,7 @@ use crate::envoy_tls::AgentTls;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::grpc_address::GrpcAddress;
 use crate::output::{print_json, print_note};
+use crate::responses::{WithJson, or_default};
 
 /// The name of the Envoy cluster that points at the agent.
 const AGENT: &str = "local_agent";
@@ -90,10 +93,30 @@ pub(crate) struct Envoy {
     arguments: Vec<String>,
 }
 
+/// An instance that is registered with the agent.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Registration {
+    kind: String,
+    datacenter: String,
+    proxy: Option<WithJson<Destination>>,
+}
+
+/// The instance that a proxy stands for.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Destination {
+    #[serde(rename = "DestinationServiceName", deserialize_with = "or_default")]
+    service: String,
+    #[serde(rename = "DestinationServiceID")]
+    instance: Option<String>,
+}
+
 /// Replaces this process by Envoy, or prints the bootstrap file.
 pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     let api = envoy.client.api()?;
     let (id, registration) = proxy(&api, &envoy).await?;
+
     // Envoy has to start also while the servers are away.
     if !matches!(
         tokio::time::timeout(NOTES_MAX, print_notes(&api, &registration)).await,
@@ -104,9 +127,11 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
              effect",
         );
     }
-    let service = registration["Proxy"]["DestinationServiceName"]
-        .as_str()
-        .unwrap_or_default();
+
+    let service = registration
+        .proxy
+        .as_ref()
+        .map_or("", |proxy| &proxy.service);
     let tls = AgentTls::new(
         envoy.client.tls(),
         envoy.grpc_ca_file.clone(),
@@ -115,10 +140,12 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     let address = tls.address(&api, envoy.grpc_addr.as_deref()).await?;
     let token = envoy.client.token_text()?;
     let config = bootstrap(&envoy, &address, &tls, &id, service, token.as_deref())?;
+
     if envoy.bootstrap {
         print_json(&config)?;
         return Ok(0);
     }
+
     let mut command = Command::new(&envoy.envoy_binary);
     // The token must not appear in the process list, and nothing would remove a named file, because
     // Envoy replaces this process.
@@ -136,6 +163,7 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
         // whole drain time.
         command.args([DRAIN_STRATEGY, "immediate"]);
     }
+
     let error = command.args(&envoy.arguments).exec();
     let doing = format!("starting {}", envoy.envoy_binary.display());
     Err(Failure::caused_by(Kind::Failed, doing, &error).hint("install Envoy, or set -envoy-binary"))
@@ -159,8 +187,9 @@ fn unnamed_file(text: &str) -> Result<Stdio, Failure> {
 }
 
 /// Prints the settings of a proxy that do not take effect.
-async fn print_notes(api: &Api, registration: &Value) -> Result<(), Failure> {
-    let proxy = ProxyRequest::read(&registration["Proxy"], Unknown::Ignore);
+async fn print_notes(api: &Api, registration: &Registration) -> Result<(), Failure> {
+    let json = registration.proxy.as_ref().map(|proxy| &proxy.json);
+    let proxy = ProxyRequest::read(json.unwrap_or(&Value::Null), Unknown::Ignore);
     let proxy =
         proxy.map_err(|error| Failure::caused_by(Kind::Failed, "reading the proxy", &error))?;
     let entry = async |kind: &str, name: &str| {
@@ -174,84 +203,79 @@ async fn print_notes(api: &Api, registration: &Value) -> Result<(), Failure> {
         service: entry("service-defaults", &proxy.destination_service_name).await?,
         mesh: entry("mesh", "mesh").await?,
     };
-    for note in ProxySettings::read(
-        &proxy,
-        &entries,
-        registration["Datacenter"].as_str().unwrap_or_default(),
-    )
-    .notes
-    {
+
+    for note in ProxySettings::read(&proxy, &entries, &registration.datacenter).notes {
         print_note(format!("Warning: {note}"));
     }
     Ok(())
 }
 
 /// The ID of the proxy's registration, and the registration.
-async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, Value), Failure> {
-    let services: Value = api
-        .json(
-            "Error listing the agent's services",
-            Target::new("/v1/agent/services"),
-        )
+async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, Registration), Failure> {
+    let target = Target::new("/v1/agent/services");
+    let mut found: BTreeMap<String, Registration> = api
+        .json("Error listing the agent's services", target)
         .await?;
-    let all = services.as_object().into_iter().flatten();
-    let proxies = all.filter(|(_, service)| service["Kind"] == "connect-proxy");
-    let is_meant = |(id, service): &(&String, &Value)| match (&envoy.proxy_id, &envoy.sidecar_for) {
-        (Some(own), _) => *id == own,
-        (None, Some(instance)) => service["Proxy"]["DestinationServiceID"] == instance.as_str(),
-        (None, None) => false,
-    };
-    let found: Vec<(&String, &Value)> = proxies.filter(is_meant).collect();
-    let wanted = match (&envoy.proxy_id, &envoy.sidecar_for) {
-        (Some(id), _) => {
-            format!("no sidecar proxy with the ID {id:?} is registered with this agent")
+    found.retain(|id, registration| {
+        registration.kind == "connect-proxy" && envoy.selects(id, registration)
+    });
+
+    if found.len() > 1 {
+        let ids = Vec::from_iter(found.into_keys()).join(", ");
+        return Err(Failure::usage(format!(
+            "several proxies fit: {ids}; set -proxy-id"
+        )));
+    }
+    found.pop_first().ok_or_else(|| envoy.no_proxy())
+}
+
+impl Envoy {
+    /// Whether `-proxy-id` or `-sidecar-for` names this proxy.
+    fn selects(&self, id: &str, registration: &Registration) -> bool {
+        match (&self.proxy_id, &registration.proxy) {
+            (Some(wanted), _) => id == wanted,
+            (None, Some(proxy)) => proxy.instance.is_some() && proxy.instance == self.sidecar_for,
+            (None, None) => false,
         }
-        (None, instance) => {
-            format!(
+    }
+
+    fn no_proxy(&self) -> Failure {
+        let text = match &self.proxy_id {
+            Some(id) => {
+                format!("no sidecar proxy with the ID {id:?} is registered with this agent")
+            }
+            None => format!(
                 "no sidecar proxy for {:?} is registered with this agent",
-                instance.as_deref().unwrap_or_default()
-            )
-        }
-    };
-    match found[..] {
-        [(id, service)] => Ok((id.clone(), service.clone())),
-        [] => Err(Failure::new(Kind::NotFound, wanted)
-            .hint("register the service with `connect { sidecar_service {} }`")),
-        _ => {
-            let ids: Vec<&str> = found.iter().map(|(id, _)| id.as_str()).collect();
-            Err(Failure::usage(format!(
-                "several proxies fit: {}; set -proxy-id",
-                ids.join(", ")
-            )))
+                self.sidecar_for.as_deref().unwrap_or_default()
+            ),
+        };
+        Failure::new(Kind::NotFound, text)
+            .hint("register the service with `connect { sidecar_service {} }`")
+    }
+
+    /// The host and port of `-admin-bind`. Envoy binds only to an IP address.
+    fn admin_address(&self) -> Result<(&str, u16), Failure> {
+        let address = self
+            .admin_bind
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        match address {
+            Some(("localhost", port)) => Ok(("127.0.0.1", port)),
+            Some((host, port)) => Ok((host.trim_matches(['[', ']']), port)),
+            None => Err(Failure::usage(format!(
+                "-admin-bind {:?} is invalid; accepted: HOST:PORT",
+                self.admin_bind
+            ))),
         }
     }
 }
 
-fn bootstrap(
-    envoy: &Envoy,
-    agent: &GrpcAddress,
-    tls: &AgentTls,
-    id: &str,
-    service: &str,
-    token: Option<&str>,
-) -> Result<Value, Failure> {
-    let socket =
-        |host: &str, port: u16| json!({"socket_address": {"address": host, "port_value": port}});
-    let admin = envoy
-        .admin_bind
-        .rsplit_once(':')
-        .and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    let (host, port) = admin.ok_or_else(|| {
-        Failure::usage(format!(
-            "-admin-bind {:?} is invalid; accepted: HOST:PORT",
-            envoy.admin_bind
-        ))
-    })?;
-    let host = if host == "localhost" {
-        "127.0.0.1"
-    } else {
-        host.trim_matches(['[', ']'])
-    };
+fn socket(host: &str, port: u16) -> Value {
+    json!({"socket_address": {"address": host, "port_value": port}})
+}
+
+/// The cluster through which Envoy reaches the agent's xDS server.
+fn agent_cluster(agent: &GrpcAddress, tls: &AgentTls) -> Result<Value, Failure> {
     let is_name = agent.host.parse::<std::net::IpAddr>().is_err();
     let mut cluster = json!({
         "name": AGENT,
@@ -274,19 +298,39 @@ fn bootstrap(
     if agent.tls {
         cluster["transport_socket"] = tls.socket(&agent.host)?;
     }
-    let own_host = match host {
+    Ok(cluster)
+}
+
+/// The cluster through which Envoy reaches its own admin page, which is bound to this address.
+fn admin_cluster(host: &str, port: u16) -> Value {
+    let host = match host {
         "0.0.0.0" => "127.0.0.1",
         "::" => "::1",
         host => host,
     };
-    let own = json!({
+    json!({
         "name": ADMIN,
         "type": "STATIC",
         "load_assignment": {
             "cluster_name": ADMIN,
-            "endpoints": [{"lb_endpoints": [{"endpoint": {"address": socket(own_host, port)}}]}],
+            "endpoints": [{"lb_endpoints": [{"endpoint": {"address": socket(host, port)}}]}],
         },
-    });
+    })
+}
+
+/// The bootstrap file of the proxy `id` for a `service`. Listeners and all other clusters come from
+/// the agent, over one aggregated stream (ADS).
+fn bootstrap(
+    envoy: &Envoy,
+    agent: &GrpcAddress,
+    tls: &AgentTls,
+    id: &str,
+    service: &str,
+    token: Option<&str>,
+) -> Result<Value, Failure> {
+    let (host, port) = envoy.admin_address()?;
+    let clusters = [agent_cluster(agent, tls)?, admin_cluster(host, port)];
+
     let mut stream = json!({"envoy_grpc": {"cluster_name": AGENT}});
     if let Some(token) = token.filter(|token| !token.is_empty()) {
         stream["initial_metadata"] = json!([{"key": "x-consul-token", "value": token}]);
@@ -295,6 +339,7 @@ fn bootstrap(
     if let Some(node) = &envoy.node_name {
         metadata["node_name"] = json!(node);
     }
+
     let by_stream = json!({"ads": {}, "resource_api_version": "V3"});
     Ok(json!({
         "admin": {
@@ -312,7 +357,7 @@ fn bootstrap(
                 "envoy.reloadable_features.rbac_match_headers_individually": false,
             }},
         ]},
-        "static_resources": {"clusters": [cluster, own]},
+        "static_resources": {"clusters": clusters},
         "dynamic_resources": {
             "lds_config": by_stream,
             "cds_config": by_stream,

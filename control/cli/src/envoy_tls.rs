@@ -49,6 +49,7 @@ impl AgentTls {
         } else {
             (path(http.ca_file, "CACERT"), path(http.ca_path, "CAPATH"))
         };
+
         let options = TlsOptions {
             ca_file,
             ca_path,
@@ -93,27 +94,12 @@ impl AgentTls {
         api: &Api,
         given: Option<&str>,
     ) -> Result<GrpcAddress, Failure> {
-        let TlsOptions {
-            ca_file,
-            ca_path,
-            client_cert,
-            client_key,
-            server_name,
-            ..
-        } = &self.options;
-        let is_wanted = [ca_file, ca_path, client_cert, client_key]
-            .iter()
-            .any(|file| file.is_some())
-            || server_name.is_some()
-            || api
-                .client
-                .servers()
-                .iter()
-                .any(callboard::http::Address::is_https);
+        let is_wanted = self.is_wanted(api);
         let found = grpc_address::find(api, given).await?;
         if found.tls || !is_wanted {
             return Ok(found);
         }
+
         let given = grpc_address::configured(given);
         let has_scheme = given.as_ref().is_some_and(|text| text.contains("://"));
         if !has_scheme {
@@ -131,6 +117,9 @@ impl AgentTls {
                 return Ok(GrpcAddress { tls: true, ..found });
             }
         }
+
+        // The port has no TLS. That is accepted only if the user chose it by the scheme, or if the
+        // token does not leave this host, and never with a CA for gRPC.
         let is_local = found.host == "localhost"
             || found.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let text = format!(
@@ -146,6 +135,18 @@ impl AgentTls {
         Ok(found)
     }
 
+    /// Whether any setting, or the scheme of the HTTP address, speaks of TLS.
+    fn is_wanted(&self, api: &Api) -> bool {
+        let options = &self.options;
+        let files = [
+            &options.ca_file,
+            &options.ca_path,
+            &options.client_cert,
+            &options.client_key,
+        ];
+        files.iter().any(|file| file.is_some()) || options.server_name.is_some() || api.uses_https()
+    }
+
     /// The transport socket for an agent at this host.
     pub(crate) fn socket(&self, host: &str) -> Result<Value, Failure> {
         // Older versions of Envoy offer at most TLS 1.2 by default.
@@ -153,7 +154,9 @@ impl AgentTls {
             "alpn_protocols": ["h2"],
             "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
         });
+
         let name = self.options.server_name.as_deref().unwrap_or(host);
+        // SNI must not be an IP address (RFC 6066, section 3).
         let (san_type, san, sni) = match name.parse::<IpAddr>() {
             Ok(address) => ("IP_ADDRESS", address.to_string(), ""),
             Err(_) => ("DNS", name.to_owned(), name),
@@ -168,6 +171,7 @@ impl AgentTls {
         } else {
             print_note("HTTP_SSL_VERIFY is false: Envoy does not verify the agent");
         }
+
         match (&self.options.client_cert, &self.options.client_key) {
             (None, None) => {}
             (Some(certificate), Some(key)) => {
@@ -180,6 +184,7 @@ impl AgentTls {
                 ));
             }
         }
+
         Ok(json!({
             "name": "envoy.transport_sockets.tls",
             "typed_config": {
@@ -211,6 +216,7 @@ impl AgentTls {
                 })?,
             );
         };
+
         let listed = std::fs::read_dir(directory)
             .and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
         let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
@@ -222,6 +228,7 @@ impl AgentTls {
             trusted
                 .extend(certificates(&String::from_utf8_lossy(&bytes)).flat_map(|one| [one, "\n"]));
         }
+
         if trusted.is_empty() {
             return Err(Failure::usage(format!(
                 "{} holds no certificate in PEM",

@@ -16,7 +16,8 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
     let mut command = root;
     let mut written = Vec::new();
     let mut arguments = arguments.into_iter();
-    let mut words = false;
+    // After a positional argument, a word is not the name of a subcommand.
+    let mut has_positional = false;
     while let Some(argument) = arguments.next() {
         let Some(text) = argument.to_str().map(str::to_owned) else {
             written.push(argument);
@@ -26,8 +27,9 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
             written.push(argument);
             break;
         }
+
         if text == "-" || !text.starts_with('-') {
-            if !words && let Some(inner) = command.find_subcommand(&text) {
+            if !has_positional && let Some(inner) = command.find_subcommand(&text) {
                 command = inner;
                 written.push(argument);
                 continue;
@@ -37,53 +39,63 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
                 written.extend([OsString::from("--"), argument]);
                 break;
             }
-            words = true;
+            has_positional = true;
             written.push(argument);
             continue;
         }
-        let (name, value) = match text.trim_start_matches('-').split_once('=') {
-            Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
-            None => (text.trim_start_matches('-').to_owned(), None),
+
+        let bare = text.trim_start_matches('-');
+        let (name, value) = match bare.split_once('=') {
+            Some((name, value)) => (name, Some(value)),
+            None => (bare, None),
         };
-        match flag(command, &name) {
-            Some(known) if is_switch(known) => match value.as_deref().map(parse_bool) {
-                None | Some(Some(true)) => written.push(format!("--{name}").into()),
-                Some(Some(false)) => {}
-                // `clap` reports the unknown flag.
-                Some(None) => {
-                    written.push(format!("--{text}", text = text.trim_start_matches('-')).into());
-                }
-            },
-            // A boolean flag: its value follows `=` or is omitted.
-            Some(known) if known.is_require_equals_set() => {
-                written.push(match (&value, value.as_deref().map(parse_bool)) {
-                    (Some(_), Some(Some(on))) => format!("--{name}={on}").into(),
-                    (Some(value), _) => format!("--{name}={value}").into(),
-                    (None, _) => format!("--{name}").into(),
-                });
+        match flag(command, name) {
+            Some(known) if is_switch(known) => written.extend(switch(name, value)),
+            Some(known) if known.is_require_equals_set() => written.push(boolean(name, value)),
+            Some(known) if known.get_action().takes_values() => {
+                let value = value.map(OsString::from).or_else(|| arguments.next());
+                written.push(with_value(name, value));
             }
-            Some(known) if known.get_action().takes_values() => match value {
-                Some(value) => written.push(format!("--{name}={value}").into()),
-                None => {
-                    let mut joined = OsString::from(format!("--{name}"));
-                    if let Some(value) = arguments.next() {
-                        joined.push("=");
-                        joined.push(value);
-                    }
-                    written.push(joined);
-                }
-            },
             // A word that looks like a negative number is a value.
-            None if words && text[1..].bytes().all(|byte| byte.is_ascii_digit()) => {
+            None if has_positional && text[1..].bytes().all(|byte| byte.is_ascii_digit()) => {
                 written.push(argument);
             }
             // Short flags, help, and unknown flags.
             _ if text.len() == 2 => written.push(argument),
-            _ => written.push(format!("--{}", text.trim_start_matches('-')).into()),
+            _ => written.push(format!("--{bare}").into()),
         }
     }
     written.extend(arguments);
     written
+}
+
+/// A flag for which `clap` accepts no value: `-flag=false` is left out.
+fn switch(name: &str, value: Option<&str>) -> Option<OsString> {
+    match value.map(parse_bool) {
+        None | Some(Some(true)) => Some(with_value(name, None)),
+        Some(Some(false)) => None,
+        // `clap` reports the unexpected value.
+        Some(None) => Some(with_value(name, value.map(OsString::from))),
+    }
+}
+
+/// A boolean flag whose value follows `=` or is omitted. Go also accepts forms such as `1` and `f`.
+fn boolean(name: &str, value: Option<&str>) -> OsString {
+    let value = value.map(|text| match parse_bool(text) {
+        Some(is_on) => is_on.to_string().into(),
+        None => text.into(),
+    });
+    with_value(name, value)
+}
+
+/// `--name=value`, in which `clap` cannot take a value with a dash for another flag.
+fn with_value(name: &str, value: Option<OsString>) -> OsString {
+    let mut flag = OsString::from(format!("--{name}"));
+    if let Some(value) = value {
+        flag.push("=");
+        flag.push(value);
+    }
+    flag
 }
 
 /// Finds a flag by its long name or an alias.

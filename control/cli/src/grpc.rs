@@ -72,6 +72,7 @@ pub(crate) async fn run(grpc: Grpc) -> CommandResult {
             &flags,
         ));
     }
+
     let id = flags
         .node_id
         .as_deref()
@@ -88,6 +89,7 @@ pub(crate) async fn run(grpc: Grpc) -> CommandResult {
     if let Some(Secret(token)) = &flags.client_token {
         node["metadata"] = json!({"token": token});
     }
+
     print_json(&json!({"xds_servers": servers, "node": node}))?;
     Ok(0)
 }

@@ -1,10 +1,11 @@
 //! Finds an agent's xDS address: from the flag, the environment, or the agent itself.
 
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
 use crate::output::print_note;
+use crate::responses::or_default;
 
 /// The gRPC port of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,19 +51,35 @@ pub(crate) struct Ports {
     pub(crate) tls: Option<u16>,
 }
 
+#[derive(Deserialize)]
+struct AgentSelf {
+    #[serde(rename = "xDS", default, deserialize_with = "or_default")]
+    xds: Xds,
+}
+
+#[derive(Default, Deserialize)]
+struct Xds {
+    #[serde(rename = "Ports", default, deserialize_with = "or_default")]
+    ports: XdsPorts,
+}
+
+#[derive(Default, Deserialize)]
+struct XdsPorts {
+    #[serde(rename = "Plaintext")]
+    plaintext: Option<i64>,
+    #[serde(rename = "TLS")]
+    tls: Option<i64>,
+}
+
 /// Asks the agent for its gRPC ports.
 pub(crate) async fn ports(api: &Api) -> Result<Ports, Failure> {
-    let own: Value = api
-        .json("Error querying the agent", Target::new("/v1/agent/self"))
-        .await?;
-    let port = |name: &str| {
-        own["xDS"]["Ports"][name]
-            .as_u64()
-            .and_then(|port| u16::try_from(port).ok())
-    };
+    let target = Target::new("/v1/agent/self");
+    let own: AgentSelf = api.json("Error querying the agent", target).await?;
+    // A port that is off is -1.
+    let port = |number: Option<i64>| u16::try_from(number?).ok();
     Ok(Ports {
-        plain: port("Plaintext"),
-        tls: port("TLS"),
+        plain: port(own.xds.ports.plaintext),
+        tls: port(own.xds.ports.tls),
     })
 }
 
@@ -90,18 +107,14 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         };
         return GrpcAddress::parse(&text).ok_or_else(wrong);
     }
+
     let ports = match ports(api).await {
         Err(failure) if failure.kind == Kind::Denied => {
             print_note(
                 "The token lacks agent:read; assuming the usual gRPC port. Set -grpc-addr for \
                  another one",
             );
-            if api
-                .client
-                .servers()
-                .iter()
-                .any(callboard::http::Address::is_https)
-            {
+            if api.uses_https() {
                 Ports {
                     plain: None,
                     tls: Some(8503),
@@ -115,6 +128,8 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         }
         ports => ports?,
     };
+    // The gRPC port is on the host of the HTTP address.
+
     let authority = api
         .client
         .servers()
@@ -128,6 +143,7 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         // A Unix socket is on this host.
         _ => "127.0.0.1",
     };
+
     let found = |port, tls| GrpcAddress {
         host: host.to_owned(),
         port,

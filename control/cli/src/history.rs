@@ -98,6 +98,7 @@ impl History {
                 self.versions().await?
             }
         };
+
         if listing.shape.is_data() {
             let name = |row: &VersionShown| {
                 if listing.deleted {
@@ -111,6 +112,7 @@ impl History {
                 .print(&versions, versions.iter().map(name))
                 .map(|()| 0);
         }
+
         let mut lines = vec![cells([
             "Version",
             "Time",
@@ -159,6 +161,8 @@ impl History {
             version,
             missing,
         } = decode(&doing, &response.map_err(|error| self.with_hint(error))?)?;
+        // Version 0 stands for the time before the key or entry existed.
+
         if version == 0 {
             return print_line(format!(
                 "Undid the creation of {}; another rollback restores it",
@@ -194,6 +198,7 @@ impl History {
         } else {
             format!("version {}", versions.join(", "))
         };
+
         // Also fails for a mistyped name, which must not pass for a purged secret.
         if !is_tree && self.versions().await?[0].current && versions.is_empty() {
             print_note(
@@ -201,12 +206,14 @@ impl History {
                  its -version.",
             );
         }
+        // A server that knows no purges of single versions would ignore them.
         if !versions.is_empty() && self.purges().await?.is_none() {
             return Err(Failure::new(
                 Kind::Failed,
                 "the server's release would purge all old versions; upgrade it first",
             ));
         }
+
         purge
             .consent
             .require(&format!("Delete {what} of {of} permanently?"))?;

@@ -62,6 +62,8 @@ pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
             Ok(())
         }
     };
+
+    // Only the structure is scanned: a comma at `depth`, outside a string, ends a row.
     let mut level = 0_usize;
     let mut rows = 1;
     let mut start = 0;

@@ -1,14 +1,18 @@
 //! `intention`: which services may call each other.
 
+use std::collections::BTreeMap;
+
 use callboard_proto::api::intention::IntentionCheck;
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::client::{ClientFlags, PATIENCE, Target, rows};
+use crate::client::{ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
 use crate::input::{file_text, parse_json};
-use crate::output::{cells, pairs, print_json, print_line, table, text, write};
+use crate::output::{cells, joined_pairs, or_empty, print_json, print_line, table, text, write};
+use crate::responses::{WithJson, or_default};
 
 /// The exit code of `check` if the call is denied.
 const DENIED: u8 = 2;
@@ -121,66 +125,105 @@ pub(crate) fn exact(source: &str, destination: &str) -> Target {
         .parameter("destination", destination)
 }
 
-/// An intention as one line.
-pub(crate) fn line(row: &Value) -> String {
-    let action = match text(row, "Action") {
-        action if action.is_empty() => {
-            format!("{} permissions", rows(row["Permissions"].clone()).len())
-        }
-        action => action,
-    };
-    format!(
-        "{} => {} ({action})",
-        text(row, "SourceName"),
-        text(row, "DestinationName")
-    )
+/// An intention in a response.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct IntentionRow {
+    #[serde(rename = "ID")]
+    id: String,
+    source_name: String,
+    destination_name: String,
+    /// Empty if the intention has permissions instead.
+    action: String,
+    permissions: Option<Vec<Value>>,
+    description: String,
+    precedence: Option<i64>,
+    created_at: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    meta: BTreeMap<String, String>,
 }
 
-async fn put(create: Create) -> CommandResult {
-    if create.allow && create.deny {
-        return Err(Failure::usage(
-            "Only one of -allow, -deny, or -file may be specified.",
-        ));
-    }
-    let mut wanted: Vec<Value> = Vec::new();
-    if create.file {
-        for path in &create.words {
-            wanted.push(parse_json(&format!("reading {path}"), &file_text(path)?)?);
+impl IntentionRow {
+    /// Describes the body of a write. Its faults are left for the server to report.
+    pub(crate) fn of_request(body: &Value) -> IntentionRow {
+        IntentionRow {
+            source_name: text(body, "SourceName"),
+            destination_name: text(body, "DestinationName"),
+            action: text(body, "Action"),
+            permissions: body["Permissions"].as_array().cloned(),
+            ..IntentionRow::default()
         }
-    } else {
-        let [source, destination] = create.words.as_slice() else {
+    }
+
+    /// The intention as one line.
+    pub(crate) fn line(&self) -> String {
+        let action = match self.action.as_str() {
+            "" => format!("{} permissions", self.permissions.iter().flatten().count()),
+            action => action.to_owned(),
+        };
+        format!(
+            "{} => {} ({action})",
+            self.source_name, self.destination_name
+        )
+    }
+}
+
+impl Create {
+    /// The bodies of the intentions to write: those of the files, or the one of the arguments.
+    fn bodies(&self) -> Result<Vec<Value>, Failure> {
+        if self.allow && self.deny {
+            return Err(Failure::usage(
+                "Only one of -allow, -deny, or -file may be specified.",
+            ));
+        }
+        if self.file {
+            let read = |path: &String| parse_json(&format!("reading {path}"), &file_text(path)?);
+            return self.words.iter().map(read).collect();
+        }
+
+        let [source, destination] = self.words.as_slice() else {
             return Err(Failure::usage(
                 "Must specify two arguments: source and destination",
             ));
         };
         let mut meta = json!({});
-        for pair in &create.meta {
+        for pair in &self.meta {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 Failure::usage(format!("-meta {pair:?} is invalid; accepted: KEY=VALUE"))
             })?;
             meta[key] = json!(value);
         }
-        let action = if create.deny { "deny" } else { "allow" };
-        wanted.push(
-            json!({"SourceName": source, "DestinationName": destination, "SourceType": "consul",
-            "Action": action, "Meta": meta}),
-        );
+
+        Ok(vec![json!({
+            "SourceName": source,
+            "DestinationName": destination,
+            "SourceType": "consul",
+            "Action": if self.deny { "deny" } else { "allow" },
+            "Meta": meta,
+        })])
     }
+}
+
+async fn put(create: Create) -> CommandResult {
+    let bodies = create.bodies()?;
     let api = create.client.api()?;
-    for row in &wanted {
-        let source = text(row, "SourceName");
-        let destination = text(row, "DestinationName");
-        let doing = format!("Error creating intention {:?}", line(row));
-        if !create.replace {
-            let found: Option<Value> = api.json_if(&doing, exact(&source, &destination)).await?;
-            if found.is_some() {
-                let there = format!("{doing}: it already exists");
-                return Err(Failure::new(Kind::Conflict, there).hint("use -replace to replace it"));
-            }
+    for body in &bodies {
+        let row = IntentionRow::of_request(body);
+        let target = exact(&row.source_name, &row.destination_name);
+        let doing = format!("Error creating intention {:?}", row.line());
+
+        // The write itself would replace an existing intention.
+        if !create.replace
+            && api
+                .json_if::<Value>(&doing, target.clone())
+                .await?
+                .is_some()
+        {
+            let text = format!("{doing}: it already exists");
+            return Err(Failure::new(Kind::Conflict, text).hint("use -replace to replace it"));
         }
-        api.put_json(&doing, exact(&source, &destination), row)
-            .await?;
-        print_line(format!("Created: {}", line(row)))?;
+        api.put_json(&doing, target, body).await?;
+        print_line(format!("Created: {}", row.line()))?;
     }
     Ok(0)
 }
@@ -199,72 +242,50 @@ async fn check(pair: Pair) -> CommandResult {
 }
 
 async fn get(pair: Pair) -> CommandResult {
-    let found: Value = pair
-        .client
-        .api()?
-        .json(
-            "Error reading the intention",
-            exact(&pair.source, &pair.destination),
-        )
-        .await?;
-    let mut lines = Vec::new();
-    for (title, member) in [
-        ("Source:", "SourceName"),
-        ("Destination:", "DestinationName"),
-        ("Action:", "Action"),
-        ("ID:", "ID"),
-        ("Description:", "Description"),
-        ("Precedence:", "Precedence"),
-        ("Created At:", "CreatedAt"),
-    ] {
-        let value = text(&found, member);
-        if !value.is_empty() {
-            lines.push(cells([title.to_owned(), value]));
-        }
-    }
-    let meta = pairs(&found["Meta"]);
-    if !meta.is_empty() {
-        lines.push(cells(["Meta:".to_owned(), meta]));
-    }
+    let api = pair.client.api()?;
+    let target = exact(&pair.source, &pair.destination);
+    let row: IntentionRow = api.json("Error reading the intention", target).await?;
+
+    let fields = [
+        ("Source:", row.source_name),
+        ("Destination:", row.destination_name),
+        ("Action:", row.action),
+        ("ID:", row.id),
+        ("Description:", row.description),
+        ("Precedence:", or_empty(row.precedence)),
+        ("Created At:", or_empty(row.created_at)),
+        ("Meta:", joined_pairs(&row.meta)),
+    ];
+    let lines: Vec<_> = fields
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(title, value)| [title.to_owned(), value])
+        .collect();
     write(table(&lines).as_bytes())?;
-    if found["Permissions"].is_array() {
-        print_json(&found["Permissions"])?;
+
+    if let Some(permissions) = &row.permissions {
+        print_json(permissions)?;
     }
     Ok(0)
 }
 
 async fn show(list: List) -> CommandResult {
-    let found = rows(
-        list.client
-            .api()?
-            .json(
-                "Error listing intentions",
-                Target::new("/v1/connect/intentions"),
-            )
-            .await?,
-    );
+    let api = list.client.api()?;
+    let target = Target::new("/v1/connect/intentions");
+    let found: Vec<WithJson<IntentionRow>> = api.list("Error listing intentions", target).await?;
+
     if list.shape.is_data() {
-        let name = |row: &Value| {
-            format!(
-                "{} {}",
-                text(row, "SourceName"),
-                text(row, "DestinationName")
-            )
-        };
-        list.shape.print(&found, found.iter().map(name))?;
+        let names = found
+            .iter()
+            .map(|row| format!("{} {}", row.source_name, row.destination_name));
+        list.shape.print(&found, names)?;
         return Ok(0);
     }
     if found.is_empty() {
         print_line("There are no intentions.")?;
         return Ok(0);
     }
-    let members = [
-        "ID",
-        "SourceName",
-        "Action",
-        "DestinationName",
-        "Precedence",
-    ];
+
     let mut lines = vec![cells([
         "ID",
         "Source",
@@ -272,11 +293,16 @@ async fn show(list: List) -> CommandResult {
         "Destination",
         "Precedence",
     ])];
-    lines.extend(
-        found
-            .iter()
-            .map(|row| cells(members.map(|member| text(row, member)))),
-    );
+    for row in &found {
+        let precedence = or_empty(row.precedence);
+        lines.push(cells([
+            &row.id,
+            &row.source_name,
+            &row.action,
+            &row.destination_name,
+            &precedence,
+        ]));
+    }
     write(table(&lines).as_bytes())?;
     Ok(0)
 }
@@ -291,16 +317,10 @@ async fn matching(about: Match) -> CommandResult {
         .parameter("by", by)
         .parameter("name", &about.service);
     let api = about.client.api()?;
-    let answer = api.ask(http::Method::GET, target, "", PATIENCE).await?;
-    let doing = "Error matching the connection";
-    let found: Value = crate::client::decode(doing, &crate::client::success(doing, answer)?)?;
-    for row in found
-        .as_object()
-        .into_iter()
-        .flat_map(|lists| lists.values())
-        .flat_map(|list| rows(list.clone()))
-    {
-        print_line(line(&row))?;
+    let found: BTreeMap<String, Option<Vec<IntentionRow>>> =
+        api.json("Error matching the connection", target).await?;
+    for row in found.values().flatten().flatten() {
+        print_line(row.line())?;
     }
     Ok(0)
 }

@@ -111,6 +111,7 @@ fn report(
             ExitCode::SUCCESS
         };
     }
+
     let is_unknown = matches!(
         error.kind(),
         ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument
@@ -118,6 +119,7 @@ fn report(
     if let Some(failure) = is_unknown.then(|| absent::failure(arguments)).flatten() {
         return exit_codes.report(Err(failure));
     }
+
     output::print_note(
         error
             .to_string()

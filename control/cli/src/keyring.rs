@@ -2,11 +2,12 @@
 
 use clap::Args;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::client::{Api, ClientFlags, Secret, Target, rows};
+use crate::client::{Api, ClientFlags, Secret, Target};
 use crate::error::{CommandResult, Failure};
-use crate::output::{print_line, text};
+use crate::output::print_line;
+use crate::responses::KeyPool;
 
 /// Manage the gossip encryption keys
 #[derive(Debug, Args)]
@@ -62,6 +63,7 @@ pub(crate) async fn run(keyring: Keyring) -> CommandResult {
             "set exactly one of -list, -list-primary, -install, -use, -remove",
         ));
     }
+
     let api = keyring.client.api()?;
     let relay = keyring.relay_factor.map(|factor| factor.to_string());
     let target = Target::new("/v1/operator/keyring").maybe("relay-factor", relay.as_deref());
@@ -73,6 +75,7 @@ pub(crate) async fn run(keyring: Keyring) -> CommandResult {
         )
         .await;
     }
+
     for (key, method, text) in writes {
         if let Some(key) = key {
             print_line(format!("==> {text}"))?;
@@ -90,36 +93,26 @@ pub(crate) async fn run(keyring: Keyring) -> CommandResult {
 
 async fn list(api: &Api, target: Target, primary: bool) -> CommandResult {
     print_line("==> Gathering installed encryption keys...")?;
-    let found = rows(api.json("error", target).await?);
-    for pool in &found {
-        let name = if pool["WAN"] == true {
+    let pools: Vec<KeyPool> = api.list("error", target).await?;
+    for pool in &pools {
+        let name = if pool.wan {
             "WAN".to_owned()
         } else {
-            format!("{} (LAN)", text(pool, "Datacenter"))
+            format!("{} (LAN)", pool.datacenter)
         };
         print_line(format!("\n{name}:"))?;
-        for (node, message) in pool["Messages"].as_object().into_iter().flatten() {
-            print_line(format!(
-                "  ===> {node}: {}",
-                message.as_str().unwrap_or_default()
-            ))?;
+        for (node, message) in &pool.messages {
+            print_line(format!("  ===> {node}: {message}"))?;
         }
+
         let keys = if primary {
-            &pool["PrimaryKeys"]
+            &pool.primary_keys
         } else {
-            &pool["Keys"]
+            &pool.keys
         };
-        for (key, nodes) in keys.as_object().into_iter().flatten() {
-            print_line(format!(
-                "  {key} [{}/{}]",
-                nodes_of(nodes),
-                text(pool, "NumNodes")
-            ))?;
+        for (key, nodes) in keys {
+            print_line(format!("  {key} [{nodes}/{}]", pool.num_nodes))?;
         }
     }
     Ok(0)
-}
-
-fn nodes_of(count: &Value) -> u64 {
-    count.as_u64().unwrap_or_default()
 }

@@ -1,6 +1,24 @@
-//! The commands that are clients of a node, one file or directory each. `command` lists them, and
-//! [`Invocation`] parses a command line and runs one. The binary adds `agent` and `validate`, which
-//! read the configuration of a node.
+//! The commands that are clients of a node, one file or directory each.
+//!
+//! This crate owns the command line, the output and the exit codes. It reaches a running node only
+//! through its HTTP API, and the other end may be Consul or another release. The binary adds `agent`
+//! and `validate`, which read the configuration of a node.
+//!
+//! # The way of a command
+//!
+//! 1. [`Invocation`] converts flags in the style of Go (`go_flags.rs`), and parses them with the
+//!    definition in `command.rs`.
+//! 2. `command.rs` asks for a confirmation if the command has one (`confirm.rs`), and calls its `run`.
+//! 3. That sends requests through `client.rs`, and prints through `output.rs` or `terminal.rs`.
+//! 4. It returns an exit code, or a [`Failure`] whose [`Kind`] decides the code (`error.rs`).
+//!
+//! # Invariants
+//!
+//! - Data goes to standard output, and everything else to standard error.
+//! - Errors are printed without secrets.
+//! - Called as `consul`, the binary has Consul's exit codes.
+//! - Where `-format json` prints a response, it keeps unknown fields (`responses.rs`).
+//! - The doc comments of arguments are the help texts and the manual pages.
 
 mod absent;
 mod acl;
@@ -54,6 +72,7 @@ mod progress;
 mod release;
 mod report_source;
 mod resolve;
+mod responses;
 mod rtt;
 mod services;
 mod session;

@@ -68,23 +68,57 @@ pub(crate) struct Lock {
 }
 
 /// A held lock or semaphore slot.
-enum Held {
-    Alone(Box<Locked>),
-    Among(Box<Permit>),
+enum Holding {
+    Lock(Box<Locked>),
+    Slot(Box<Permit>),
 }
 
-impl Held {
+impl Holding {
     async fn lost(&self) -> Lost {
         match self {
-            Held::Alone(locked) => locked.lost().await,
-            Held::Among(permit) => permit.lost().await,
+            Holding::Lock(locked) => locked.lost().await,
+            Holding::Slot(permit) => permit.lost().await,
         }
     }
 
     async fn release(self) -> Result<bool, callboard::Error> {
         match self {
-            Held::Alone(locked) => locked.release_and_delete().await,
-            Held::Among(permit) => permit.release_and_delete().await,
+            Holding::Lock(locked) => locked.release_and_delete().await,
+            Holding::Slot(permit) => permit.release_and_delete().await,
+        }
+    }
+}
+
+impl Lock {
+    /// Checks the flags of the session, and returns its settings.
+    fn session(&self, ttl: Duration) -> Result<SessionSettings, Failure> {
+        if self.n == 0 {
+            return Err(Failure::usage("Lock holder limit must be positive"));
+        }
+        let default_name = || format!("Lock for {:?} at {:?}", self.program.join(" "), self.prefix);
+        let mut settings = SessionSettings {
+            name: self.name.clone().unwrap_or_else(default_name),
+            ttl,
+            ..SessionSettings::default()
+        };
+
+        if let Some(delay) = &self.lock_delay {
+            settings.lock_delay = time("-lock-delay", delay)?;
+            if self.n > 1 {
+                return Err(Failure::usage(
+                    "-lock-delay cannot be used with -n: a slot of a semaphore has no lock delay",
+                ));
+            }
+            if settings.lock_delay > LOCK_DELAY_MAX {
+                return Err(Failure::usage("-lock-delay must be at most 60s"));
+            }
+        }
+        Ok(settings)
+    }
+
+    fn print_step(&self, text: &str) {
+        if self.verbose {
+            print_note(text);
         }
     }
 }
@@ -94,41 +128,16 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     let timeout = time("-timeout", &lock.timeout)?;
     let ttl = time("-ttl", &lock.ttl)?;
     let by_shell = lock.shell.by_shell()?;
-    if lock.n == 0 {
-        return Err(Failure::usage("Lock holder limit must be positive"));
-    }
-    let mut settings = SessionSettings {
-        ttl,
-        ..SessionSettings::default()
-    };
-    if let Some(delay) = &lock.lock_delay {
-        settings.lock_delay = time("-lock-delay", delay)?;
-        if lock.n > 1 {
-            return Err(Failure::usage(
-                "-lock-delay cannot be used with -n: a slot of a semaphore has no lock delay",
-            ));
-        }
-        if settings.lock_delay > LOCK_DELAY_MAX {
-            return Err(Failure::usage("-lock-delay must be at most 60s"));
-        }
-    }
+    let settings = lock.session(ttl)?;
     let mut command = child_process::command(&lock.program, by_shell)?;
     command.env("CONSUL_LOCK_HELD", "true");
     let api = lock.client.api()?;
     api.require_own_datacenter("lock").await?;
     let client = api.client;
-    let talk = |text: &str| {
-        if lock.verbose {
-            print_note(text);
-        }
-    };
-    talk(&format!("Setting up lock at path: {}", lock.prefix));
+
+    lock.print_step(&format!("Setting up lock at path: {}", lock.prefix));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
-    settings.name = lock
-        .name
-        .clone()
-        .unwrap_or_else(|| format!("Lock for {:?} at {:?}", lock.program.join(" "), lock.prefix));
     let taking = take(&client, &lock, settings);
     let result = tokio::select! {
         held = taking => held,
@@ -146,8 +155,9 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
             return Err(failure);
         }
     };
-    talk("Lock acquired; starting the command");
-    // The lock is released whatever happens to the command.
+
+    // No `?` may leave `run` from here on: the lock is released whatever happens to the command.
+    lock.print_step("Lock acquired; starting the command");
     let ended = async {
         let mut program = ChildProcess::start(command, lock.pass_stdin)?;
         let failure = tokio::select! {
@@ -164,7 +174,8 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
         failure.map_or(Ok(0), Err)
     };
     let ended = ended.await;
-    talk("Releasing the lock");
+
+    lock.print_step("Releasing the lock");
     let released = held.release().await;
     client.shutdown().await;
     match released {
@@ -178,7 +189,7 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     }
 }
 
-async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result<Held, Failure> {
+async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result<Holding, Failure> {
     let prefix = lock.prefix.trim_matches('/');
     if lock.n == 1 {
         let locked = client.lock(format!("{prefix}/.lock")).session(settings);
@@ -186,7 +197,7 @@ async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result
             .monitor_failures_max(lock.monitor_retry)
             .acquire()
             .await?;
-        return Ok(Held::Alone(Box::new(locked)));
+        return Ok(Holding::Lock(Box::new(locked)));
     }
     let permit = client
         .semaphore(prefix, lock.n)
@@ -196,7 +207,7 @@ async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result
         .monitor_failures_max(lock.monitor_retry)
         .acquire()
         .await?;
-    Ok(Held::Among(Box::new(permit)))
+    Ok(Holding::Slot(Box::new(permit)))
 }
 
 /// Waits forever if the time is zero.
@@ -208,11 +219,12 @@ async fn pause(time: Duration) {
     }
 }
 
-fn exit_result(status: ExitStatus, tells: bool) -> CommandResult {
+/// The exit code after the command has ended. Its failure shows only with `-child-exit-code`.
+fn exit_result(status: ExitStatus, reports_failure: bool) -> CommandResult {
     if !status.success() {
         print_note(format!("Error running handler: {status}"));
     }
-    Ok(if tells && !status.success() {
+    Ok(if reports_failure && !status.success() {
         CHILD_FAILED
     } else {
         0

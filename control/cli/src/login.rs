@@ -48,6 +48,7 @@ pub(crate) async fn login(login: Login) -> CommandResult {
             login.bearer_token_file
         )));
     }
+
     let mut meta = json!({});
     for pair in &login.meta {
         let pair = pair.split_once('=').ok_or_else(|| {
@@ -55,6 +56,7 @@ pub(crate) async fn login(login: Login) -> CommandResult {
         })?;
         meta[pair.0] = json!(pair.1);
     }
+
     let body = json!({"AuthMethod": login.method, "BearerToken": bearer, "Meta": meta}).to_string();
     let doing = "Error logging in";
     let answer = login
@@ -63,6 +65,7 @@ pub(crate) async fn login(login: Login) -> CommandResult {
         .send(doing, Method::POST, Target::new("/v1/acl/login"), body)
         .await?;
     let token: Token = decode(doing, &answer)?;
+
     let path = &login.token_sink_file;
     let written = private_files::create(path).and_then(|mut file| {
         file.write_all(token.secret_id.as_bytes())?;

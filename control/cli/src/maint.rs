@@ -34,6 +34,7 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
     let api = maint.client.api()?;
     api.require_own_datacenter("maint").await?;
     let service = maint.service.as_deref().filter(|id| !id.is_empty());
+
     match (maint.enable, maint.disable) {
         (true, true) => {
             return Err(Failure::usage(
@@ -56,6 +57,7 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
         }
         _ => {}
     }
+
     let target = match service {
         Some(id) => Target::of("/v1/agent/service/maintenance/", id),
         None => Target::new("/v1/agent/maintenance"),
@@ -66,6 +68,7 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
     let state = if maint.enable { "enabled" } else { "disabled" };
     api.put(&format!("Error setting maintenance to {state}"), target, "")
         .await?;
+
     match service {
         Some(id) => print_line(format!("Service maintenance is now {state} for {id:?}"))?,
         None => print_line(format!("Node maintenance is now {state}"))?,

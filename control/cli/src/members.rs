@@ -2,12 +2,12 @@
 
 use clap::Args;
 use regex::Regex;
-use serde_json::Value;
 
-use crate::client::{ClientFlags, Target, rows};
+use crate::client::{ClientFlags, Target};
 use crate::error::{CommandResult, Failure};
 use crate::flags::ListFlag;
-use crate::output::{cells, pairs, table, text, write};
+use crate::output::{cells, joined_pairs, table, write};
+use crate::responses::{Member, WithJson};
 
 /// The exit code if no member matches the filters.
 const NO_MATCH: u8 = 2;
@@ -42,28 +42,26 @@ pub(crate) async fn run(members: Members) -> CommandResult {
     let status = Regex::new(&format!("^(?:{})$", members.status));
     let status = status
         .map_err(|error| Failure::usage(format!("Failed to compile status regexp: {error}")))?;
+
     let target = Target::new("/v1/agent/members")
         .parameter_if("wan", "1", members.wan)
         .maybe("segment", members.segment.as_deref())
         .maybe("filter", members.filter.as_deref());
-    let mut found = rows(
-        members
-            .client
-            .api()?
-            .json("Error retrieving members", target)
-            .await?,
-    );
-    found.retain(|member| status.is_match(status_word(member)));
+    let api = members.client.api()?;
+    let mut found: Vec<WithJson<Member>> = api.list("Error retrieving members", target).await?;
+
+    found.retain(|member| status.is_match(member.status_word()));
     if found.is_empty() {
         return Ok(NO_MATCH);
     }
-    found.sort_by_key(|member| (text(&member["Tags"], "segment"), text(member, "Name")));
+    found.sort_by_key(|member| (member.tag("segment").to_owned(), member.name.clone()));
     if members.shape.is_data() {
         members
             .shape
-            .print(&found, found.iter().map(|row| text(row, "Name")))?;
+            .print(&found, found.iter().map(|row| &row.name))?;
         return Ok(0);
     }
+
     let detailed = members.detailed || members.shape.is_wide();
     let lines: Vec<Vec<String>> = found.iter().map(|member| line(member, detailed)).collect();
     let head = if detailed {
@@ -85,62 +83,48 @@ pub(crate) async fn run(members: Members) -> CommandResult {
     Ok(0)
 }
 
-/// The status of a row of `/v1/agent/members`.
-pub(crate) fn status_word(member: &Value) -> &'static str {
-    match member["Status"].as_u64() {
-        Some(1) => "alive",
-        Some(2) => "leaving",
-        Some(3) => "left",
-        Some(4) => "failed",
-        _ => "none",
+/// The columns of a member, with the words that `consul members` prints for missing tags.
+fn line(member: &Member, detailed: bool) -> Vec<String> {
+    let Member {
+        name, addr, port, ..
+    } = member;
+    let address = if addr.contains(':') {
+        format!("[{addr}]:{port}")
+    } else {
+        format!("{addr}:{port}")
+    };
+    let mut line = cells([name, &address, member.status_word()]);
+    if detailed {
+        line.push(joined_pairs(&member.tags));
+        return line;
     }
+
+    let is_server = member.tag("role") == "consul";
+    // The tag is VERSION:REVISION.
+    let version = member.tag("build").split(':').next().unwrap_or_default();
+    let segment = if is_server {
+        "<all>"
+    } else {
+        filled_or(member.tag("segment"), "<default>")
+    };
+    line.extend(cells([
+        if is_server { "server" } else { "client" },
+        filled_or(version, "< 0.3"),
+        member.tag("vsn"),
+        member.tag("dc"),
+        filled_or(member.tag("ap"), "default"),
+        segment,
+    ]));
+    line
 }
 
-fn line(member: &Value, detailed: bool) -> Vec<String> {
-    let tags = &member["Tags"];
-    let host = text(member, "Addr");
-    let host = if host.contains(':') {
-        format!("[{host}]")
-    } else {
-        host
-    };
-    let begin = [
-        text(member, "Name"),
-        format!("{host}:{}", text(member, "Port")),
-        status_word(member).to_owned(),
-    ];
-    if detailed {
-        return [begin.to_vec(), vec![pairs(tags)]].concat();
-    }
-    let server = text(tags, "role") == "consul";
-    let build = text(tags, "build");
-    let filled = |text: String, otherwise: &str| {
-        if text.is_empty() {
-            otherwise.to_owned()
-        } else {
-            text
-        }
-    };
-    let end = [
-        if server { "server" } else { "client" }.to_owned(),
-        filled(
-            build.split(':').next().unwrap_or_default().to_owned(),
-            "< 0.3",
-        ),
-        text(tags, "vsn"),
-        text(tags, "dc"),
-        filled(text(tags, "ap"), "default"),
-        if server {
-            "<all>".to_owned()
-        } else {
-            filled(text(tags, "segment"), "<default>")
-        },
-    ];
-    [begin.to_vec(), end.to_vec()].concat()
+fn filled_or<'a>(text: &'a str, otherwise: &'a str) -> &'a str {
+    if text.is_empty() { otherwise } else { text }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize as _;
     use serde_json::json;
 
     use super::*;
@@ -157,7 +141,7 @@ mod tests {
         let member =
             json!({"Name": "n1", "Addr": "127.0.0.1", "Port": 8301, "Status": 1, "Tags": tags});
         assert_eq!(
-            line(&member, false).join(" "),
+            line(&Member::deserialize(&member).unwrap(), false).join(" "),
             "n1 127.0.0.1:8301 alive server 1.22.0 2 dc1 default <all>"
         );
         let member = json!({
@@ -168,11 +152,11 @@ mod tests {
             "Tags": {"role": "node", "vsn": "2"},
         });
         assert_eq!(
-            line(&member, false).join(" "),
+            line(&Member::deserialize(&member).unwrap(), false).join(" "),
             "n2 [::1]:1 failed client < 0.3 2  default <default>"
         );
         assert_eq!(
-            line(&member, true).join(" "),
+            line(&Member::deserialize(&member).unwrap(), true).join(" "),
             "n2 [::1]:1 failed role=node,vsn=2"
         );
     }

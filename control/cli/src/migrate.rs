@@ -70,6 +70,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
             Source::Document(RegistryContents::parse(&text).map_err(wrong)?)
         }
     };
+
     if !import.dry_run && target.forwards_to_consul().await? {
         return Err(Failure::new(
             Kind::Conflict,
@@ -77,6 +78,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         )
         .hint("import after `callboard bridge cutover`"));
     }
+
     let mut plan = Box::pin(callboard_migrate::Import::plan(
         source,
         &target,
@@ -87,6 +89,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
     for omission in plan.source.omissions() {
         print_note(format!("not imported: {omission}"));
     }
+
     if import.dry_run {
         print_note(format!("dry run: {} rows would be written", plan.due()));
     } else {
@@ -97,6 +100,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
             .map_err(|error| Failure::from(error).hint("run the same command again to continue"))?;
         print_note(format!("{written} rows were written"));
     }
+
     for (what, rows) in [("refused", &plan.refused), ("changed", &plan.changed)] {
         for (row, reason) in rows {
             print_note(format!("{what}: {row}: {reason}"));
@@ -125,6 +129,7 @@ fn show(changes: &[(Change, RowId)], all: bool) -> Result<(), Failure> {
         };
         print_line(format!("{sign} {row}"))?;
     }
+
     for noun in RowKind::ALL {
         let count = |wanted: Change| {
             changes
@@ -154,6 +159,7 @@ pub(crate) async fn export(export: Export) -> CommandResult {
     for left in portable.omissions() {
         print_note(format!("not exported: {left}"));
     }
+
     let Some(path) = &export.file else {
         print_line(document)?;
         return Ok(0);
@@ -169,6 +175,8 @@ pub(crate) async fn export(export: Export) -> CommandResult {
             Ok(())
         }
     });
+    // As on standard output, a reader that has closed the pipe is no error.
+
     if written
         .as_ref()
         .is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)

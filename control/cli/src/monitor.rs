@@ -4,7 +4,7 @@ use bytes::Bytes;
 use clap::Args;
 use http::Method;
 
-use crate::client::{ClientFlags, PATIENCE, Target};
+use crate::client::{ClientFlags, TIMEOUT, Target};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::write;
 
@@ -31,7 +31,7 @@ pub(crate) async fn run(monitor: Monitor) -> CommandResult {
     let mut answer = api
         .client
         .raw()
-        .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
+        .request_streamed(Method::GET, &target, Bytes::new(), TIMEOUT)
         .await?;
     if !answer.status.is_success() {
         return Err(Failure::from_response(

@@ -1,14 +1,23 @@
 //! `operator`: Raft servers, autopilot, datacenters and usage.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 use http::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::client::{Api, ClientFlags, PATIENCE, Target, decode, rows, success};
+use crate::client::{Api, ClientFlags, TIMEOUT, Target, decode, success};
 use crate::datacenter::{self, Datacenter};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ListFlag, ShapeFlag};
-use crate::output::{cells, print_line, table, text, write};
+use crate::output::{cells, or_empty, print_line, table, text, write};
+use crate::responses::{Member, RaftConfiguration, RaftServer, WithJson, or_default};
+
+const CONFIG: &str = "/v1/operator/autopilot/configuration";
+const READING_CONFIG: &str = "Error querying Autopilot configuration";
+const STATE: &str = "/v1/operator/autopilot/state";
+const READING_STATE: &str = "Error querying Autopilot state";
 
 /// Manage the servers
 #[derive(Debug, Args)]
@@ -146,38 +155,16 @@ enum UsageCommand {
 /// Runs a subcommand of `operator`.
 pub(crate) async fn run(operator: Operator) -> CommandResult {
     match operator.command {
-        OperatorCommand::Raft(Raft {
-            command: RaftCommand::ListPeers(flags),
-        }) => list_peers(flags).await,
-        OperatorCommand::Raft(Raft {
-            command: RaftCommand::RemovePeer(flags),
-        }) => remove_peer(flags).await,
-        OperatorCommand::Raft(Raft {
-            command: RaftCommand::TransferLeader(flags),
-        }) => transfer(flags).await,
-        OperatorCommand::Autopilot(Autopilot {
-            command: AutopilotCommand::GetConfig(flags),
-        }) => {
-            show(
-                flags,
-                "Error querying Autopilot configuration",
-                "/v1/operator/autopilot/configuration",
-            )
-            .await
-        }
-        OperatorCommand::Autopilot(Autopilot {
-            command: AutopilotCommand::SetConfig(flags),
-        }) => set_config(*flags).await,
-        OperatorCommand::Autopilot(Autopilot {
-            command: AutopilotCommand::State(flags),
-        }) => {
-            show(
-                flags,
-                "Error querying Autopilot state",
-                "/v1/operator/autopilot/state",
-            )
-            .await
-        }
+        OperatorCommand::Raft(raft) => match raft.command {
+            RaftCommand::ListPeers(flags) => list_peers(flags).await,
+            RaftCommand::RemovePeer(flags) => remove_peer(flags).await,
+            RaftCommand::TransferLeader(flags) => transfer(flags).await,
+        },
+        OperatorCommand::Autopilot(autopilot) => match autopilot.command {
+            AutopilotCommand::GetConfig(flags) => show(flags, READING_CONFIG, CONFIG).await,
+            AutopilotCommand::SetConfig(flags) => set_config(*flags).await,
+            AutopilotCommand::State(flags) => show(flags, READING_STATE, STATE).await,
+        },
         OperatorCommand::Datacenter(command) => datacenter::run(command).await,
         OperatorCommand::Usage(Usage {
             command: UsageCommand::Instances(flags),
@@ -186,24 +173,19 @@ pub(crate) async fn run(operator: Operator) -> CommandResult {
 }
 
 async fn list_peers(flags: Peers) -> CommandResult {
-    let detailed = flags.detailed || flags.shape.is_wide();
-    let doing = "Error getting peers";
-    let found: Value = flags
-        .client
-        .api()?
-        .json(doing, Target::new("/v1/operator/raft/configuration"))
-        .await?;
-    let servers = rows(found["Servers"].clone());
+    let api = flags.client.api()?;
+    let target = Target::new("/v1/operator/raft/configuration");
+    let found: WithJson<RaftConfiguration> = api.json("Error getting peers", target).await?;
+    let servers = &found.servers;
     if flags.shape.is_data() {
         flags
             .shape
-            .print(&found, servers.iter().map(|server| text(server, "Node")))?;
+            .print(&found, servers.iter().map(|server| &server.node))?;
         return Ok(0);
     }
-    let leads = servers
-        .iter()
-        .find(|server| server["Leader"] == true)
-        .and_then(|server| server["LastIndex"].as_u64());
+
+    let leader = servers.iter().find(|server| server.leader);
+    let leader_index = leader.and_then(|leader| leader.last_index);
     let mut head = cells([
         "Node",
         "ID",
@@ -214,99 +196,89 @@ async fn list_peers(flags: Peers) -> CommandResult {
         "Commit Index",
         "Trails Leader By",
     ]);
-    let mut details = Details::default();
-    if detailed {
+    let mut lines: Vec<_> = servers
+        .iter()
+        .map(|server| peer_line(server, leader_index))
+        .collect();
+
+    if flags.detailed || flags.shape.is_wide() {
         head.extend(cells(["Release", "Last Contact", "Healthy"]));
-        details = Details::read(&flags).await?;
+        let details = Details::read(&api).await?;
+        for (line, server) in lines.iter_mut().zip(servers) {
+            line.extend(details.of(server));
+        }
     }
-    let line = |server: &Value| {
-        let leader = server["Leader"] == true;
-        let behind = match (leads, server["LastIndex"].as_u64()) {
-            (_, _) if leader => "-".to_owned(),
-            (Some(leads), Some(at)) => format!("{} commits", leads.saturating_sub(at)),
-            _ => "unknown".to_owned(),
-        };
-        let state = if leader { "leader" } else { "follower" };
-        let [node, id, address, voter, protocol, index] = [
-            "Node",
-            "ID",
-            "Address",
-            "Voter",
-            "ProtocolVersion",
-            "LastIndex",
-        ]
-        .map(|member| text(server, member));
-        let more = if detailed {
-            details.of(&node, &id)
-        } else {
-            Vec::new()
-        };
-        [
-            vec![
-                node,
-                id,
-                address,
-                state.to_owned(),
-                voter,
-                protocol,
-                index,
-                behind,
-            ],
-            more,
-        ]
-        .concat()
-    };
-    write(table(&[vec![head], servers.iter().map(line).collect()].concat()).as_bytes())?;
+    lines.insert(0, head);
+    write(table(&lines).as_bytes())?;
     Ok(0)
 }
 
+fn peer_line(server: &RaftServer, leader_index: Option<u64>) -> Vec<String> {
+    let state = if server.leader { "leader" } else { "follower" };
+    let behind = match (leader_index, server.last_index) {
+        _ if server.leader => "-".to_owned(),
+        (Some(leader), Some(own)) => format!("{} commits", leader.saturating_sub(own)),
+        _ => "unknown".to_owned(),
+    };
+    cells([
+        &server.node,
+        &server.id,
+        &server.address,
+        state,
+        &server.voter.to_string(),
+        &server.protocol_version,
+        &or_empty(server.last_index),
+        &behind,
+    ])
+}
+
 /// The additional columns of `list-peers -detailed`.
-#[derive(Default)]
 struct Details {
-    members: Vec<Value>,
-    health: Vec<Value>,
+    members: Vec<Member>,
+    health: Vec<ServerHealth>,
+}
+
+#[derive(Deserialize)]
+struct AutopilotState {
+    #[serde(rename = "Servers", default, deserialize_with = "or_default")]
+    servers: BTreeMap<String, ServerHealth>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct ServerHealth {
+    #[serde(rename = "ID")]
+    id: String,
+    last_contact: Option<String>,
+    healthy: Option<bool>,
 }
 
 impl Details {
-    async fn read(flags: &Peers) -> Result<Details, Failure> {
-        let api = flags.client.api()?;
-        let members = rows(
-            api.json("Error retrieving members", Target::new("/v1/agent/members"))
-                .await?,
-        );
-        let state: Value = api
-            .json(
-                "Error querying Autopilot state",
-                Target::new("/v1/operator/autopilot/state"),
-            )
-            .await?;
-        let health = state["Servers"]
-            .as_object()
-            .map(|servers| servers.values().cloned().collect())
-            .unwrap_or_default();
-        Ok(Details { members, health })
+    async fn read(api: &Api) -> Result<Details, Failure> {
+        let target = Target::new("/v1/agent/members");
+        let members = api.list("Error retrieving members", target).await?;
+        let state: AutopilotState = api.json(READING_STATE, Target::new(STATE)).await?;
+        Ok(Details {
+            members,
+            health: state.servers.into_values().collect(),
+        })
     }
 
-    fn of(&self, name: &str, id: &str) -> Vec<String> {
-        let find = |rows: &[Value], key: &str, value: &str| {
-            rows.iter().find(|row| text(row, key) == value).cloned()
-        };
-        let member = find(&self.members, "Name", name).unwrap_or_default();
-        let health = find(&self.health, "ID", id).unwrap_or_default();
+    fn of(&self, server: &RaftServer) -> [String; 3] {
+        let member = self.members.iter().find(|row| row.name == server.node);
+        let health = self.health.iter().find(|row| row.id == server.id);
         let cells = [
-            text(&member["Tags"], "release"),
-            text(&health, "LastContact"),
-            text(&health, "Healthy"),
+            or_empty(member.map(|member| member.tag("release"))),
+            or_empty(health.and_then(|health| health.last_contact.as_ref())),
+            or_empty(health.and_then(|health| health.healthy)),
         ];
-        cells
-            .map(|cell| {
-                if cell.is_empty() {
-                    "unknown".to_owned()
-                } else {
-                    cell
-                }
-            })
-            .to_vec()
+        cells.map(|cell| {
+            if cell.is_empty() {
+                "unknown".to_owned()
+            } else {
+                cell
+            }
+        })
     }
 }
 
@@ -354,6 +326,7 @@ async fn show(flags: Listed, doing: &str, path: &str) -> CommandResult {
     Ok(0)
 }
 
+/// Prints the fields of any JSON object, and those of inner objects further indented.
 fn lines(object: &Value, depth: usize) -> Result<(), Failure> {
     let indent = " ".repeat(depth * 3);
     for (name, value) in object.as_object().into_iter().flatten() {
@@ -382,10 +355,9 @@ fn lines(object: &Value, depth: usize) -> Result<(), Failure> {
 /// Changes the given settings, unless the configuration was changed in the meantime.
 async fn set_config(flags: SetConfig) -> CommandResult {
     let api = flags.client.api()?;
-    let path = "/v1/operator/autopilot/configuration";
-    let mut config: Value = api
-        .json("Error querying Autopilot configuration", Target::new(path))
-        .await?;
+    // The configuration stays JSON, so that the fields of another release are written back.
+    let mut config: Value = api.json(READING_CONFIG, Target::new(CONFIG)).await?;
+
     let changes = [
         (
             "CleanupDeadServers",
@@ -417,25 +389,26 @@ async fn set_config(flags: SetConfig) -> CommandResult {
             flags.upgrade_version_tag.map(|tag| json!(tag)),
         ),
     ];
+
     let index = text(&config, "ModifyIndex");
     for (member, value) in changes {
         if let Some(value) = value {
             config[member] = value;
         }
     }
-    write_config(&api, path, &index, &config).await?;
+    write_config(&api, &index, &config).await?;
     print_line("Configuration updated!")?;
     Ok(0)
 }
 
-async fn write_config(api: &Api, path: &str, index: &str, config: &Value) -> Result<(), Failure> {
+async fn write_config(api: &Api, index: &str, config: &Value) -> Result<(), Failure> {
     let doing = "Error updating Autopilot configuration";
     let answer = api
         .ask(
             Method::PUT,
-            Target::new(path).maybe("cas", Some(index)),
+            Target::new(CONFIG).maybe("cas", Some(index)),
             config.to_string(),
-            PATIENCE,
+            TIMEOUT,
         )
         .await?;
     match decode(doing, &success(doing, answer)?)? {
@@ -447,9 +420,24 @@ async fn write_config(api: &Api, path: &str, index: &str, config: &Value) -> Res
     }
 }
 
+#[derive(Deserialize)]
+struct UsageReport {
+    #[serde(rename = "Usage", default, deserialize_with = "or_default")]
+    by_datacenter: BTreeMap<String, UsageCounts>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct UsageCounts {
+    nodes: Option<u64>,
+    services: Option<u64>,
+    service_instances: Option<u64>,
+    billable_service_instances: Option<u64>,
+}
+
 async fn usage(flags: Listed) -> CommandResult {
     let doing = "Error fetching usage";
-    let found: Value = flags
+    let found: WithJson<UsageReport> = flags
         .client
         .api()?
         .json(doing, Target::new("/v1/operator/usage"))
@@ -458,6 +446,7 @@ async fn usage(flags: Listed) -> CommandResult {
         flags.shape.print(&found)?;
         return Ok(0);
     }
+
     let mut lines = vec![cells([
         "Datacenter",
         "Nodes",
@@ -465,15 +454,14 @@ async fn usage(flags: Listed) -> CommandResult {
         "Service Instances",
         "Billable Service Instances",
     ])];
-    for (datacenter, counts) in found["Usage"].as_object().into_iter().flatten() {
+    for (datacenter, counts) in &found.by_datacenter {
         let counts = [
-            "Nodes",
-            "Services",
-            "ServiceInstances",
-            "BillableServiceInstances",
-        ]
-        .map(|name| text(counts, name));
-        lines.push([vec![datacenter.clone()], counts.to_vec()].concat());
+            counts.nodes,
+            counts.services,
+            counts.service_instances,
+            counts.billable_service_instances,
+        ];
+        lines.push([vec![datacenter.clone()], counts.map(or_empty).to_vec()].concat());
     }
     write(table(&lines).as_bytes())?;
     Ok(0)

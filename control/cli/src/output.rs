@@ -4,6 +4,7 @@
 //! escaped only on a terminal. If the reader closes the pipe (`| head`), the command stops without
 //! an error.
 
+use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use callboard_node::text::mask::mask;
@@ -126,6 +127,7 @@ pub(crate) fn table<R: AsRef<[String]>>(rows: &[R]) -> String {
             .unwrap_or_default()
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
+
     let mut text = String::new();
     for row in &rows {
         let mut line = String::new();
@@ -153,17 +155,27 @@ pub(crate) fn text(object: &Value, member: &str) -> String {
     }
 }
 
-/// A map as `key=value`, sorted by key.
+/// A JSON object as `key=value`, sorted by key.
 pub(crate) fn pairs(map: &Value) -> String {
-    let Some(map) = map.as_object() else {
-        return String::new();
-    };
-    let mut pairs: Vec<String> = map
-        .keys()
-        .map(|key| format!("{key}={}", text(&Value::Object(map.clone()), key)))
+    let keys = map.as_object().into_iter().flat_map(serde_json::Map::keys);
+    joined_pairs(keys.map(|key| (key, text(map, key))))
+}
+
+/// Keys and values as `key=value`, sorted and separated by commas.
+pub(crate) fn joined_pairs(
+    pairs: impl IntoIterator<Item = (impl Display, impl Display)>,
+) -> String {
+    let mut pairs: Vec<String> = pairs
+        .into_iter()
+        .map(|(key, value)| format!("{key}={value}"))
         .collect();
     pairs.sort();
     pairs.join(",")
+}
+
+/// A value as a cell; empty if it is missing.
+pub(crate) fn or_empty(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 #[cfg(test)]

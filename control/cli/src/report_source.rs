@@ -10,7 +10,7 @@ use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
 
 /// The time limit of one read. A node without a leader takes a few seconds to say so.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Source for Api {
     type Error = Failure;
@@ -23,7 +23,7 @@ impl Source for Api {
                 Method::GET,
                 &self.full(target, false),
                 Bytes::new(),
-                PATIENCE,
+                TIMEOUT,
             )
             .await;
         match answer.map_err(Failure::from) {

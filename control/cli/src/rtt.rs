@@ -4,7 +4,7 @@ use callboard_proto::api::coordinate::{CoordinateShown, DatacenterMap};
 use callboard_proto::coordinate::Coordinate;
 use clap::Args;
 
-use crate::client::{Agent, ClientFlags, Target};
+use crate::client::{Agent, Api, ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::print_line;
 
@@ -39,33 +39,8 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
             }
         }
     };
-    let doing = "Error getting coordinates";
-    let mut known: Vec<(String, Coordinate)> = Vec::new();
-    if rtt.wan {
-        let areas: Vec<DatacenterMap> = api
-            .json(doing, Target::new("/v1/coordinate/datacenters"))
-            .await?;
-        for DatacenterMap {
-            datacenter,
-            coordinates,
-            ..
-        } in areas
-        {
-            known.extend(
-                coordinates
-                    .into_iter()
-                    .map(|row| (format!("{}.{datacenter}", row.node), row.coord)),
-            );
-        }
-    } else {
-        let found: Vec<CoordinateShown> =
-            api.json(doing, Target::new("/v1/coordinate/nodes")).await?;
-        known.extend(
-            found
-                .into_iter()
-                .map(|row| (row.node.to_string(), row.coord)),
-        );
-    }
+
+    let known = coordinates(&api, rtt.wan).await?;
     let of = |name: &str| {
         let found = known
             .iter()
@@ -78,6 +53,7 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
             )
         })
     };
+
     let seconds = of(&rtt.from)?.distance(of(&to)?);
     let source = if rtt.wan { "WAN" } else { "LAN" };
     print_line(format!(
@@ -86,4 +62,26 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
         seconds * 1000.0
     ))?;
     Ok(0)
+}
+
+/// The coordinates by the name of the node, which is NODE.DATACENTER for `wan`.
+async fn coordinates(api: &Api, wan: bool) -> Result<Vec<(String, Coordinate)>, Failure> {
+    let doing = "Error getting coordinates";
+    if !wan {
+        let rows: Vec<CoordinateShown> =
+            api.json(doing, Target::new("/v1/coordinate/nodes")).await?;
+        let rows = rows.into_iter();
+        return Ok(rows.map(|row| (row.node.to_string(), row.coord)).collect());
+    }
+
+    let maps: Vec<DatacenterMap> = api
+        .json(doing, Target::new("/v1/coordinate/datacenters"))
+        .await?;
+    let mut known = Vec::new();
+    for map in maps {
+        for row in map.coordinates {
+            known.push((format!("{}.{}", row.node, map.datacenter), row.coord));
+        }
+    }
+    Ok(known)
 }

@@ -2,7 +2,9 @@
 //! are in `inventory`.
 
 use callboard_proto::api::loose;
+use callboard_proto::check::SERF_HEALTH;
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::client::{Api, ClientFlags, Target, rows};
@@ -10,6 +12,7 @@ use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::inventory::services::{self as operations, Operation};
 use crate::output::{print_line, text};
+use crate::responses::NodeInstances;
 
 /// List, follow, register and drain services
 #[derive(Debug, Args)]
@@ -135,10 +138,7 @@ fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
 
 /// A field of a definition, whose names can be spelled in several ways.
 fn member(definition: &Value, name: &str) -> Option<String> {
-    let map = definition.as_object()?;
-    let (_, value) = map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
-    value
-        .as_str()
+    definition_file::field(definition, name)
         .filter(|text| !text.is_empty())
         .map(str::to_owned)
 }
@@ -169,6 +169,7 @@ fn from_flags(flags: &Register) -> Result<Value, Failure> {
     if !flags.tag.is_empty() {
         body.insert("Tags".to_owned(), json!(flags.tag));
     }
+
     let mut meta = Map::new();
     for text in &flags.meta {
         let (key, value) = pair("-meta", text)?;
@@ -177,12 +178,14 @@ fn from_flags(flags: &Register) -> Result<Value, Failure> {
     if !meta.is_empty() {
         body.insert("Meta".to_owned(), Value::Object(meta));
     }
+
     let mut addresses = Map::new();
     for text in &flags.tagged_address {
         let (name, address) = pair("-tagged-address", text)?;
         let parsed = address
             .rsplit_once(':')
             .and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+        // An address without a port has that of the instance.
         let (host, port) = parsed.unwrap_or((address, flags.port.unwrap_or_default()));
         addresses.insert(name.to_owned(), json!({"Address": host, "Port": port}));
     }
@@ -208,6 +211,7 @@ async fn register(flags: Register) -> CommandResult {
         (true, Some(_)) => vec![from_flags(&flags)?],
         (false, None) => defined(&flags.files)?,
     };
+
     for definition in &definitions {
         let name = member(definition, "name").unwrap_or_default();
         let doing = format!("Error registering service {name:?}");
@@ -243,6 +247,7 @@ async fn deregister(flags: Deregister) -> CommandResult {
             ));
         }
     };
+
     for id in &ids {
         let doing = format!("Error deregistering service {id:?}");
         api.put(&doing, Target::of("/v1/agent/service/deregister/", id), "")
@@ -276,10 +281,10 @@ async fn deregister_outside(api: &Api, node: &str, id: &str) -> CommandResult {
     require_no_agent(api, node).await?;
     let doing = format!("Error deregistering service {id:?}");
     // The catalog reports no error for an unknown instance.
-    let known: Value = api
+    let known: Option<NodeInstances> = api
         .json(&doing, Target::of("/v1/catalog/node/", node))
         .await?;
-    if known["Services"][id].is_null() {
+    if !known.is_some_and(|known| known.services.contains_key(id)) {
         let text = format!("the node {node} has no instance {id}");
         return Err(Failure::new(Kind::NotFound, text));
     }
@@ -292,13 +297,19 @@ async fn deregister_outside(api: &Api, node: &str, id: &str) -> CommandResult {
 
 /// An agent undoes every change to the instances of its node that it has not made itself.
 async fn require_no_agent(api: &Api, node: &str) -> Result<(), Failure> {
-    let checks: Vec<Value> = api
+    #[derive(Deserialize)]
+    struct Check {
+        #[serde(rename = "CheckID")]
+        id: String,
+    }
+
+    let checks: Vec<Check> = api
         .json(
             "Error reading the node",
             Target::of("/v1/health/node/", node),
         )
         .await?;
-    if checks.iter().any(|check| check["CheckID"] == "serfHealth") {
+    if checks.iter().any(|check| check.id == SERF_HEALTH) {
         let failure = Failure::new(Kind::Conflict, format!("the node {node} has an agent"));
         return Err(failure.hint("name another node, or run the command there without -node"));
     }
@@ -311,6 +322,7 @@ async fn export(flags: Export) -> CommandResult {
     if flags.consumer_peers.is_empty() {
         return Err(Failure::usage("Missing the required -consumer-peers flag"));
     }
+
     let api = flags.client.api()?;
     let path = "/v1/config/exported-services/default";
     let found: Option<Value> = api
@@ -319,6 +331,9 @@ async fn export(flags: Export) -> CommandResult {
             Target::new(path),
         )
         .await?;
+
+    // The entry stays JSON, so that its other services are written back unchanged. Index 0 creates
+    // it.
     let index = found
         .as_ref()
         .map(|entry| text(entry, "ModifyIndex"))
@@ -326,6 +341,7 @@ async fn export(flags: Export) -> CommandResult {
     let mut services = found
         .map(|entry| rows(entry["Services"].clone()))
         .unwrap_or_default();
+
     let place = services
         .iter()
         .position(|service| text(service, "Name") == flags.name);
@@ -343,6 +359,7 @@ async fn export(flags: Export) -> CommandResult {
         }
     }
     services[place]["Consumers"] = Value::Array(consumers);
+
     write_exported(&api, &services, &index).await?;
     let peers = flags.consumer_peers.join(",");
     print_line(format!(

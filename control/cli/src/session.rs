@@ -3,12 +3,14 @@
 use callboard_proto::api::session::{Session, SessionCreated};
 use clap::{Args, Subcommand};
 use http::StatusCode;
+use serde::Deserialize;
 use serde_json::json;
 
-use crate::client::{ClientFlags, PATIENCE, Target, decode, rows, success};
+use crate::client::{ClientFlags, TIMEOUT, Target, decode, success};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
-use crate::output::{cells, print_line, table, text, write};
+use crate::output::{cells, print_line, table, write};
+use crate::responses::WithJson;
 
 /// Create, renew and delete sessions
 #[derive(Debug, Args)]
@@ -96,28 +98,40 @@ pub(crate) async fn run(sessions: Sessions) -> CommandResult {
     }
 }
 
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct SessionRow {
+    #[serde(rename = "ID")]
+    id: String,
+    name: String,
+    node: String,
+    #[serde(rename = "TTL")]
+    ttl: String,
+    behavior: String,
+}
+
 async fn show(list: List) -> CommandResult {
     let target = match &list.node {
         Some(node) => Target::of("/v1/session/node/", node),
         None => Target::new("/v1/session/list"),
     };
-    let found = rows(
-        list.client
-            .api()?
-            .json("Error listing sessions", target)
-            .await?,
-    );
+    let api = list.client.api()?;
+    let found: Vec<WithJson<SessionRow>> = api.list("Error listing sessions", target).await?;
     if list.shape.is_data() {
-        list.shape
-            .print(&found, found.iter().map(|row| text(row, "ID")))?;
+        list.shape.print(&found, found.iter().map(|row| &row.id))?;
         return Ok(0);
     }
+
     let mut lines = vec![cells(["ID", "Name", "Node", "TTL", "Behavior"])];
-    lines.extend(
-        found
-            .iter()
-            .map(|row| cells(["ID", "Name", "Node", "TTL", "Behavior"].map(|key| text(row, key)))),
-    );
+    for row in &found {
+        lines.push(cells([
+            &row.id,
+            &row.name,
+            &row.node,
+            &row.ttl,
+            &row.behavior,
+        ]));
+    }
     write(table(&lines).as_bytes())?;
     Ok(0)
 }
@@ -136,9 +150,11 @@ async fn open(create: Create) -> CommandResult {
             body[member] = json!(value);
         }
     }
+    // An empty list differs from a missing one, which means `serfHealth`.
     if create.no_checks || !create.check.is_empty() {
         body["NodeChecks"] = json!(create.check);
     }
+
     let doing = "Error opening session";
     let answer = create
         .client
@@ -155,7 +171,7 @@ async fn renew(one: One) -> CommandResult {
     let answer = one
         .client
         .api()?
-        .ask(http::Method::PUT, target, "", PATIENCE)
+        .ask(http::Method::PUT, target, "", TIMEOUT)
         .await?;
     if answer.status == StatusCode::NOT_FOUND {
         return Err(Failure::new(

@@ -23,7 +23,7 @@ use http_body::Frame;
 use http_body_util::StreamBody;
 use time::OffsetDateTime;
 
-use crate::client::{Api, ClientFlags, PATIENCE, Target, decode, success};
+use crate::client::{Api, ClientFlags, TIMEOUT, Target, decode, success};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ShapeFlag;
@@ -31,7 +31,7 @@ use crate::output::{cells, print_line, table, write};
 use crate::progress::{Progress, Unit};
 
 /// The timeout for a restore.
-const RESTORE_PATIENCE: Duration = Duration::from_secs(3600);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Save, restore and inspect snapshots of the registry
 #[derive(Debug, Args)]
@@ -131,11 +131,12 @@ async fn save(flags: Saved) -> CommandResult {
     let mut answer = api
         .client
         .raw()
-        .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
+        .request_streamed(Method::GET, &target, Bytes::new(), TIMEOUT)
         .await?;
     if !answer.status.is_success() {
         return Err(Failure::from_response(doing, &answer.whole().await?));
     }
+
     let index = answer
         .headers
         .get(INDEX)
@@ -145,6 +146,9 @@ async fn save(flags: Saved) -> CommandResult {
         .headers
         .get(CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok()?.parse().ok());
+
+    // The file gets its name only after it is synced and verified, so that a failure leaves an
+    // earlier snapshot of that name intact.
     let mut name = flags.file.clone().into_os_string();
     name.push(".unverified");
     let unverified = PathBuf::from(name);
@@ -163,6 +167,7 @@ async fn save(flags: Saved) -> CommandResult {
     };
     let archive: Result<Verified, Failure> = fetched.await;
     progress.end();
+
     if archive.is_err() {
         // A partial snapshot is useless. An error here must not hide the first one.
         let _ = std::fs::remove_file(&unverified);
@@ -188,6 +193,7 @@ struct Restore {
     saved: Saved,
 }
 
+/// Verifies a file, shows what linked datacenters would lose, asks, and sends it to the servers.
 async fn restore(
     Restore {
         dry_run,
@@ -199,6 +205,7 @@ async fn restore(
     const DOING: &str = "Error restoring snapshot";
     let Verified { file, .. } = verified(&saved.file)?;
     let api = saved.client.api()?;
+
     let datacenters: Vec<String> = api
         .json(DOING, Target::new("/v1/catalog/datacenters"))
         .await?;
@@ -212,6 +219,7 @@ async fn restore(
     if dry_run {
         return print_line("Nothing was restored").map(|()| 0);
     }
+
     consent.on_terminal(&format!(
         "Replace all services, keys and tokens by those of {}?",
         saved.file.display()
@@ -252,6 +260,7 @@ fn print_effect(effect: &RestoreEffect, revives: bool) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Sends a file from its start, piece by piece.
 async fn upload(
     api: &Api,
     mut file: &File,
@@ -273,13 +282,14 @@ async fn upload(
             ))
         },
     );
+
     Ok(api
         .client
         .raw()
         .upload(
             &api.full(target, false),
             StreamBody::new(pieces),
-            RESTORE_PATIENCE,
+            RESTORE_TIMEOUT,
         )
         .await?)
 }

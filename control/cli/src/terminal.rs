@@ -115,56 +115,71 @@ impl Terminal {
             .iter()
             .map(|row| row.iter().map(|cell| printable_cell(&cell.text)).collect())
             .collect();
-        let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
-        let width = |column: usize| {
-            texts
-                .iter()
-                .filter_map(|row| row.get(column))
-                .map(|text| text.chars().count())
-                .max()
-                .unwrap_or_default()
-        };
-        let mut widths: Vec<usize> = (0..columns).map(width).collect();
-        let room = self.width.map_or(usize::MAX, |width| {
-            width.saturating_sub(indent + 2 * columns.saturating_sub(1))
-        });
+        let widths = self.column_widths(indent, &texts);
+
+        let mut out = String::new();
+        for (row, texts) in rows.iter().zip(&texts) {
+            out.push_str(self.row(indent, row, texts, &widths).trim_end());
+            out.push('\n');
+        }
+        out
+    }
+
+    /// The width of each column: that of its longest text, or less if the rows would not fit.
+    fn column_widths(&self, indent: usize, texts: &[Vec<String>]) -> Vec<usize> {
+        let columns = texts.iter().map(Vec::len).max().unwrap_or_default();
+        let mut widths = vec![0; columns];
+        for row in texts {
+            for (width, text) in widths.iter_mut().zip(row) {
+                *width = text.chars().count().max(*width);
+            }
+        }
+
+        let gaps = 2 * columns.saturating_sub(1);
+        let room = self
+            .width
+            .map_or(usize::MAX, |width| width.saturating_sub(indent + gaps));
         while widths.iter().sum::<usize>() > room {
             match widths.iter_mut().filter(|width| **width > COLUMN_MIN).max() {
                 Some(widest) => *widest -= 1,
                 None => break,
             }
         }
-        let mut out = String::new();
-        for (row, texts) in rows.iter().zip(&texts) {
-            let mut line = " ".repeat(indent);
-            let mut gap = 0;
-            let mut start = indent;
-            for (column, ((cell, text), width)) in row.iter().zip(texts).zip(&widths).enumerate() {
-                let lines = if column + 1 == columns {
-                    broken(text, *width)
-                } else {
-                    vec![cut(text, *width)]
-                };
-                for (nth, text) in lines
-                    .iter()
-                    .enumerate()
-                    .filter(|(_, text)| !text.is_empty())
-                {
-                    // The gap before a cell is written with it, so that no line ends with spaces.
-                    match nth {
-                        0 => line.extend(std::iter::repeat_n(' ', gap)),
-                        _ => line.push_str(&format!("\n{}", " ".repeat(start))),
-                    }
-                    line.push_str(&self.paint(cell.tone, text));
-                    gap = 0;
+        widths
+    }
+
+    /// Formats one row, which takes several lines if its last cell is broken. `texts` are the
+    /// printable texts of its cells.
+    fn row(&self, indent: usize, row: &[Cell], texts: &[String], widths: &[usize]) -> String {
+        let mut line = " ".repeat(indent);
+        // The spaces that are owed before the next text, and the position of the present column.
+        let mut gap = 0;
+        let mut start = indent;
+
+        for (column, ((cell, text), width)) in row.iter().zip(texts).zip(widths).enumerate() {
+            let is_last = column + 1 == widths.len();
+            let lines = if is_last {
+                broken(text, *width)
+            } else {
+                vec![cut(text, *width)]
+            };
+            for (nth, text) in lines
+                .iter()
+                .enumerate()
+                .filter(|(_, text)| !text.is_empty())
+            {
+                // The gap before a cell is written with it, so that no line ends with spaces.
+                match nth {
+                    0 => line.extend(std::iter::repeat_n(' ', gap)),
+                    _ => line.push_str(&format!("\n{}", " ".repeat(start))),
                 }
-                gap += width + 2 - lines.last().map_or(0, |text| text.chars().count());
-                start += width + 2;
+                line.push_str(&self.paint(cell.tone, text));
+                gap = 0;
             }
-            out.push_str(line.trim_end());
-            out.push('\n');
+            gap += width + 2 - lines.last().map_or(0, |text| text.chars().count());
+            start += width + 2;
         }
-        out
+        line
     }
 
     /// Breaks a text between words into lines that fit behind the indentation.

@@ -171,6 +171,8 @@ fn create_ca(folder: &Path, options: &CaCreate, now: OffsetDateTime) -> Result<V
     write(folder, &format!("{}-agent-ca", options.domain), &issued)
 }
 
+/// Signs a certificate with the CA's files, and saves it under the first free number. Returns the
+/// lines to print.
 fn create_cert(
     folder: &Path,
     options: &CertCreate,
@@ -189,6 +191,7 @@ fn create_cert(
         certificate: read(&ca)?,
         key: read(&key)?,
     };
+
     let role = match (options.server, options.client) {
         (true, _) => Role::Server,
         (_, true) => Role::Client,
@@ -208,6 +211,7 @@ fn create_cert(
         &by,
         now,
     )?;
+
     let mut lines = vec![format!("==> Using {} and {}", ca.display(), key.display())];
     let stem = (0..NUMBER_MAX)
         .map(|number| {
@@ -244,6 +248,8 @@ fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Erro
             .map(|()| format!("==> Saved {name}"))
             .map_err(|source| Error::Write { path, source })
     };
+
+    // Otherwise a new key would be left beside the certificate of another key.
     let certificate = folder.join(format!("{stem}.pem"));
     if certificate.exists() {
         let source = io::Error::from(io::ErrorKind::AlreadyExists);

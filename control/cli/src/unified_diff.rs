@@ -69,10 +69,12 @@ fn difference(old: Option<&Compared>, new: Option<&Compared>) -> Option<String> 
             after.len()
         ),
     };
+
     if let (Some((_, Some(before))), Some((_, Some(after)))) = (old, new)
         && before != after
     {
         text.push_str(&format!("Flags differ: {before} and {after}\n"));
     }
+    // An empty value differs from a missing one, although there are no lines.
     (!text.is_empty() || old.is_none() || new.is_none()).then_some(text)
 }

@@ -21,7 +21,7 @@ use crate::output::{print_error, print_json, print_note};
 
 /// The timeout of a blocking query without a wait time: five minutes and a sixteenth, plus some
 /// time for the response.
-const PATIENCE: Duration = Duration::from_secs(330);
+const TIMEOUT: Duration = Duration::from_secs(330);
 
 /// Watch for changes, and print them or run a command
 #[derive(Debug, Args)]
@@ -50,6 +50,8 @@ pub(crate) async fn run(watch: Watch) -> CommandResult {
     }
 }
 
+/// Repeats the blocking query, and runs the command for each change. Without a command, prints the
+/// first result and ends.
 async fn follow(watch: Watch) -> CommandResult {
     let target = watch.query.target().map_err(|error| match error {
         QueryError::Missing(name) => Failure::usage(format!("this watch type requires -{name}")),
@@ -60,6 +62,7 @@ async fn follow(watch: Watch) -> CommandResult {
     }
     let by_shell = watch.shell.by_shell()?;
     let api = watch.client.api()?;
+
     let mut progress = Progress::new(watch.query.kind);
     let mut failures = 0;
     loop {
@@ -96,7 +99,7 @@ async fn poll(api: &Api, kind: Type, target: &Target, index: u64) -> Result<Foun
     let target = target
         .clone()
         .parameter_if("index", &index.to_string(), index > 0);
-    let answer = api.ask(Method::GET, target, Bytes::new(), PATIENCE).await?;
+    let answer = api.ask(Method::GET, target, Bytes::new(), TIMEOUT).await?;
     let doing = "Error watching";
     if answer.status == StatusCode::BAD_REQUEST {
         let mut failure = Failure::from_response(doing, &answer);

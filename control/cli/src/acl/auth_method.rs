@@ -1,11 +1,13 @@
 //! `acl auth-method`, `acl binding-rule` and `acl templated-policy`.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::{Value, json};
 
 use super::format::{listed, method, policy, print_object, rule, template, variables, whole_id};
-use crate::client::{ClientFlags, Target, decode, rows};
+use crate::client::{ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure};
 use crate::flags::{ListFlag, ShapeFlag};
 use crate::input::{argument_text, parse_json};
@@ -247,8 +249,10 @@ pub(crate) async fn methods(methods: Methods) -> CommandResult {
                 .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, method)?;
         }
+
         MethodCommand::Update(flags) => {
             let api = flags.client.api()?;
+            // An update replaces the whole method, so it starts from the stored one.
             let mut body = api
                 .json("Error reading auth method", Target::of(METHOD, &flags.name))
                 .await?;
@@ -259,6 +263,7 @@ pub(crate) async fn methods(methods: Methods) -> CommandResult {
                 .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, method)?;
         }
+
         MethodCommand::Read(flags) => {
             let found = flags
                 .client
@@ -267,6 +272,7 @@ pub(crate) async fn methods(methods: Methods) -> CommandResult {
                 .await?;
             print_object(&found, &flags.shape, method)?;
         }
+
         MethodCommand::Delete(flags) => {
             flags
                 .client
@@ -278,15 +284,11 @@ pub(crate) async fn methods(methods: Methods) -> CommandResult {
                 .await?;
             print_line(format!("Auth method {:?} deleted successfully", flags.name))?;
         }
+
         MethodCommand::List(flags) => {
             let target = Target::new("/v1/acl/auth-methods");
-            let found = rows(
-                flags
-                    .client
-                    .api()?
-                    .json("Error listing auth methods", target)
-                    .await?,
-            );
+            let api = flags.client.api()?;
+            let found = api.list("Error listing auth methods", target).await?;
             listed(&found, &flags.shape, method)?;
         }
     }
@@ -323,6 +325,7 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
                 .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, rule)?;
         }
+
         RuleCommand::Update(flags) => {
             let api = flags.client.api()?;
             let id = flags
@@ -330,6 +333,7 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
                 .as_deref()
                 .ok_or_else(|| Failure::usage("Must specify the -id parameter"))?;
             let id = whole_id(&api, "binding rule", RULES, "ID", id).await?;
+            // An update replaces the whole rule, so it starts from the stored one.
             let mut body = api
                 .json("Error reading binding rule", Target::of(RULE, &id))
                 .await?;
@@ -338,6 +342,7 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
             let answer = api.put_json(doing, Target::of(RULE, &id), &body).await?;
             print_object(&decode(doing, &answer)?, &flags.shape, rule)?;
         }
+
         RuleCommand::Read(flags) => {
             let api = flags.client.api()?;
             let id = whole_id(&api, "binding rule", RULES, "ID", &flags.id).await?;
@@ -348,6 +353,7 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
                 rule,
             )?;
         }
+
         RuleCommand::Delete(flags) => {
             let api = flags.client.api()?;
             let id = whole_id(&api, "binding rule", RULES, "ID", &flags.id).await?;
@@ -355,15 +361,11 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
                 .await?;
             print_line(format!("Binding rule {id:?} deleted successfully"))?;
         }
+
         RuleCommand::List(flags) => {
             let target = Target::new(RULES).maybe("authmethod", flags.method.as_deref());
-            let found = rows(
-                flags
-                    .client
-                    .api()?
-                    .json("Error listing binding rules", target)
-                    .await?,
-            );
+            let api = flags.client.api()?;
+            let found = api.list("Error listing binding rules", target).await?;
             listed(&found, &flags.shape, rule)?;
         }
     }
@@ -375,18 +377,15 @@ pub(crate) async fn templates(templates: Templates) -> CommandResult {
     match templates.command {
         TemplateCommand::List(flags) => {
             let target = Target::new("/v1/acl/templated-policies");
-            let found: Value = flags
+            let found: BTreeMap<String, Value> = flags
                 .client
                 .api()?
                 .json("Error listing templated policies", target)
                 .await?;
-            let found: Vec<Value> = found
-                .as_object()
-                .into_iter()
-                .flat_map(|map| map.values().cloned())
-                .collect();
+            let found = Vec::from_iter(found.into_values());
             listed(&found, &flags.shape, template)?;
         }
+
         TemplateCommand::Read(flags) => {
             let target = Target::new(format!("/v1/acl/templated-policy/name/{}", flags.name));
             let found = flags
@@ -396,6 +395,7 @@ pub(crate) async fn templates(templates: Templates) -> CommandResult {
                 .await?;
             print_object(&found, &flags.shape, template)?;
         }
+
         TemplateCommand::Preview(flags) => {
             let target = Target::new(format!("/v1/acl/templated-policy/preview/{}", flags.name));
             let body = variables(&flags.var)?.to_string();

@@ -1,31 +1,34 @@
 //! Output and shared flags of the `acl` subcommands.
 
 use clap::Args;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::client::{Api, Target, rows};
+use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
 use crate::flags::{ListFlag, ShapeFlag};
 use crate::output::{print_line, text};
+use crate::responses::or_default;
 
-/// Prints one object.
-pub(crate) fn print_object(
+/// Prints one object: as it came for `-format json`, and otherwise as `lines` formats it.
+pub(crate) fn print_object<T: DeserializeOwned>(
     value: &Value,
     shape: &ShapeFlag,
-    lines: fn(&Value) -> String,
+    lines: fn(&T) -> String,
 ) -> Result<(), Failure> {
     if shape.is_data() {
         shape.print(value)
     } else {
-        print_line(lines(value).trim_end())
+        print_line(lines(&fields_of(value)?).trim_end())
     }
 }
 
 /// Prints a list of objects, with an empty line after each.
-pub(crate) fn listed(
+pub(crate) fn listed<T: DeserializeOwned>(
     found: &[Value],
     shape: &ListFlag,
-    lines: fn(&Value) -> String,
+    lines: fn(&T) -> String,
 ) -> Result<(), Failure> {
     if shape.is_data() {
         // The fields by which other commands identify the object.
@@ -37,168 +40,258 @@ pub(crate) fn listed(
                 .filter_map(|row| fields.iter().find_map(|field| row[field].as_str())),
         );
     }
-    found.iter().try_for_each(|value| print_line(lines(value)))
+    found
+        .iter()
+        .try_for_each(|value| print_line(lines(&fields_of(value)?)))
 }
 
-/// Formats the fields that are set, with their titles.
-fn members(value: &Value, titles: &[(&str, &str)]) -> String {
+fn fields_of<T: DeserializeOwned>(value: &Value) -> Result<T, Failure> {
+    T::deserialize(value)
+        .map_err(|error| Failure::caused_by(Kind::Failed, "unexpected response", &error))
+}
+
+/// Formats the fields that a response has, with their titles. An empty one is shown too.
+fn titled(fields: &[(&str, &Option<String>)]) -> String {
     let mut lines = String::new();
-    for (title, member) in titles {
-        if !value[*member].is_null() {
-            lines.push_str(&format!(
-                "{:<18}{}\n",
-                format!("{title}:"),
-                text(value, member)
-            ));
+    for (title, value) in fields {
+        if let Some(value) = value {
+            lines.push_str(&format!("{:<18}{value}\n", format!("{title}:")));
         }
     }
     lines
 }
 
 /// Formats a list under a title, unless it is empty.
-fn list(value: &Value, title: &str, member: &str, line: impl Fn(&Value) -> String) -> String {
-    let found = rows(value[member].clone());
-    if found.is_empty() {
+fn list<T>(title: &str, rows: &[T], line: impl Fn(&T) -> String) -> String {
+    if rows.is_empty() {
         return String::new();
     }
-    let lines: Vec<String> = found
+    let lines: Vec<String> = rows
         .iter()
         .map(|row| format!("   {}\n", line(row)))
         .collect();
     format!("{title}:\n{}", lines.concat())
 }
 
-fn joined(value: &Value, member: &str, otherwise: &str) -> String {
-    let found: Vec<String> = rows(value[member].clone())
-        .iter()
-        .filter_map(|row| row.as_str().map(str::to_owned))
-        .collect();
-    if found.is_empty() {
-        otherwise.to_owned()
-    } else {
-        found.join(", ")
+/// Formats a text of several lines under a title, unless it is empty.
+fn block(title: &str, text: Option<&str>) -> String {
+    match text {
+        None | Some("") => String::new(),
+        Some(text) => format!("{title}:\n{}\n", text.trim_end()),
     }
 }
 
-fn links(value: &Value) -> String {
-    let link = |row: &Value| format!("{} - {}", text(row, "ID"), text(row, "Name"));
-    let service = |row: &Value| {
-        format!(
-            "{} (Datacenters: {})",
-            text(row, "ServiceName"),
-            joined(row, "Datacenters", "all")
-        )
-    };
-    let node = |row: &Value| {
-        format!(
-            "{} (Datacenter: {})",
-            text(row, "NodeName"),
-            text(row, "Datacenter")
-        )
-    };
-    [
-        list(value, "Policies", "Policies", link),
-        list(value, "Roles", "Roles", link),
-        list(value, "Service Identities", "ServiceIdentities", service),
-        list(value, "Node Identities", "NodeIdentities", node),
-        list(value, "Templated Policies", "TemplatedPolicies", |row| {
-            text(row, "TemplateName")
-        }),
-    ]
-    .concat()
+/// The permissions of a token or role.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Permissions {
+    #[serde(deserialize_with = "or_default")]
+    policies: Vec<Link>,
+    #[serde(deserialize_with = "or_default")]
+    roles: Vec<Link>,
+    #[serde(deserialize_with = "or_default")]
+    service_identities: Vec<ServiceIdentity>,
+    #[serde(deserialize_with = "or_default")]
+    node_identities: Vec<NodeIdentity>,
+    #[serde(deserialize_with = "or_default")]
+    templated_policies: Vec<Template>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Link {
+    #[serde(rename = "ID")]
+    id: String,
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct ServiceIdentity {
+    service_name: String,
+    #[serde(deserialize_with = "or_default")]
+    datacenters: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct NodeIdentity {
+    node_name: String,
+    datacenter: String,
+}
+
+impl Permissions {
+    fn lines(&self) -> String {
+        let link = |row: &Link| format!("{} - {}", row.id, row.name);
+        [
+            list("Policies", &self.policies, link),
+            list("Roles", &self.roles, link),
+            list("Service Identities", &self.service_identities, |row| {
+                let datacenters = if row.datacenters.is_empty() {
+                    "all".to_owned()
+                } else {
+                    row.datacenters.join(", ")
+                };
+                format!("{} (Datacenters: {datacenters})", row.service_name)
+            }),
+            list("Node Identities", &self.node_identities, |row| {
+                format!("{} (Datacenter: {})", row.node_name, row.datacenter)
+            }),
+            list("Templated Policies", &self.templated_policies, |row| {
+                row.template_name.clone().unwrap_or_default()
+            }),
+        ]
+        .concat()
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Token {
+    #[serde(rename = "AccessorID")]
+    accessor: Option<String>,
+    #[serde(rename = "SecretID")]
+    secret: Option<String>,
+    description: Option<String>,
+    local: Option<bool>,
+    auth_method: Option<String>,
+    create_time: Option<String>,
+    expiration_time: Option<String>,
+    #[serde(flatten)]
+    permissions: Permissions,
+    #[serde(default, deserialize_with = "or_default")]
+    expanded_policies: Vec<Policy>,
 }
 
 /// A token, with the rules of all its policies if the node sent them.
-pub(crate) fn token(value: &Value) -> String {
-    let titles = [
-        ("AccessorID", "AccessorID"),
-        ("SecretID", "SecretID"),
-        ("Description", "Description"),
-        ("Local", "Local"),
-        ("Auth Method", "AuthMethod"),
-        ("Create Time", "CreateTime"),
-        ("Expiration Time", "ExpirationTime"),
-    ];
-    let expanded = rows(value["ExpandedPolicies"].clone());
-    let expanded: String = expanded
-        .iter()
-        .map(|row| format!("\nPolicy:\n{}", policy(row)))
-        .collect();
-    members(value, &titles) + &links(value) + &expanded
+pub(crate) fn token(token: &Token) -> String {
+    let mut lines = titled(&[
+        ("AccessorID", &token.accessor),
+        ("SecretID", &token.secret),
+        ("Description", &token.description),
+        ("Local", &token.local.map(|local| local.to_string())),
+        ("Auth Method", &token.auth_method),
+        ("Create Time", &token.create_time),
+        ("Expiration Time", &token.expiration_time),
+    ]);
+    lines += &token.permissions.lines();
+    for expanded in &token.expanded_policies {
+        lines += &format!("\nPolicy:\n{}", policy(expanded));
+    }
+    lines
 }
 
-/// A policy.
-pub(crate) fn policy(value: &Value) -> String {
-    let titles = [
-        ("ID", "ID"),
-        ("Name", "Name"),
-        ("Description", "Description"),
-    ];
-    let datacenters = format!(
-        "{:<18}{}\n",
-        "Datacenters:",
-        joined(value, "Datacenters", "")
-    );
-    let rules = text(value, "Rules");
-    let rules = if rules.is_empty() {
-        String::new()
-    } else {
-        format!("Rules:\n{}\n", rules.trim_end())
-    };
-    members(value, &titles) + &datacenters + &rules
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Policy {
+    #[serde(rename = "ID")]
+    id: Option<String>,
+    name: Option<String>,
+    description: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    datacenters: Vec<String>,
+    rules: Option<String>,
 }
 
-/// A role.
-pub(crate) fn role(value: &Value) -> String {
-    members(
-        value,
-        &[
-            ("ID", "ID"),
-            ("Name", "Name"),
-            ("Description", "Description"),
-        ],
-    ) + &links(value)
+pub(crate) fn policy(policy: &Policy) -> String {
+    titled(&[
+        ("ID", &policy.id),
+        ("Name", &policy.name),
+        ("Description", &policy.description),
+        ("Datacenters", &Some(policy.datacenters.join(", "))),
+    ]) + &block("Rules", policy.rules.as_deref())
 }
 
-/// An auth method.
-pub(crate) fn method(value: &Value) -> String {
-    let titles = [
-        ("Name", "Name"),
-        ("Type", "Type"),
-        ("DisplayName", "DisplayName"),
-        ("Description", "Description"),
-        ("MaxTokenTTL", "MaxTokenTTL"),
-        ("TokenLocality", "TokenLocality"),
-    ];
-    let config = if value["Config"].is_object() {
-        format!("Config:\n{:#}\n", value["Config"])
-    } else {
-        String::new()
-    };
-    members(value, &titles) + &config
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Role {
+    #[serde(rename = "ID")]
+    id: Option<String>,
+    name: Option<String>,
+    description: Option<String>,
+    #[serde(flatten)]
+    permissions: Permissions,
 }
 
-/// A binding rule.
-pub(crate) fn rule(value: &Value) -> String {
-    let titles = [
-        ("ID", "ID"),
-        ("AuthMethod", "AuthMethod"),
-        ("Description", "Description"),
-        ("BindType", "BindType"),
-        ("BindName", "BindName"),
-        ("Selector", "Selector"),
-    ];
-    members(value, &titles)
+pub(crate) fn role(role: &Role) -> String {
+    titled(&[
+        ("ID", &role.id),
+        ("Name", &role.name),
+        ("Description", &role.description),
+    ]) + &role.permissions.lines()
 }
 
-/// A policy template.
-pub(crate) fn template(value: &Value) -> String {
-    let titles = [("Name", "TemplateName"), ("Description", "Description")];
-    let long = |title: &str, member: &str| match text(value, member) {
-        text if text.is_empty() => String::new(),
-        text => format!("{title}:\n{}\n", text.trim_end()),
-    };
-    members(value, &titles) + &long("Schema", "Schema") + &long("Raw Template", "Template")
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct AuthMethod {
+    name: Option<String>,
+    #[serde(rename = "Type")]
+    kind: Option<String>,
+    display_name: Option<String>,
+    description: Option<String>,
+    #[serde(rename = "MaxTokenTTL")]
+    token_ttl_max: Option<String>,
+    token_locality: Option<String>,
+    /// Each type of method has other settings.
+    #[serde(default)]
+    config: Value,
+}
+
+pub(crate) fn method(method: &AuthMethod) -> String {
+    let mut lines = titled(&[
+        ("Name", &method.name),
+        ("Type", &method.kind),
+        ("DisplayName", &method.display_name),
+        ("Description", &method.description),
+        ("MaxTokenTTL", &method.token_ttl_max),
+        ("TokenLocality", &method.token_locality),
+    ]);
+    if method.config.is_object() {
+        lines += &format!("Config:\n{:#}\n", method.config);
+    }
+    lines
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct BindingRule {
+    #[serde(rename = "ID")]
+    id: Option<String>,
+    auth_method: Option<String>,
+    description: Option<String>,
+    bind_type: Option<String>,
+    bind_name: Option<String>,
+    selector: Option<String>,
+}
+
+pub(crate) fn rule(rule: &BindingRule) -> String {
+    titled(&[
+        ("ID", &rule.id),
+        ("AuthMethod", &rule.auth_method),
+        ("Description", &rule.description),
+        ("BindType", &rule.bind_type),
+        ("BindName", &rule.bind_name),
+        ("Selector", &rule.selector),
+    ])
+}
+
+/// A policy template, or the use of one in a token or role.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Template {
+    template_name: Option<String>,
+    description: Option<String>,
+    schema: Option<String>,
+    #[serde(rename = "Template")]
+    text: Option<String>,
+}
+
+pub(crate) fn template(template: &Template) -> String {
+    titled(&[
+        ("Name", &template.template_name),
+        ("Description", &template.description),
+    ]) + &block("Schema", template.schema.as_deref())
+        + &block("Raw Template", template.text.as_deref())
 }
 
 /// Selects an object by id or name.
@@ -213,6 +306,14 @@ pub(crate) struct Which {
 }
 
 impl Which {
+    /// The object that an update applies to. Together with `-id`, `-name` is its new name.
+    pub(crate) fn to_update(&self) -> Which {
+        Which {
+            id: self.id.clone(),
+            name: self.name.clone().filter(|_| self.id.is_none()),
+        }
+    }
+
     /// Reads the object. `one` is the path of a single object (`/v1/acl/policy/`), `all` that of
     /// the list.
     pub(crate) async fn find(
@@ -247,14 +348,13 @@ pub(crate) async fn whole_id(
     member: &str,
     part: &str,
 ) -> Result<String, Failure> {
-    const WHOLE: usize = 36;
-    if part.len() >= WHOLE {
+    const UUID_LENGTH: usize = 36;
+    if part.len() >= UUID_LENGTH {
         return Ok(part.to_owned());
     }
-    let found = rows(
-        api.json(&format!("Error listing {what}"), Target::new(all))
-            .await?,
-    );
+
+    let doing = format!("Error listing {what}");
+    let found: Vec<Value> = api.list(&doing, Target::new(all)).await?;
     let ids: Vec<String> = found
         .iter()
         .map(|row| text(row, member))
@@ -310,6 +410,7 @@ impl Links {
         if !policies.is_empty() {
             body["Policies"] = json!(policies);
         }
+
         if !self.service_identity.is_empty() {
             let identity = |text: &String| match text.split_once(':') {
                 Some((name, list)) => {
@@ -319,6 +420,7 @@ impl Links {
             };
             body["ServiceIdentities"] = self.service_identity.iter().map(identity).collect();
         }
+
         let mut nodes = Vec::new();
         for text in &self.node_identity {
             let Some((node, datacenter)) = text.rsplit_once(':') else {
@@ -331,6 +433,7 @@ impl Links {
         if !nodes.is_empty() {
             body["NodeIdentities"] = json!(nodes);
         }
+
         if let Some(template) = &self.templated_policy {
             body["TemplatedPolicies"] =
                 json!([{"TemplateName": template, "TemplateVariables": variables(&self.var)?}]);
@@ -363,7 +466,7 @@ mod tests {
             "Policies": [{"ID": "1", "Name": "p"}], "ServiceIdentities": [{"ServiceName": "web"}]});
         let expect = "AccessorID:       a\nSecretID:         s\nDescription:      \nLocal:            \
              false\nPolicies:\n   1 - p\nService Identities:\n   web (Datacenters: all)\n";
-        assert_eq!(token(&value), expect);
+        assert_eq!(token(&fields_of(&value).unwrap()), expect);
     }
 
     #[test]

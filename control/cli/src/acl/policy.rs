@@ -1,10 +1,11 @@
 //! `acl policy` and `acl role`.
 
 use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::format::{Links, Which, listed, policy, print_object, role};
-use crate::client::{Api, ClientFlags, Target, decode, rows};
+use super::format::{Links, Policy, Role, Which, listed, policy, print_object, role};
+use crate::client::{Api, ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure};
 use crate::flags::{ListFlag, ShapeFlag};
 use crate::input::argument_text;
@@ -150,16 +151,15 @@ struct List {
 }
 
 /// The differences between the commands for policies and for roles.
-#[derive(Debug, Clone, Copy)]
-struct ObjectType {
+struct ObjectType<T> {
     what: &'static str,
     title: &'static str,
     one: &'static str,
     all: &'static str,
-    lines: fn(&Value) -> String,
+    lines: fn(&T) -> String,
 }
 
-const POLICY: ObjectType = ObjectType {
+const POLICY: ObjectType<Policy> = ObjectType {
     what: "policy",
     title: "Policy",
     one: "/v1/acl/policy/",
@@ -167,7 +167,7 @@ const POLICY: ObjectType = ObjectType {
     lines: policy,
 };
 
-const ROLE: ObjectType = ObjectType {
+const ROLE: ObjectType<Role> = ObjectType {
     what: "role",
     title: "Role",
     one: "/v1/acl/role/",
@@ -175,12 +175,12 @@ const ROLE: ObjectType = ObjectType {
     lines: role,
 };
 
-impl ObjectType {
-    async fn find(self, api: &Api, which: &Which) -> Result<Value, Failure> {
+impl<T: DeserializeOwned> ObjectType<T> {
+    async fn find(&self, api: &Api, which: &Which) -> Result<Value, Failure> {
         which.find(api, self.what, self.one, self.all).await
     }
 
-    async fn create(self, client: &ClientFlags, shape: &ShapeFlag, body: &Value) -> CommandResult {
+    async fn create(&self, client: &ClientFlags, shape: &ShapeFlag, body: &Value) -> CommandResult {
         let doing = format!("Failed to create new {}", self.what);
         let target = Target::new(self.one.trim_end_matches('/'));
         let answer = client.api()?.put_json(&doing, target, body).await?;
@@ -188,7 +188,7 @@ impl ObjectType {
         Ok(0)
     }
 
-    async fn update(self, api: &Api, shape: &ShapeFlag, body: &Value) -> CommandResult {
+    async fn update(&self, api: &Api, shape: &ShapeFlag, body: &Value) -> CommandResult {
         let doing = format!("Error updating {}", self.what);
         let answer = api
             .put_json(&doing, Target::of(self.one, &text(body, "ID")), body)
@@ -197,7 +197,7 @@ impl ObjectType {
         Ok(0)
     }
 
-    async fn read(self, flags: Read) -> CommandResult {
+    async fn read(&self, flags: Read) -> CommandResult {
         let api = flags.client.api()?;
         print_object(
             &self.find(&api, &flags.which).await?,
@@ -207,7 +207,7 @@ impl ObjectType {
         Ok(0)
     }
 
-    async fn delete(self, flags: Delete) -> CommandResult {
+    async fn delete(&self, flags: Delete) -> CommandResult {
         let api = flags.client.api()?;
         let id = text(&self.find(&api, &flags.which).await?, "ID");
         api.delete(
@@ -219,15 +219,10 @@ impl ObjectType {
         Ok(0)
     }
 
-    async fn list(self, flags: List) -> CommandResult {
+    async fn list(&self, flags: List) -> CommandResult {
         let doing = format!("Error listing {}", self.what);
-        let found = rows(
-            flags
-                .client
-                .api()?
-                .json(&doing, Target::new(self.all))
-                .await?,
-        );
+        let api = flags.client.api()?;
+        let found = api.list(&doing, Target::new(self.all)).await?;
         listed(&found, &flags.shape, self.lines)?;
         Ok(0)
     }
@@ -238,31 +233,18 @@ pub(crate) async fn policies(policies: Policies) -> CommandResult {
     match policies.command {
         PolicyCommand::Create(flags) => {
             let mut body = json!({"Name": flags.name, "Description": flags.description});
-            body["Rules"] = json!(
-                flags
-                    .rules
-                    .as_deref()
-                    .map(argument_text)
-                    .transpose()?
-                    .unwrap_or_default()
-            );
+            let rules = flags.rules.as_deref().map(argument_text).transpose()?;
+            body["Rules"] = json!(rules.unwrap_or_default());
             if !flags.valid_datacenter.is_empty() {
                 body["Datacenters"] = json!(flags.valid_datacenter);
             }
             POLICY.create(&flags.client, &flags.shape, &body).await
         }
+
         PolicyCommand::Update(flags) => {
+            // An update replaces the whole policy, so it starts from the stored one.
             let api = flags.client.api()?;
-            // Together with -id, -name is the new name.
-            let which = Which {
-                name: flags
-                    .which
-                    .name
-                    .clone()
-                    .filter(|_| flags.which.id.is_none()),
-                ..flags.which.clone()
-            };
-            let mut body = POLICY.find(&api, &which).await?;
+            let mut body = POLICY.find(&api, &flags.which.to_update()).await?;
             let changes = [
                 ("Name", flags.which.name.clone()),
                 ("Description", flags.description),
@@ -281,6 +263,7 @@ pub(crate) async fn policies(policies: Policies) -> CommandResult {
             }
             POLICY.update(&api, &flags.shape, &body).await
         }
+
         PolicyCommand::Read(flags) => POLICY.read(flags).await,
         PolicyCommand::Delete(flags) => POLICY.delete(flags).await,
         PolicyCommand::List(flags) => POLICY.list(flags).await,
@@ -295,17 +278,11 @@ pub(crate) async fn roles(roles: Roles) -> CommandResult {
             flags.links.write_to(&mut body)?;
             ROLE.create(&flags.client, &flags.shape, &body).await
         }
+
         RoleCommand::Update(flags) => {
+            // An update replaces the whole role, so it starts from the stored one.
             let api = flags.client.api()?;
-            let which = Which {
-                name: flags
-                    .which
-                    .name
-                    .clone()
-                    .filter(|_| flags.which.id.is_none()),
-                ..flags.which.clone()
-            };
-            let mut body = ROLE.find(&api, &which).await?;
+            let mut body = ROLE.find(&api, &flags.which.to_update()).await?;
             for (member, value) in [
                 ("Name", flags.which.name.clone()),
                 ("Description", flags.description),
@@ -317,6 +294,7 @@ pub(crate) async fn roles(roles: Roles) -> CommandResult {
             flags.links.write_to(&mut body)?;
             ROLE.update(&api, &flags.shape, &body).await
         }
+
         RoleCommand::Read(flags) => ROLE.read(flags).await,
         RoleCommand::Delete(flags) => ROLE.delete(flags).await,
         RoleCommand::List(flags) => ROLE.list(flags).await,

@@ -175,13 +175,8 @@ pub(crate) async fn run(tokens: Tokens) -> CommandResult {
             Ok(0)
         }
         TokenCommand::List(flags) => {
-            let found = rows(
-                flags
-                    .client
-                    .api()?
-                    .json("Error listing tokens", Target::new(ALL))
-                    .await?,
-            );
+            let api = flags.client.api()?;
+            let found = api.list("Error listing tokens", Target::new(ALL)).await?;
             listed(&found, &flags.shape, token)?;
             Ok(0)
         }
@@ -205,6 +200,7 @@ async fn create(flags: Create) -> CommandResult {
             body[member] = json!(value);
         }
     }
+
     let doing = "Failed to create new token";
     let answer = flags
         .client
@@ -238,6 +234,7 @@ async fn update(flags: Update) -> CommandResult {
     let mut body: Value = api
         .json("Error reading token", Target::of(ONE, &id))
         .await?;
+
     if let Some(description) = flags.description {
         body["Description"] = json!(description);
     }
@@ -250,6 +247,7 @@ async fn update(flags: Update) -> CommandResult {
     if !roles.is_empty() {
         body["Roles"] = json!(roles);
     }
+
     // The response may not contain the secret, and it cannot be changed.
     if let Some(members) = body.as_object_mut() {
         members.remove("SecretID");

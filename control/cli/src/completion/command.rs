@@ -7,7 +7,7 @@ use clap_complete::Shell;
 
 use super::names::live;
 use super::position::Position;
-use crate::error::{CommandResult, ExitCodes};
+use crate::error::{CommandResult, ExitCodes, Failure};
 use crate::output::{print_line, printable_cell, write};
 
 /// Print a completion script for a shell
@@ -29,37 +29,20 @@ pub(crate) async fn run(
 ) -> CommandResult {
     if let Some(line) = &completion.line {
         root.build();
-        let Some(position) = Position::at_end(&root, line) else {
-            return Ok(0);
-        };
-        let words: BTreeSet<String> = position
-            .fixed()
-            .into_iter()
-            .chain(live(&position).await)
-            .collect();
-        for word in words
-            .iter()
-            .filter(|word| word.starts_with(&position.begun) && printable_cell(word) == **word)
-        {
-            print_line(format!("{}{word}", position.lead))?;
-        }
-        return Ok(0);
+        return complete(&root, line).await.map(|()| 0);
     }
+
     let name = if exit_codes == ExitCodes::Consul {
         "consul"
     } else {
         "callboard"
     };
+    let own_script = |text: &str| text.replace("callboard", name).into_bytes();
     let script = match completion.shell {
-        Shell::Bash => include_str!("script.bash")
-            .replace("callboard", name)
-            .into_bytes(),
-        Shell::Zsh => include_str!("script.zsh")
-            .replace("callboard", name)
-            .into_bytes(),
-        Shell::Fish => include_str!("script.fish")
-            .replace("callboard", name)
-            .into_bytes(),
+        Shell::Bash => own_script(include_str!("script.bash")),
+        Shell::Zsh => own_script(include_str!("script.zsh")),
+        Shell::Fish => own_script(include_str!("script.fish")),
+        // The scripts for other shells know only commands and flags.
         shell => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut root, name, &mut script);
@@ -68,4 +51,19 @@ pub(crate) async fn run(
     };
     write(&script)?;
     Ok(0)
+}
+
+/// Prints the words that can stand at the end of a line.
+async fn complete(root: &clap::Command, line: &str) -> Result<(), Failure> {
+    let Some(position) = Position::at_end(root, line) else {
+        return Ok(());
+    };
+
+    let mut words = BTreeSet::from_iter(position.fixed());
+    words.extend(live(&position).await);
+    // A name from the registry must not bring control characters into the user's command line.
+    words.retain(|word| word.starts_with(&position.begun) && printable_cell(word) == *word);
+    words
+        .iter()
+        .try_for_each(|word| print_line(format!("{}{word}", position.lead)))
 }

@@ -10,7 +10,7 @@ use super::position::Position;
 use crate::client::{ClientFlags, Target};
 
 /// How long a key press may wait for the agent.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches the names for a position. Returns none after an error: a message would disturb the line,
 /// and the command itself reports it.
@@ -18,7 +18,7 @@ pub(super) async fn live(position: &Position<'_>) -> Vec<String> {
     let mut names = Vec::new();
     if let Some((target, fields)) = source(position)
         && let Some(api) = client(position).and_then(|flags| flags.api().ok())
-        && let Ok(Ok(answer)) = tokio::time::timeout(PATIENCE, api.json::<Value>("", target)).await
+        && let Ok(Ok(answer)) = tokio::time::timeout(TIMEOUT, api.json::<Value>("", target)).await
     {
         collect(&answer, fields, &mut names);
     }
@@ -27,6 +27,7 @@ pub(super) async fn live(position: &Position<'_>) -> Vec<String> {
 
 /// The request, and the fields that lead to the names in its response.
 fn source(position: &Position<'_>) -> Option<(Target, &'static [&'static str])> {
+    // The first element is the command, and the second the id of the argument at the cursor.
     let (path, fields): (&str, &[&str]) =
         match (&position.path[..], position.argument?.get_id().as_str()) {
             (["agent" | "tls" | "init", ..], _) | ([.., "create"], "name") => return None,
@@ -40,6 +41,7 @@ fn source(position: &Position<'_>) -> Option<(Target, &'static [&'static str])> 
                 let (_, kind) = position.flags.iter().find(|(name, _)| *name == "kind")?;
                 return Some((Target::of("/v1/config/", kind), &["Name"]));
             }
+            // In these, the argument is the id of an instance on the agent, not the name of a service.
             (["maint"], "service") | (["services", "deregister"], "id") | (_, "sidecar_for") => {
                 ("/v1/agent/services", &[])
             }
@@ -78,6 +80,8 @@ fn client(position: &Position<'_>) -> Option<ClientFlags> {
     ClientFlags::from_arg_matches(&command.try_get_matches_from(words).ok()?).ok()
 }
 
+/// Follows `fields` through lists and objects. At their end are names, or an object with names as
+/// its keys.
 fn collect(value: &Value, fields: &[&str], names: &mut Vec<String>) {
     match (value, fields) {
         (Value::Array(rows), _) => rows.iter().for_each(|row| collect(row, fields, names)),

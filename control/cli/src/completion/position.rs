@@ -24,15 +24,17 @@ impl<'a> Position<'a> {
         let mut words = shlex::split(&format!("{line}x"))?;
         let mut begun = words.pop()?;
         begun.pop();
-        let (path, flags, lead) = Default::default();
+
         let mut at = Position {
-            path,
+            path: Vec::new(),
             command: root,
             argument: None,
-            flags,
-            lead,
+            flags: Vec::new(),
+            lead: String::new(),
             begun,
         };
+
+        // The complete words after the binary's name lead to the subcommand and its flags.
         let mut positionals = 0;
         for word in words.iter().skip(1).skip_while(|word| *word == "consul") {
             if let Some(flag) = at.argument.take() {
@@ -51,6 +53,8 @@ impl<'a> Position<'a> {
                 positionals += 1;
             }
         }
+
+        // The last word is the value of a flag, a positional argument, or neither.
         if let Some((flag, value)) = at.flag_with_value(&at.begun) {
             at.lead = at.begun[..at.begun.len() - value.len()].to_owned();
             at.argument = Some(flag);

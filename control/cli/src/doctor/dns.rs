@@ -5,11 +5,23 @@ use std::net::SocketAddr;
 
 pub(super) use callboard_node::dns::probe::Reply;
 use callboard_node::dns::probe::ask;
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::report_source::{ReadResult, Source as _};
+
+/// What the `DebugConfig` of a node says about DNS.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct DnsSettings {
+    /// -1 if there is no DNS server.
+    #[serde(rename = "DNSPort")]
+    port: Option<i64>,
+    #[serde(rename = "DNSDomain")]
+    domain: Option<String>,
+    #[serde(rename = "DNSAddrs")]
+    listeners: Option<Vec<String>>,
+}
 
 /// The DNS server of a node.
 #[derive(Debug)]
@@ -23,26 +35,20 @@ pub(super) struct DnsServer {
 
 impl DnsServer {
     /// Reads the `DebugConfig` of the node at `host`; `None` if it has no DNS server.
-    pub(super) fn of(host: &str, settings: &Value) -> Option<DnsServer> {
-        let port = u16::try_from(settings["DNSPort"].as_u64()?)
+    pub(super) fn of(host: &str, settings: &DnsSettings) -> Option<DnsServer> {
+        let port = u16::try_from(settings.port?)
             .ok()
             .filter(|port| *port > 0)?;
-        let domain = settings["DNSDomain"]
-            .as_str()
-            .unwrap_or("consul")
-            .trim_end_matches('.')
-            .to_owned();
-        let is_private = |listener: &Value| {
-            let address = listener
-                .as_str()
-                .and_then(|text| text.parse::<SocketAddr>().ok());
-            address.is_some_and(|it| {
-                it.ip().is_loopback() && host.trim_matches(['[', ']']).parse() != Ok(it.ip())
-            })
-        };
-        let is_private = settings["DNSAddrs"]
-            .as_array()
-            .is_some_and(|all| all.iter().all(is_private));
+        let domain = settings.domain.as_deref().unwrap_or("consul");
+        let domain = domain.trim_end_matches('.').to_owned();
+
+        let host_ip = host.trim_matches(['[', ']']).parse().ok();
+        let is_out_of_reach =
+            |address: SocketAddr| address.ip().is_loopback() && Some(address.ip()) != host_ip;
+        let is_private = settings.listeners.as_ref().is_some_and(|all| {
+            all.iter()
+                .all(|listener| listener.parse().is_ok_and(is_out_of_reach))
+        });
         Some(DnsServer {
             host: host.to_owned(),
             port,

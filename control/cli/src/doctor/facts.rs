@@ -43,6 +43,7 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
             return Ok(facts);
         }
     };
+
     for address in api.client.servers() {
         facts.servers.push(server::examine(flags, address).await);
     }
@@ -53,6 +54,8 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
     else {
         return Ok(facts);
     };
+
+    // The rest is examined at the first address that responds.
     let address = answers.address.clone();
     let flags = flags.at(&address);
     let api = flags.api()?;

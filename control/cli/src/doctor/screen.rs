@@ -19,6 +19,7 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
             ));
             last = Some(finding.part);
         }
+
         let (tone, word) = match finding.outcome {
             Outcome::Ok => (Tone::Good, "ok"),
             Outcome::Skipped => (Tone::Faint, "skip"),
@@ -31,6 +32,7 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
             terminal.paint(tone, word),
             terminal.wrap(INDENT, &finding.text)
         ));
+
         // Print a remedy once for consecutive findings that share it.
         let is_repeated = findings
             .0
@@ -45,6 +47,13 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
             ));
         }
     }
+
+    out.push_str(&format!("\n{}\n", conclusion(findings, terminal)));
+    out
+}
+
+/// The last line: how many findings are failures and warnings.
+fn conclusion(findings: &Findings, terminal: &Terminal) -> String {
     let counted = |outcome, one: &str, several: &str| match findings.count(outcome) {
         0 => None,
         1 => Some(format!("1 {one}")),
@@ -57,20 +66,20 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
         (None, Some(_)) => Tone::Warning,
         (None, None) => Tone::Good,
     };
+
     let counts: Vec<String> = failures.into_iter().chain(warnings).collect();
     let lacks_calls = findings
         .0
         .iter()
         .any(|finding| finding.part == Part::Calls && finding.outcome == Outcome::Skipped);
-    let verdict = if !counts.is_empty() {
+    let text = if !counts.is_empty() {
         counts.join(", ")
     } else if lacks_calls {
         "nothing failed, but calls that are not reported were not examined".to_owned()
     } else {
         "no problem found".to_owned()
     };
-    out.push_str(&format!("\n{}\n", terminal.paint(tone, &verdict)));
-    out
+    terminal.paint(tone, &text)
 }
 
 fn title(part: Part) -> &'static str {

@@ -18,7 +18,7 @@ use clap::Args;
 use tokio::signal::unix::SignalKind;
 use tokio::time::{Instant, sleep_until};
 
-use super::results::{Lines, News, Tally, Tree};
+use super::results::{Lines, NodeResult, Tally, Tree};
 use crate::client::{Api, ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ShellFlag, listen, time};
@@ -72,6 +72,7 @@ impl Exec {
             wait,
             ..Job::default()
         };
+
         if self.program == ["-"] {
             let script = data("-")?;
             return if script.is_empty() {
@@ -83,6 +84,7 @@ impl Exec {
                 })
             };
         }
+
         Ok(if by_shell {
             Job {
                 command: self.program.join(" "),
@@ -127,8 +129,10 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
             "exec does not work during a move from Consul, until the cutover",
         ));
     }
+
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
+    // The job and its results belong to this session, and are deleted when it ends.
     let settings = SessionSettings {
         name: "Remote Exec".to_owned(),
         ttl: TTL,
@@ -148,6 +152,7 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
         keys: call.keys(),
         verbose: exec.verbose,
     };
+
     remote.print_step(&format!("Session: {}", session.id()));
     let ended = tokio::select! {
         ended = remote.ask(&exec, &job, wait, replication) => ended,
@@ -162,6 +167,8 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
             Err(Failure::new(Kind::Failed, "interrupted while the command was running"))
         }
     };
+
+    // The keys are removed however the command has ended.
     let cleared = remote.clear(session).await;
     api.client.shutdown().await;
     match cleared {
@@ -213,6 +220,8 @@ impl RemoteJob<'_> {
                 format!("another session holds {}", self.keys.job()),
             ));
         }
+
+        // The nodes read the job when they get the event, perhaps from a server that lags.
         tokio::time::sleep(replication).await;
         let target = Target::of("/v1/event/fire/", event::EXEC)
             .maybe("node", Some(&exec.node))
@@ -220,6 +229,7 @@ impl RemoteJob<'_> {
             .maybe("tag", Some(&exec.tag));
         self.api.put("Error firing event", target, call).await?;
         self.print_step("Event fired; waiting for nodes");
+
         let tally = &mut Tally::default();
         let mut lines = Lines::default();
         let started = Instant::now();
@@ -227,12 +237,13 @@ impl RemoteJob<'_> {
         if !write_if_read(&lines.unfinished_lines())? || !followed? {
             return Ok(0);
         }
+
         print_note(tally.to_string());
         self.print_step(&format!(
             "Completed in {:.2} seconds",
             started.elapsed().as_secs_f64()
         ));
-        Ok(if tally.is_well() { 0 } else { FAILED_THERE })
+        Ok(if tally.is_success() { 0 } else { FAILED_THERE })
     }
 
     /// Prints results until the nodes are silent. Returns whether the output is still being read.
@@ -255,13 +266,13 @@ impl RemoteJob<'_> {
             // A lower index means that the registry was restored: read from the start.
             let went_back = options.index.is_some_and(|index| read.meta.index < index);
             options.index = (!went_back).then_some(read.meta.index);
-            let news = tree.new_results(&read.value);
-            for news in &news {
-                if !write_if_read(&self.process(news, tally, lines).await?)? {
+            let results = tree.new_results(&read.value);
+            for result in &results {
+                if !write_if_read(&self.process(result, tally, lines).await?)? {
                     return Ok(false);
                 }
             }
-            if !news.is_empty() {
+            if !results.is_empty() {
                 quiet = Instant::now() + tally.silence_limit(wait);
             }
         }
@@ -270,17 +281,18 @@ impl RemoteJob<'_> {
     /// Processes a new key and returns the output to print.
     async fn process(
         &self,
-        news: &News,
+        result: &NodeResult,
         tally: &mut Tally,
         lines: &mut Lines,
     ) -> Result<Vec<u8>, Failure> {
-        let node = &news.node;
-        if news.part == Part::Ack {
+        let node = &result.node;
+        if result.part == Part::Ack {
             tally.acknowledged();
             self.print_step(&format!("==> {node}: acknowledged event"));
             return Ok(Vec::new());
         }
-        let key = self.keys.key(node, news.part);
+
+        let key = self.keys.key(node, result.part);
         let Some(row) = self
             .api
             .client
@@ -296,7 +308,8 @@ impl RemoteJob<'_> {
             Failure::caused_by(Kind::Failed, format!("{key} has an invalid value"), error)
         };
         let value = row.bytes().map_err(|error| unusable(&error))?;
-        if news.part != Part::Exit {
+
+        if result.part != Part::Exit {
             if value.is_empty() {
                 self.print_step(&format!("==> {node}: heartbeat received"));
             }

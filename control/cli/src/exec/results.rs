@@ -11,7 +11,7 @@ const LINE_MAX: usize = 64 * 1024;
 
 /// A new result of a node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct News {
+pub(crate) struct NodeResult {
     /// The node.
     pub(crate) node: String,
     /// The result.
@@ -37,21 +37,24 @@ impl Tree {
 
     /// The new results among all keys. A node's results are ordered: the acknowledgement, the
     /// output, the exit code.
-    pub(crate) fn new_results(&mut self, keys: &[String]) -> Vec<News> {
+    pub(crate) fn new_results(&mut self, keys: &[String]) -> Vec<NodeResult> {
         let found = keys.iter().filter_map(|key| self.job.read(key));
-        let is_news =
+        let is_new =
             |(node, part): &(&str, Part)| self.last.get(*node).is_none_or(|last| part > last);
-        let mut news: Vec<News> = found
-            .filter(is_news)
-            .map(|(node, part)| News {
+        let mut results: Vec<NodeResult> = found
+            .filter(is_new)
+            .map(|(node, part)| NodeResult {
                 node: node.to_owned(),
                 part,
             })
             .collect();
-        news.sort_unstable();
-        self.last
-            .extend(news.iter().map(|news| (news.node.clone(), news.part)));
-        news
+        results.sort_unstable();
+        self.last.extend(
+            results
+                .iter()
+                .map(|result| (result.node.clone(), result.part)),
+        );
+        results
     }
 }
 
@@ -85,7 +88,7 @@ impl Tally {
     }
 
     /// Whether the command succeeded on every node that started it.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_success(&self) -> bool {
         self.failed == 0 && self.ended >= self.acked
     }
 }
@@ -179,17 +182,17 @@ mod tests {
             keys.sort();
             keys
         };
-        let news = |parts: &[(&str, Part)]| -> Vec<News> {
+        let results = |parts: &[(&str, Part)]| -> Vec<NodeResult> {
             parts
                 .iter()
-                .map(|(node, part)| News {
+                .map(|(node, part)| NodeResult {
                     node: (*node).to_owned(),
                     part: *part,
                 })
                 .collect()
         };
         let first = [("a", Part::Ack), ("b", Part::Ack), ("b", Part::Out(0))];
-        assert_eq!(tree.new_results(&keys(&first)), news(&first));
+        assert_eq!(tree.new_results(&keys(&first)), results(&first));
         assert_eq!(tree.new_results(&keys(&first)), []);
         let more = [
             ("a", Part::Out(0)),
@@ -199,12 +202,12 @@ mod tests {
         ];
         assert_eq!(
             tree.new_results(&keys(&[&first[..], &more[..]].concat())),
-            news(&more)
+            results(&more)
         );
         let later = [("b", Part::Out(7)), ("c", Part::Ack)];
         assert_eq!(
             tree.new_results(&keys(&later)),
-            news(&later),
+            results(&later),
             "a node may take away what was read"
         );
         assert_eq!(
@@ -217,15 +220,15 @@ mod tests {
     fn the_tally_reports_success_only_if_all_nodes_succeeded() {
         let second = Duration::from_secs(1);
         let mut tally = Tally::default();
-        assert!(tally.is_well() && tally.silence_limit(second) == second);
+        assert!(tally.is_success() && tally.silence_limit(second) == second);
         tally.acknowledged();
-        assert!(!tally.is_well(), "it did not end");
+        assert!(!tally.is_success(), "it did not end");
         assert_eq!(tally.silence_limit(second), 2 * second);
         tally.completed(0);
-        assert!(tally.is_well() && tally.silence_limit(second) == second);
+        assert!(tally.is_success() && tally.silence_limit(second) == second);
         tally.acknowledged();
         tally.completed(3);
-        assert!(!tally.is_well());
+        assert!(!tally.is_success());
         assert_eq!(tally.to_string(), "2 / 2 node(s) completed / acknowledged");
     }
 

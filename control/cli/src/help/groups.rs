@@ -29,6 +29,7 @@ pub(crate) fn with_groups(root: Command) -> Command {
         .map(|command| command.get_name().len())
         .max()
         .unwrap_or_default();
+
     let mut list = String::new();
     for (heading, names) in GROUPS {
         list += &format!("{heading}:\n");
@@ -44,6 +45,7 @@ pub(crate) fn with_groups(root: Command) -> Command {
         }
         list.push('\n');
     }
+
     let more = "`callboard help COMMAND` or `callboard COMMAND -help` describes a command.";
     root.help_template(format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}{more}{{after-help}}"

@@ -81,6 +81,8 @@ impl Addition {
         let Err(failure) = created.await else {
             return Ok(self.path);
         };
+
+        // Without their files the tokens have no use, so those that may exist are deleted again.
         for accessor in self.tokens[..sent]
             .iter()
             .filter_map(|token| token["AccessorID"].as_str())

@@ -292,6 +292,7 @@ async fn grow(init: &Init, folder: &Path, is_chosen: bool) -> CommandResult {
     Err(Failure::new(Kind::Conflict, text).hint(hint))
 }
 
+/// Changes a running cluster: renews its certificates, or adds or removes a host or a service.
 async fn change(mut init: Init, folder: &Path) -> CommandResult {
     let client = single(&mut init.client, "-client", "run the command for each host")?;
     let hint = "run the command for each service, with -host";

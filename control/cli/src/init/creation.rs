@@ -89,6 +89,7 @@ fn summary(folder: &Path, servers: &[Node]) -> String {
         "  consul-agent-ca-key.pem",
         "signs certificates: keep it off the servers",
     ]));
+
     let folder = folder.display();
     let parts = table(&parts);
     let first = &servers[0].name;

@@ -46,6 +46,7 @@ pub(super) struct Directory {
 }
 
 impl Directory {
+    /// Reads the directory of a cluster. Each subdirectory with a `callboard.hcl` is a node.
     pub(super) fn read(folder: &Path) -> Result<Directory, Failure> {
         let read = |name: &str| file_text(&folder.join(name).to_string_lossy());
         let entries = fs::read_dir(folder)
@@ -56,6 +57,7 @@ impl Directory {
             key: read(CA_KEY)?,
         };
         let management_token = read(MANAGEMENT_TOKEN)?.trim().to_owned();
+
         let mut datacenter = None;
         let mut addresses = Vec::new();
         let mut nodes = Vec::new();
@@ -73,6 +75,7 @@ impl Directory {
                     .map(str::to_owned)
                     .ok_or_else(|| lacking(key))
             };
+
             let address = setting("bind_addr")?
                 .parse()
                 .map_err(|_not_an_address| lacking("IP address in bind_addr"))?;
@@ -85,6 +88,7 @@ impl Directory {
                 datacenter = Some(setting("datacenter")?.to_lowercase());
             }
         }
+
         addresses.sort();
         nodes.sort_by_key(|node| node.address);
         let lacking = || {
@@ -184,6 +188,8 @@ pub(super) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Resu
             .filter(|parent| !parent.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
         fs::create_dir_all(parent)?;
+        // The files are written and synced in a draft beside the directory, which one rename
+        // publishes.
         let mut draft = tempfile::Builder::new()
             .permissions(fs::Permissions::from_mode(0o700))
             .tempdir_in(parent)?;

@@ -42,6 +42,7 @@ struct RoleParts {
 impl Cluster {
     /// The paths and contents of all files.
     pub(super) fn files(&self) -> Result<Vec<(String, String)>, Failure> {
+        // A secondary shares the CA and the management token with its primary.
         let (ca, management_token) = if let Some(primary) = &self.primary {
             (primary.ca.clone(), primary.management_token.clone())
         } else {
@@ -54,11 +55,13 @@ impl Cluster {
             token,
             prepare,
         } = self.role_parts(&management_token);
+
         let urls = urls(self.servers.iter().map(|server| server.address));
         let mut files = common(&ca, &management_token, dns_token, &urls, &prepare);
         if !self.names.is_empty() {
             files.push((names::FILE.to_owned(), self.names.text()));
         }
+
         for server in &self.servers {
             let others = self
                 .servers
@@ -97,6 +100,7 @@ impl Cluster {
                 prepare: String::new(),
             };
         };
+
         let servers: Vec<_> = addresses
             .iter()
             .map(|address| SocketAddr::new(*address, LINK_PORT))

@@ -125,6 +125,7 @@ Copy the directory to {address}, and run there:
             description,
             json!({"ServiceIdentities": [{"ServiceName": service.name}]}),
         );
+
         let upstream = |Service { name, port }: &Service| {
             format!("\n[[upstreams]]\nservice = \"{name}\"\nlisten = \"127.0.0.1:{port}\"\n")
         };
@@ -137,6 +138,7 @@ Copy the directory to {address}, and run there:
             port = service.port,
             upstreams = self.upstreams.iter().map(upstream).collect::<String>(),
         );
+
         [
             ("sidecar.toml", configuration),
             ("sidecar.token", token + "\n"),

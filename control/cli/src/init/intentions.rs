@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::client::{Api, PATIENCE, Target, success};
+use crate::client::{Api, TIMEOUT, Target, success};
 use crate::error::Failure;
-use crate::intention::{exact, line};
+use crate::intention::{IntentionRow, exact};
 use crate::output::print_line;
 
 /// With `allow`, creates the intentions from `source` to the `called` services. Otherwise prints
@@ -34,9 +34,9 @@ pub(super) async fn allow_or_suggest(
 /// An existing intention stays, because it may deny the calls or some of them on purpose.
 async fn create(api: &Api, source: &str, destination: &str) -> Result<String, Failure> {
     let doing = format!("allowing {source} to call {destination}");
-    let existing: Option<Value> = api.json_if(&doing, exact(source, destination)).await?;
+    let existing: Option<IntentionRow> = api.json_if(&doing, exact(source, destination)).await?;
     if let Some(existing) = existing {
-        return Ok(format!("Kept the intention {}", line(&existing)));
+        return Ok(format!("Kept the intention {}", existing.line()));
     }
 
     let intention = json!({
@@ -47,14 +47,15 @@ async fn create(api: &Api, source: &str, destination: &str) -> Result<String, Fa
     });
     let body = intention.to_string();
     let target = exact(source, destination);
-    let response = api.ask(Method::PUT, target, body.clone(), PATIENCE).await?;
+    let response = api.ask(Method::PUT, target, body.clone(), TIMEOUT).await?;
     if lacks_route(response.status, &response.body) {
         let target = Target::new("/v1/connect/intentions");
         api.send(&doing, Method::POST, target, body).await?;
     } else {
         success(&doing, response)?;
     }
-    Ok(format!("Created the intention {}", line(&intention)))
+    let line = IntentionRow::of_request(&intention).line();
+    Ok(format!("Created the intention {line}"))
 }
 
 /// Whether the write of an intention by its names went, during a move, to a Consul before 1.9. That

@@ -1,13 +1,14 @@
 //! What a server and a client agent both need to join a running cluster.
 
 use callboard_proto::api::catalog::CatalogNode;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::addition::Addition;
 use super::directory::{Directory, Node};
 use super::tokens::Holder;
 use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
+use crate::responses::KeyPool;
 
 /// Fails if the address is taken, or if the node and the servers could not reach each other.
 pub(super) fn check_address(cluster: &Directory, node: &Node) -> Result<(), Failure> {
@@ -80,14 +81,12 @@ pub(super) fn dns_token(cluster: &Directory, node: &Node, addition: &mut Additio
 /// The key that most members encrypt with. The one in the directory is outdated after a rotation.
 pub(super) async fn gossip_key(api: &Api) -> Result<String, Failure> {
     let target = Target::new("/v1/operator/keyring").maybe("local-only", Some("true"));
-    let rings: Vec<Value> = api.json("reading the gossip key", target).await?;
-    let keys = rings
-        .iter()
-        .filter(|ring| ring["WAN"] != true)
-        .filter_map(|ring| ring["PrimaryKeys"].as_object());
-    let key = keys
-        .flatten()
-        .max_by_key(|(_, members)| members.as_u64())
-        .map(|(key, _)| key.clone());
+    let pools: Vec<KeyPool> = api.json("reading the gossip key", target).await?;
+    let key = pools
+        .into_iter()
+        .filter(|pool| !pool.wan)
+        .flat_map(|pool| pool.primary_keys)
+        .max_by_key(|(_, members)| *members)
+        .map(|(key, _)| key);
     key.ok_or_else(|| Failure::new(Kind::Failed, "the cluster has no gossip key"))
 }

@@ -19,6 +19,8 @@ service_prefix "" { policy = "read" }
 /// Creates the files and the token, and returns the next steps.
 pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
     let mut addition = Addition::begin(cluster, "prometheus").await?;
+
+    // The policy is left from an earlier run if that failed later, or its directory was deleted.
     let policies: Vec<Policy> = addition
         .api
         .json("listing the policies", Target::new("/v1/acl/policies"))
@@ -31,6 +33,7 @@ pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
             .put_json("creating a policy", Target::new("/v1/acl/policy"), &policy)
             .await?;
     }
+
     let token = addition.token(
         format!("Prometheus of {}", cluster.datacenter),
         json!({"Policies": [{"Name": name}]}),
@@ -44,6 +47,7 @@ pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
         ("callboard-ca.pem", cluster.ca.certificate.clone()),
         ("callboard.token", token + "\n"),
     ];
+
     Ok(format!(
         "\
 Created {}, with a token that may read metrics and the catalog.

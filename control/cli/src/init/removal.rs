@@ -7,18 +7,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use callboard_proto::api::health::ServiceEntry;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::directory::{Directory, Node, failed};
 use super::servers;
 use super::tokens::{self, Holder};
 use super::units::{self, Units, unit_name};
-use crate::client::{Api, Target, rows};
+use crate::client::{Api, Target};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
-use crate::members::status_word;
-use crate::output::{print_line, text};
+use crate::output::print_line;
+use crate::responses::{Member, RaftConfiguration, RaftServer};
 
 /// The time in which the cluster notices that a node has stopped, and takes its vote.
 const DEPARTURE_TIME: Duration = Duration::from_secs(60);
@@ -113,13 +113,13 @@ async fn check_stopped(api: &Api, host: &Node, services: &[String]) -> Result<()
 /// Fails if the voters that stay could not elect a leader.
 async fn check_majority(api: &Api, hosts: &[Node]) -> Result<(), Failure> {
     let mut staying = raft_members(api).await?;
-    staying.retain(|server| server["Voter"] == true);
+    staying.retain(|server| server.voter);
     staying.retain(|server| !hosts.iter().any(|host| is_peer(server, host)));
 
     let members = members(api).await?;
     let alive = staying
         .iter()
-        .filter(|server| status(&members, &text(server, "Node")) == Some("alive"))
+        .filter(|server| status(&members, &server.node) == Some("alive"))
         .count();
     if alive * 2 > staying.len() {
         return Ok(());
@@ -198,7 +198,7 @@ async fn forget(api: &Api, host: &Node) -> Result<bool, Failure> {
         }
         // The leader removes only the vote of a server that gossip knows.
         (None, Some(peer)) => {
-            let target = Target::new("/v1/operator/raft/peer").parameter("id", text(peer, "ID"));
+            let target = Target::new("/v1/operator/raft/peer").parameter("id", &peer.id);
             api.delete(doing, target).await?;
         }
         // Instances that keep themselves registered outlast the agent of their node.
@@ -214,23 +214,23 @@ async fn forget(api: &Api, host: &Node) -> Result<bool, Failure> {
 }
 
 /// Compares addresses, because a peer that gossip does not know may have no name.
-fn is_peer(peer: &Value, host: &Node) -> bool {
-    let address = text(peer, "Address").parse::<SocketAddr>();
+fn is_peer(peer: &RaftServer, host: &Node) -> bool {
+    let address = peer.address.parse::<SocketAddr>();
     address.is_ok_and(|address| address.ip() == host.address)
 }
 
-async fn members(api: &Api) -> Result<Vec<Value>, Failure> {
+async fn members(api: &Api) -> Result<Vec<Member>, Failure> {
     let target = Target::new("/v1/agent/members");
     api.json("listing the members", target).await
 }
 
-fn status(members: &[Value], name: &str) -> Option<&'static str> {
-    let member = members.iter().find(|member| member["Name"] == name);
-    member.map(status_word)
+fn status(members: &[Member], name: &str) -> Option<&'static str> {
+    let member = members.iter().find(|member| member.name == name);
+    member.map(Member::status_word)
 }
 
-async fn raft_members(api: &Api) -> Result<Vec<Value>, Failure> {
+async fn raft_members(api: &Api) -> Result<Vec<RaftServer>, Failure> {
     let target = Target::new("/v1/operator/raft/configuration");
-    let mut configuration: Value = api.json("listing the voters", target).await?;
-    Ok(rows(configuration["Servers"].take()))
+    let configuration: RaftConfiguration = api.json("listing the voters", target).await?;
+    Ok(configuration.servers)
 }

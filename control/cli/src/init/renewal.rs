@@ -32,6 +32,7 @@ pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> Command
             ca.end(now)
         ));
     }
+
     let mut failed = Vec::new();
     for node in &cluster.nodes {
         match renew(cluster, node, &names, days).await {
@@ -50,6 +51,7 @@ pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> Command
     Err(Failure::new(Kind::Failed, format!("not renewed: {}", failed.join(", "))).hint(hint))
 }
 
+/// Signs the key of one node again, stores the certificate in its part, and sends it to the node.
 async fn renew(
     cluster: &Directory,
     node: &Node,
@@ -67,6 +69,7 @@ async fn renew(
             .join(&node.name)
             .join(format!("{}{suffix}.pem", role.as_str()))
     };
+
     let key = file_text(&path("-key").to_string_lossy())?;
     let certificate = issue(
         node,
@@ -78,12 +81,16 @@ async fn renew(
         Some(&key),
     )?
     .certificate;
+
+    // A renewal must not shorten the validity.
     let end = |pem: &str| Certificate::from_pem(pem).map(|certificate| certificate.not_after);
     if end(&certificate) < end(&file_text(&path("").to_string_lossy())?) {
         return Err(Failure::usage(format!(
             "its certificate is valid for more than {days} days; raise -days"
         )));
     }
+
+    // The file comes first, so that it can be copied to a node that cannot be reached.
     directory::replace(&path(""), &certificate)?;
     let api = cluster.api_at(&[node.address])?;
     api.put(

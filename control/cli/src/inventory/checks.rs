@@ -162,9 +162,11 @@ async fn get(id: &str, selection: &Selection) -> CommandResult {
             "callboard checks list",
         ));
     }
+
     if selection.listing.shape.is_data() {
         return CHECKS.print(&found, &selection.listing.shape);
     }
+
     for row in &found {
         let fields = [
             "Check", "Name", "Node", "Service", "Instance", "Type", "Interval", "Timeout", "Notes",

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::view::Layout;
-use crate::client::{Api, PATIENCE, Target, decode, success};
+use crate::client::{Api, TIMEOUT, Target, decode, success};
 use crate::error::{CommandResult, Failure};
 use crate::flags::{ListFlag, time};
 use crate::output::print_note;
@@ -117,7 +117,7 @@ pub(super) async fn end(api: &Api, doing: &str, target: Target) -> Result<bool, 
 }
 
 async fn send(api: &Api, doing: &str, method: Method, target: Target) -> Result<bool, Failure> {
-    let response = api.ask(method, target, "", PATIENCE).await?;
+    let response = api.ask(method, target, "", TIMEOUT).await?;
     match response.status {
         StatusCode::CONFLICT => Ok(false),
         StatusCode::NOT_FOUND if response.body.starts_with(NO_ROUTE) => Ok(false),

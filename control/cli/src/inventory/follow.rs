@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::signal::unix::SignalKind;
 use tokio::time::{Instant, sleep_until};
 
-use crate::client::{Api, PATIENCE, Target, decode, success};
+use crate::client::{Api, TIMEOUT, Target, decode, success};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::listen;
 use crate::output::{print_error, print_note};
@@ -30,7 +30,9 @@ pub(super) async fn follow<T: DeserializeOwned>(
     let rounds = async {
         let (first, index) = read(api, &target, None).await?;
         each(first)?;
-        // The index is `None` after a failed read.
+
+        // The index is `None` after a failed read, so that the next one does not block, and an
+        // outage is reported once.
         let mut index = Some(index);
         loop {
             let next = Instant::now() + ROUND_MIN;
@@ -53,6 +55,7 @@ pub(super) async fn follow<T: DeserializeOwned>(
             sleep_until(next).await;
         }
     };
+
     tokio::select! {
         failed = Box::pin(rounds) => failed,
         _ = terminate.recv() => Ok(0),
@@ -69,10 +72,10 @@ async fn read<T: DeserializeOwned>(
     let target = target
         .clone()
         .maybe("index", index)
-        .parameter("wait", format!("{}s", PATIENCE.as_secs() / 2));
+        .parameter("wait", format!("{}s", TIMEOUT.as_secs() / 2));
     let answer = success(
         doing,
-        api.ask(Method::GET, target, Bytes::new(), PATIENCE).await?,
+        api.ask(Method::GET, target, Bytes::new(), TIMEOUT).await?,
     )?;
     Ok((
         decode(doing, &answer)?,

@@ -4,14 +4,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use callboard_proto::check::{NODE_MAINTENANCE, RELEASE_HOLD, SERVICE_MAINTENANCE};
 use clap::Args;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::follow::follow;
 use crate::check_output::first_line;
 use crate::client::{ClientFlags, Target};
-use crate::error::{CommandResult, Failure};
+use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{Shape, ShapeFlag};
-use crate::output::{print_line, print_note, printable_cell, text, write};
+use crate::output::{print_line, print_note, printable_cell, write};
 use crate::terminal::{Terminal, Tone};
 use crate::yaml::yaml;
 
@@ -83,10 +84,15 @@ impl History {
         rows.iter().try_for_each(|row| match self.shape.shape {
             Shape::Json => print_line(row.to_string()),
             Shape::Yaml => print_line(format!("---\n{}", yaml(row)?)),
-            Shape::Table | Shape::Wide if row["Kind"].is_null() => {
-                print_line(printable_cell(&user_event(row)))
+            Shape::Table | Shape::Wide => {
+                let entry = Entry::deserialize(row).map_err(|error| {
+                    Failure::caused_by(Kind::Failed, "unexpected response", &error)
+                })?;
+                match &entry.kind {
+                    None => print_line(printable_cell(&entry.user_event())),
+                    Some(kind) => write(entry.change(kind, &terminal).as_bytes()),
+                }
             }
-            Shape::Table | Shape::Wide => write(change(row, &terminal).as_bytes()),
         })
     }
 }
@@ -101,60 +107,90 @@ fn after<'a>(rows: &'a [Value], id: &Value) -> &'a [Value] {
     &rows[rows.iter().rposition(is_known).map_or(0, |place| place + 1)..]
 }
 
-fn user_event(row: &Value) -> String {
-    let payload = text(row, "Payload");
-    let payload = STANDARD.decode(&payload).map_or(payload, |bytes| {
-        String::from_utf8_lossy(&bytes).into_owned()
-    });
-    format!("{}  {}  {payload}", text(row, "ID"), text(row, "Name"))
+/// A row of the change log, or a user event.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Entry {
+    /// What a change is about; `None` for a user event.
+    kind: Option<String>,
+    time: String,
+    action: String,
+    node: String,
+    service: String,
+    #[serde(rename = "ServiceID")]
+    instance: String,
+    #[serde(rename = "CheckID")]
+    check: String,
+    key: String,
+    output: String,
+
+    /// A number for a change, and a UUID for a user event.
+    #[serde(rename = "ID")]
+    id: Value,
+    name: String,
+    /// The base64 of a user event.
+    payload: Option<String>,
 }
 
-fn change(row: &Value, terminal: &Terminal) -> String {
-    let [time, kind, action, node, check] =
-        ["Time", "Kind", "Action", "Node", "CheckID"].map(|field| text(row, field));
-    let maintenance = if action == "removed" {
-        "resumed"
-    } else {
-        "maintenance"
-    };
-    let (kind, action, subject) = match kind.as_str() {
-        "check" if check == NODE_MAINTENANCE => ("node", maintenance, node),
-        "check" if check.starts_with(RELEASE_HOLD) => {
-            let action = if action == "removed" {
-                "not held"
-            } else {
-                "held back"
-            };
-            let subject = format!("{} on {node}", text(row, "ServiceID"));
-            ("instance", action, subject)
+impl Entry {
+    fn user_event(&self) -> String {
+        let payload = self.payload.clone().unwrap_or_default();
+        let payload = STANDARD.decode(&payload).map_or(payload, |bytes| {
+            String::from_utf8_lossy(&bytes).into_owned()
+        });
+        let id = self.id.as_str().unwrap_or_default();
+        format!("{id}  {}  {payload}", self.name)
+    }
+
+    /// The kind, the action and the subject of a change. Maintenance and the hold of a release are
+    /// stored as checks, but shown as changes of their node or instance.
+    fn describe<'a>(&'a self, kind: &'a str) -> (&'a str, &'a str, String) {
+        let Entry {
+            node,
+            instance,
+            check,
+            ..
+        } = self;
+        let action = self.action.as_str();
+        let is_removed = action == "removed";
+        let maintenance = if is_removed { "resumed" } else { "maintenance" };
+        let hold = if is_removed { "not held" } else { "held back" };
+
+        match kind {
+            "check" if check == NODE_MAINTENANCE => ("node", maintenance, node.clone()),
+            "check" if check.starts_with(RELEASE_HOLD) => {
+                ("instance", hold, format!("{instance} on {node}"))
+            }
+            "check" => match check.strip_prefix(SERVICE_MAINTENANCE) {
+                Some(id) => ("instance", maintenance, format!("{id} on {node}")),
+                None => (kind, action, format!("{check} on {node}")),
+            },
+            "instance" => (kind, action, format!("{instance} on {node}")),
+            "service" => (kind, action, self.service.clone()),
+            "key" => (kind, action, self.key.clone()),
+            _ => (kind, action, node.clone()),
         }
-        "check" => match check.strip_prefix(SERVICE_MAINTENANCE) {
-            Some(id) => ("instance", maintenance, format!("{id} on {node}")),
-            None => ("check", &*action, format!("{check} on {node}")),
-        },
-        "instance" => (
-            "instance",
-            &*action,
-            format!("{} on {node}", text(row, "ServiceID")),
-        ),
-        "service" => ("service", &*action, text(row, "Service")),
-        "key" => ("key", &*action, text(row, "Key")),
-        kind => (kind, &*action, node),
-    };
-    let subject = match text(row, "Output").trim() {
-        "" => subject,
-        output => format!("{subject}: {}", first_line(output)),
-    };
-    let tone = match action {
-        "passing" | "resumed" => Tone::Good,
-        "warning" | "maintenance" => Tone::Warning,
-        "critical" | "lost" => Tone::Bad,
-        _ => Tone::Plain,
-    };
-    let [time, kind, action, subject] = [&time, kind, action, &subject].map(printable_cell);
-    let time = terminal.paint(Tone::Faint, &time);
-    let action = terminal.paint(tone, &format!("{action:<12}"));
-    format!("{time}  {kind:<8}  {action}  {subject}\n")
+    }
+
+    fn change(&self, kind: &str, terminal: &Terminal) -> String {
+        let (kind, action, subject) = self.describe(kind);
+        let subject = match self.output.trim() {
+            "" => subject,
+            output => format!("{subject}: {}", first_line(output)),
+        };
+        let tone = match action {
+            "passing" | "resumed" => Tone::Good,
+            "warning" | "maintenance" => Tone::Warning,
+            "critical" | "lost" => Tone::Bad,
+            _ => Tone::Plain,
+        };
+
+        let [time, kind, action, subject] =
+            [&self.time, kind, action, &subject].map(printable_cell);
+        let time = terminal.paint(Tone::Faint, &time);
+        let action = terminal.paint(tone, &format!("{action:<12}"));
+        format!("{time}  {kind:<8}  {action}  {subject}\n")
+    }
 }
 
 #[cfg(test)]

@@ -9,17 +9,18 @@ use callboard_proto::api::health::HealthCheck;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::instance::STARTED_META;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::signal::unix::SignalKind;
 
 use super::decisions::{self, DecisionKind, Expiry};
 use super::maintenance::{Maintenance, Subject, end_for_deregistered};
-use super::model::{Node, status, unknown};
+use super::model::{Definition, Node, status, unknown};
 use crate::client::{Api, ClientFlags, Target};
 use crate::confirm::Consent;
 use crate::error::{Failure, Kind};
 use crate::flags::listen;
-use crate::output::{print_line, print_note, text};
+use crate::output::{print_line, print_note};
+use crate::responses::WithJson;
 
 /// The reason of the maintenance that a drain starts. The console writes and recognizes the same
 /// text.
@@ -51,7 +52,7 @@ pub(super) struct Instance {
     api: Api,
     id: String,
     node: Node,
-    definition: Value,
+    definition: WithJson<Definition>,
     owner: Owner,
     /// Whether callers have no other instance of the service.
     is_last: bool,
@@ -91,6 +92,9 @@ impl Which {
             "Drain and deregister"
         };
         consent.require(&format!("{question} {id} on {node}?"))?;
+
+        // The handlers come before the maintenance, so that an interrupted drain always says what
+        // it has left.
         let mut terminate = listen(SignalKind::terminate())?;
         let mut interrupt = listen(SignalKind::interrupt())?;
         instance.subject().start(DRAINED, expiry).await?;
@@ -98,6 +102,7 @@ impl Which {
             "Waiting {} for calls in flight",
             GoDuration::from(wait)
         ));
+
         let undo = format!("`callboard services maintenance -disable -node {node} {id}`");
         let stopped = || {
             Failure::new(
@@ -111,6 +116,8 @@ impl Which {
             _ = terminate.recv() => return Err(stopped()),
             _ = interrupt.recv() => return Err(stopped()),
         }
+
+        // The instance is read again: during the wait it may have been put back, or have left.
         let same = Which {
             instance: id.clone(),
             node: Some(node.clone()),
@@ -139,6 +146,7 @@ impl Which {
             Err(failure) if failure.kind == Kind::NotFound => {}
             Err(failure) => return Err(failure),
         }
+
         print_note(format!(
             "If it registers again within {expiry}, it is still drained; {undo} ends the drain"
         ));
@@ -193,23 +201,28 @@ impl Which {
         let id = self.instance.clone();
         let mut nodes = Node::all(&api).await?;
         let (place, definition) = self.select(&nodes)?;
-        if definition["Service"] == CONSUL_SERVICE {
+        if definition.service == CONSUL_SERVICE {
             let failure =
                 Failure::usage("the service consul stands for the servers, and cannot be changed");
             return Err(failure.hint("`callboard leave` takes a server out of the cluster"));
         }
-        let is_alternative = |(at, other): (usize, &Value)| {
-            other["Service"] == definition["Service"]
-                && (at != place || other["ID"] != id)
-                && matches!(
-                    status(&nodes[at].checks_of(&text(other, "ID"))),
+
+        let is_alternative = |(at, other): (usize, &WithJson<Definition>)| {
+            let is_usable = || {
+                matches!(
+                    status(&nodes[at].checks_of(&other.id)),
                     "passing" | "warning"
                 )
+            };
+            other.service == definition.service && (at != place || other.id != id) && is_usable()
         };
         let is_last = !instances(&nodes).any(is_alternative);
+
+        // An application that registers itself marks its instance with the time of its start.
         let node = nodes.swap_remove(place);
+        let meta = definition.meta.as_ref();
         let owner = match node.agent_check() {
-            _ if definition["Meta"][STARTED_META].is_string() => Owner::Application,
+            _ if meta.is_some_and(|meta| meta.contains_key(STARTED_META)) => Owner::Application,
             None => Owner::Catalog,
             Some(_) if node.is_contacted(&api).await? => Owner::ContactedAgent,
             Some(_) => Owner::OtherAgent,
@@ -225,16 +238,16 @@ impl Which {
     }
 
     /// Returns the index of the node, and the instance.
-    fn select(&self, nodes: &[Node]) -> Result<(usize, Value), Failure> {
+    fn select(&self, nodes: &[Node]) -> Result<(usize, WithJson<Definition>), Failure> {
         let id = &self.instance;
         let mut found: Vec<_> = instances(nodes)
-            .filter(|(_, instance)| instance["ID"] == *id)
+            .filter(|(_, instance)| instance.id == *id)
             .collect();
         if found.is_empty() {
-            let ids = instances(nodes).map(|(_, instance)| text(instance, "ID"));
+            let ids = instances(nodes).map(|(_, instance)| instance.id.clone());
             let failure = unknown("instance", id, ids, "callboard services get SERVICE");
             return Err(
-                if instances(nodes).any(|(_, instance)| instance["Service"] == *id) {
+                if instances(nodes).any(|(_, instance)| instance.service == *id) {
                     failure.hint(format!(
                         "{id} is a service; `callboard services get {id}` lists its instances"
                     ))
@@ -243,6 +256,8 @@ impl Which {
                 },
             );
         }
+
+        // An id is unique only on its node.
         let hint = format!(
             "name its node, for example -node {}",
             nodes[found[0].0].name
@@ -267,7 +282,7 @@ impl Which {
 }
 
 /// All instances, each with the index of its node.
-fn instances(nodes: &[Node]) -> impl Iterator<Item = (usize, &Value)> {
+fn instances(nodes: &[Node]) -> impl Iterator<Item = (usize, &WithJson<Definition>)> {
     nodes
         .iter()
         .enumerate()
@@ -295,7 +310,8 @@ impl Instance {
         }
         print_line(format!(
             "The weight of {} is {passing}; it was {}",
-            self.id, self.definition["Weights"]["Passing"]
+            self.id,
+            json!(self.definition.weights.passing)
         ))
     }
 
@@ -343,7 +359,13 @@ impl Instance {
     ) -> Result<(), Failure> {
         self.refuse_at_other_agent()?;
         self.api.require_own_datacenter(doing).await?;
-        let mut definition = self.definition.as_object().cloned().unwrap_or_default();
+
+        let mut definition = self
+            .definition
+            .json
+            .as_object()
+            .cloned()
+            .unwrap_or_default();
         if self.owner != Owner::Catalog {
             definition = self
                 .api
@@ -353,6 +375,8 @@ impl Instance {
                 )
                 .await?;
         }
+
+        // The node computes these fields, and a registration does not have them.
         for computed in [
             "ContentHash",
             "Datacenter",
@@ -362,12 +386,13 @@ impl Instance {
         ] {
             definition.remove(computed);
         }
-        let before = &self.definition["Weights"];
-        let warning = warning.map_or_else(|| before["Warning"].clone(), Value::from);
+        let warning = warning.map(u64::from).or(self.definition.weights.warning);
         definition.insert(
             "Weights".to_owned(),
             json!({"Passing": passing, "Warning": warning}),
         );
+
+        // The catalog calls the name of the service `Service`, and an agent calls it `Name`.
         let (target, body) = if self.owner == Owner::Catalog {
             let Node { name, address, .. } = &self.node;
             let body = json!({
@@ -401,7 +426,7 @@ impl Instance {
         if self.is_last {
             print_note(format!(
                 "warning: {} has no other usable instance",
-                text(&self.definition, "Service")
+                self.definition.service
             ));
         }
     }

@@ -1,5 +1,7 @@
 //! Nodes with their instances and checks, as the commands read them.
 
+use std::collections::BTreeMap;
+
 use callboard_proto::api::catalog::NodeShown;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::check::{AggregatedStatus, SERF_HEALTH};
@@ -8,6 +10,7 @@ use serde_json::Value;
 
 use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
+use crate::responses::{WithJson, or_default};
 
 /// The path of all nodes with everything on them.
 pub(super) const NODES: &str = "/v1/internal/ui/nodes";
@@ -20,9 +23,32 @@ pub(super) struct Node {
     pub(super) name: String,
     pub(super) address: String,
     pub(super) meta: Value,
-    /// The instances, as JSON so that one can be registered again without losing a field.
-    pub(super) services: Vec<Value>,
+    /// The instances, with their JSON so that one can be registered again without losing a field.
+    pub(super) services: Vec<WithJson<Definition>>,
     pub(super) checks: Vec<HealthCheck>,
+}
+
+/// An instance as it is registered.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Definition {
+    #[serde(rename = "ID")]
+    pub(super) id: String,
+    pub(super) service: String,
+    pub(super) address: String,
+    pub(super) port: u64,
+    pub(super) socket_path: String,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) weights: Weights,
+    pub(super) tags: Option<Vec<String>>,
+    pub(super) meta: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Weights {
+    pub(super) passing: Option<u64>,
+    pub(super) warning: Option<u64>,
 }
 
 impl Node {

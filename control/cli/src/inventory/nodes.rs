@@ -2,7 +2,7 @@
 
 use callboard_proto::CheckStatus;
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::decisions;
 use super::history::{History, changes};
@@ -98,15 +98,12 @@ async fn get(name: &str, listing: &Listing) -> CommandResult {
     let shape = &listing.shape;
     let mut node = Node::named(&api, name).await?;
     fill_outputs(&api, node.checks.iter_mut()).await?;
-    let row = |of: &Value| {
-        rows::instance(
-            &node.name,
-            &node.address,
-            of,
-            &node.checks_of(&text(of, "ID")),
-        )
-    };
-    let instances = listing.select(node.services.iter().map(row));
+
+    let rows = node.services.iter().map(|instance| {
+        let checks = node.checks_of(&instance.id);
+        rows::instance(&node.name, &node.address, instance, &checks)
+    });
+    let instances = listing.select(rows);
     let checks = listing.select(node.checks.iter().map(rows::check));
     if shape.is_data() {
         let all = json!({"Node": rows::node(&node), "Instances": instances, "Checks": checks});
@@ -114,6 +111,7 @@ async fn get(name: &str, listing: &Listing) -> CommandResult {
             .print(&all, instances.iter().map(|row| text(row, "ID")))
             .map(|()| 0);
     }
+
     NODES.print(&[rows::node(&node)], shape)?;
     for (layout, rows) in [(INSTANCES, instances), (CHECKS, checks)] {
         print_line("")?;
@@ -158,6 +156,7 @@ async fn remove(api: &Api, name: &str, consent: &Consent) -> CommandResult {
             _ => format!("`callboard force-leave -prune {name}` removes a failed member"),
         }));
     }
+
     consent.require(&format!(
         "Remove {name} with all its instances ({})?",
         node.services.len()

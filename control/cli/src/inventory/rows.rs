@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard_proto::api::health::HealthCheck;
 use serde_json::{Value, json};
 
-use super::model::{Node, status};
+use super::model::{Definition, Node, status};
 use super::view::Layout;
 use crate::check_output::first_line;
-use crate::output::text;
 
 /// All statuses, as flags accept them.
 pub(super) const STATUSES: [&str; 4] = ["passing", "warning", "critical", "maintenance"];
@@ -48,98 +47,90 @@ pub(super) const CHECKS: Layout = Layout {
     wide: &["Service", "Name", "Type", "Interval"],
 };
 
+/// What the row of a service says about its instances.
+#[derive(Default)]
+struct ServiceSummary<'a> {
+    statuses: Vec<&'static str>,
+    tags: BTreeSet<&'a String>,
+    nodes: BTreeSet<&'a str>,
+}
+
 /// One row for each service, with the number of its instances by status.
 pub(super) fn services(nodes: &[Node]) -> Vec<Value> {
-    #[derive(Default)]
-    struct Service<'a> {
-        statuses: Vec<&'static str>,
-        tags: BTreeSet<&'a str>,
-        nodes: BTreeSet<&'a str>,
-    }
-    let mut all: BTreeMap<String, Service<'_>> = BTreeMap::new();
+    let mut all: BTreeMap<&str, ServiceSummary<'_>> = BTreeMap::new();
     for node in nodes {
         for instance in &node.services {
-            let service = all.entry(text(instance, "Service")).or_default();
-            service
-                .statuses
-                .push(status(&node.checks_of(&text(instance, "ID"))));
-            service.tags.extend(
-                instance["Tags"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter_map(Value::as_str),
-            );
+            let service = all.entry(&instance.service).or_default();
+            service.statuses.push(status(&node.checks_of(&instance.id)));
+            service.tags.extend(instance.tags.iter().flatten());
             service.nodes.insert(&node.name);
         }
     }
-    let row = |(name, service): (String, Service<'_>)| {
-        let counts = STATUSES.map(|wanted| {
-            service
-                .statuses
-                .iter()
-                .filter(|status| **status == wanted)
-                .count()
-        });
-        // As in `status`: maintenance is deliberate, so it does not hide the status of the other
-        // instances.
-        let status = match counts {
-            [_, 0, 0, 0] => "passing",
-            [_, 0, 0, _] => "maintenance",
-            [_, _, 0, _] => "warning",
-            _ => "critical",
-        };
-        let [passing, warning, critical, maintenance] = counts;
-        json!({
-            "Service": name,
-            "Status": status,
-            "Passing": passing,
-            "Warning": warning,
-            "Critical": critical,
-            "Maintenance": maintenance,
-            "Tags": service.tags,
-            "Nodes": service.nodes,
-        })
+    all.iter()
+        .map(|(name, summary)| service(name, summary))
+        .collect()
+}
+
+fn service(name: &str, summary: &ServiceSummary<'_>) -> Value {
+    let statuses = &summary.statuses;
+    let counts = STATUSES.map(|wanted| statuses.iter().filter(|it| **it == wanted).count());
+    let [passing, warning, critical, maintenance] = counts;
+
+    // As in `status`: maintenance is deliberate, so it does not hide the status of the other
+    // instances.
+    let status = match (critical, warning, maintenance) {
+        (1.., _, _) => "critical",
+        (0, 1.., _) => "warning",
+        (0, 0, 1..) => "maintenance",
+        (0, 0, 0) => "passing",
     };
-    all.into_iter().map(row).collect()
+    json!({
+        "Service": name,
+        "Status": status,
+        "Passing": passing,
+        "Warning": warning,
+        "Critical": critical,
+        "Maintenance": maintenance,
+        "Tags": summary.tags,
+        "Nodes": summary.nodes,
+    })
 }
 
 /// The row of an instance, given the checks that it depends on.
 pub(super) fn instance(
     node: &str,
     node_address: &str,
-    instance: &Value,
+    instance: &Definition,
     checks: &[&HealthCheck],
 ) -> Value {
-    let host = instance["Address"]
-        .as_str()
-        .filter(|host| !host.is_empty())
-        .unwrap_or(node_address);
-    let address = match (
-        text(instance, "SocketPath"),
-        instance["Port"].as_u64().unwrap_or_default(),
-    ) {
-        (path, _) if !path.is_empty() => format!("unix://{path}"),
-        (_, 0) => host.to_owned(),
-        (_, port) if host.contains(':') => format!("[{host}]:{port}"),
-        (_, port) => format!("{host}:{port}"),
-    };
-    let status = status(checks);
-    let weight = &instance["Weights"][if status == "warning" {
-        "Warning"
+    let host = if instance.address.is_empty() {
+        node_address
     } else {
-        "Passing"
-    }];
+        &instance.address
+    };
+    let address = match instance.port {
+        _ if !instance.socket_path.is_empty() => format!("unix://{}", instance.socket_path),
+        0 => host.to_owned(),
+        port if host.contains(':') => format!("[{host}]:{port}"),
+        port => format!("{host}:{port}"),
+    };
+
+    let status = status(checks);
+    let weight = if status == "warning" {
+        instance.weights.warning
+    } else {
+        instance.weights.passing
+    };
     json!({
-        "ID": instance["ID"],
-        "Service": instance["Service"],
+        "ID": instance.id,
+        "Service": instance.service,
         "Node": node,
         "Address": address,
         "Status": status,
         "Weight": weight,
         "Reason": reason(checks),
-        "Tags": instance["Tags"],
-        "Meta": instance["Meta"],
+        "Tags": instance.tags,
+        "Meta": instance.meta,
     })
 }
 

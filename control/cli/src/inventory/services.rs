@@ -13,14 +13,13 @@ use super::history::{History, changes};
 use super::instance::Which;
 use super::listing::Listing;
 use super::maintenance::Maintenance;
-use super::model::{self, Node, unknown};
+use super::model::{self, Definition, Node, unknown};
 use super::rows::{self, INSTANCES, SERVICES};
 use crate::check_output::fill_outputs;
 use crate::client::{ClientFlags, Target, decode};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ListFlag, time};
-use crate::output::text;
 
 const HEALTH: &str = "/v1/health/service/";
 
@@ -110,20 +109,22 @@ fn weight(text: &str) -> Result<u16, &'static str> {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Entry {
-    node: Value,
-    service: Value,
+    node: EntryNode,
+    service: Definition,
     checks: Vec<HealthCheck>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EntryNode {
+    node: String,
+    address: String,
 }
 
 impl Entry {
     fn row(&self) -> Value {
         let checks: Vec<&HealthCheck> = self.checks.iter().collect();
-        rows::instance(
-            &text(&self.node, "Node"),
-            &text(&self.node, "Address"),
-            &self.service,
-            &checks,
-        )
+        rows::instance(&self.node.node, &self.node.address, &self.service, &checks)
     }
 }
 
@@ -135,6 +136,7 @@ pub(crate) async fn run(operation: Operation) -> CommandResult {
             SERVICES.print(&listing.select(rows::services(&nodes)), &listing.shape)
         }
         Operation::Get { service, listing } => get(&service, &listing).await,
+
         Operation::Watch {
             service: None,
             listing,
@@ -166,6 +168,7 @@ pub(crate) async fn run(operation: Operation) -> CommandResult {
         Operation::History { service, history } => {
             history.print(changes().parameter("service", service)).await
         }
+
         Operation::Maintenance { flags, which } => which.maintain(&flags).await.map(|()| 0),
         Operation::Drain {
             wait,
@@ -202,6 +205,7 @@ async fn get(service: &str, listing: &Listing) -> CommandResult {
     let doing = "reading the service";
     let answer = api.get(doing, Target::of(HEALTH, service)).await?;
     let mut entries: Vec<Entry> = decode(doing, &answer)?;
+
     if entries.is_empty() && answer.header(FILTERED_BY_ACLS) == Some("true") {
         let text = format!("access control hides the instances of {service:?}");
         let hint = format!("the token needs service:read on {service:?}, and node:read");
@@ -218,6 +222,7 @@ async fn get(service: &str, listing: &Listing) -> CommandResult {
             "callboard services list",
         ));
     }
+
     fill_outputs(&api, entries.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
     INSTANCES.print(
         &listing.select(entries.iter().map(Entry::row)),

@@ -111,6 +111,8 @@ pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Fail
         Failure::caused_by(Kind::Usage, format!("Error! {wanted}"), &error)
     })?;
     drop(text);
+
+    // All values are decoded before the first key is written.
     let mut values = Vec::with_capacity(rows.len());
     for row in &rows {
         let wrong = |error| {

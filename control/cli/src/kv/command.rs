@@ -99,6 +99,7 @@ async fn read(get: Get) -> CommandResult {
     if key.is_empty() && !get.keys && !get.recurse {
         return Err(Failure::usage("Error! Missing KEY argument"));
     }
+
     if get.keys {
         let target = Target::of("/v1/kv/", key)
             .flag("keys", true)
@@ -109,23 +110,26 @@ async fn read(get: Get) -> CommandResult {
         }
         return Ok(0);
     }
+
     if get.recurse {
-        for (place, row) in keys::tree(&api, key).await?.iter().enumerate() {
-            match get.detailed {
-                true if place > 0 => {
-                    write_value(format!("\n{}", details(row, get.base64)?).as_bytes())?;
-                }
-                true => write_value(details(row, get.base64)?.as_bytes())?,
-                false => {
-                    let mut line = format!("{}:", row.key).into_bytes();
-                    line.extend(format_row(row, get.base64)?);
-                    line.push(b'\n');
-                    write_value(&line)?;
-                }
-            }
+        for (position, row) in keys::tree(&api, key).await?.iter().enumerate() {
+            let text = if get.detailed {
+                let separator = if position > 0 { "\n" } else { "" };
+                format!("{separator}{}", details(row, get.base64)?).into_bytes()
+            } else {
+                [
+                    row.key.as_bytes(),
+                    b":",
+                    &format_row(row, get.base64)?,
+                    b"\n",
+                ]
+                .concat()
+            };
+            write_value(&text)?;
         }
         return Ok(0);
     }
+
     let Some(row) = keys::one(&api, key).await? else {
         return Err(Failure::new(
             Kind::NotFound,
@@ -187,6 +191,7 @@ async fn remove(delete: Delete) -> CommandResult {
         (false, ..) if key.is_empty() => return Err(Failure::usage("Error! Missing KEY argument")),
         _ => {}
     }
+
     let api = delete.client.api()?;
     let target = Target::of("/v1/kv/", key).flag("recurse", delete.recurse);
     let target = if delete.cas {
@@ -199,6 +204,7 @@ async fn remove(delete: Delete) -> CommandResult {
     } else {
         format!("Error! Could not delete key {key}")
     };
+
     let done: Value = decode(&doing, &api.delete(&doing, target).await?)?;
     if done != Value::Bool(true) {
         return Err(Failure::new(

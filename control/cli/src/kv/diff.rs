@@ -39,6 +39,8 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
     let Some(given) = &diff.other else {
         return History::of_key(api, key).diff(&diff.span).await;
     };
+
+    // The other side is in the registry, or is a file: one value, or with `-recurse` an export.
     let other = without_leading_slash(given);
     let old = stored(&api, key, diff.recurse).await?;
     let (new, other) = match (given.starts_with('@') || given == "-", diff.recurse) {
@@ -61,6 +63,7 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
     if old.is_empty() && new.is_empty() {
         return Err(missing(key, true));
     }
+
     let mut code = 0;
     for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         if unified_diff::print(

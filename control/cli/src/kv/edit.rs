@@ -26,6 +26,7 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
     let key = without_leading_slash(&edit.key);
     let row = one(&api, key).await?;
     let before = row.as_ref().map(value).transpose()?.unwrap_or_default();
+
     // Editors choose the syntax by the extension.
     let extension = Path::new(key).extension().and_then(|text| text.to_str());
     let extension =
@@ -38,6 +39,7 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
         .tempfile()
         .map_err(failed)?;
     file.write_all(&before).map_err(failed)?;
+
     open_editor(file.path()).await?;
     let mut after = data(&format!("@{}", file.path().display()))?;
     // Editors append a line break; a value such as a number must not get that line break.
@@ -48,6 +50,7 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
         print_note("The value is unchanged; nothing was written");
         return Ok(0);
     }
+
     let (index, flags) = row.map_or((0, 0), |row| (row.modify_index.0, row.flags));
     if let Err(failure) = put_if_unchanged(&api, key, index, flags, after).await {
         file.disable_cleanup(true);
@@ -69,6 +72,7 @@ async fn open_editor(path: &Path) -> Result<(), Failure> {
     let editor = set("VISUAL")
         .or_else(|| set("EDITOR"))
         .unwrap_or_else(|| "vi".to_owned());
+
     // The variable may contain arguments.
     let mut shell = tokio::process::Command::new("sh");
     let status = shell
@@ -80,6 +84,7 @@ async fn open_editor(path: &Path) -> Result<(), Failure> {
         .await;
     let status =
         status.map_err(|error| Failure::caused_by(Kind::Failed, "starting the editor", &error))?;
+
     if status.success() {
         return Ok(());
     }

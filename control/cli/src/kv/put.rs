@@ -87,6 +87,7 @@ pub(crate) async fn run(put: Put) -> CommandResult {
             Failure::caused_by(Kind::Usage, "Error! Cannot base64 decode data", &error)
         })?;
     }
+
     let target = Target::of("/v1/kv/", key)
         .parameter_if("flags", &how.flags.to_string(), how.flags > 0)
         .maybe("cas", how.cas.map(|index| index.to_string()).as_deref())
@@ -94,6 +95,8 @@ pub(crate) async fn run(put: Put) -> CommandResult {
         .maybe("release", how.release.as_deref());
     let doing = format!("Error! Could not write data to {key}");
     let done: Value = decode(&doing, &api.put(&doing, target, value).await?)?;
+
+    // The response is only `true` or `false`, so the flags decide what it means.
     let (good, bad) = match (&how.cas, &how.acquire, &how.release) {
         (_, Some(_), _) => (
             "Success! Lock acquired on:",

@@ -93,6 +93,7 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
         let failure = Failure::usage(format!("{from:?} cannot be moved into itself"));
         return Err(failure.hint("move it to another prefix first"));
     }
+
     let read = async |key| {
         if flags.recurse {
             tree(api, key).await
@@ -109,6 +110,8 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
         .iter()
         .map(|row| row.key.to_string())
         .collect();
+    // A locked key would lose its holder, and an existing one would be overwritten.
+
     let step = |row: KvShown| {
         let to = row.key.replacen(from, to, 1);
         if !row.session.is_empty() {
@@ -135,6 +138,7 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
 
 /// Moves as many of the first keys as one transaction takes, and returns their number.
 async fn move_some(api: &Api, steps: &[Step]) -> Result<usize, Failure> {
+    // Each key takes two operations. The size counts their JSON, in which values are base64.
     let mut bytes = 0;
     let fits = |pair: &[Value; 2]| {
         bytes += json!(pair).to_string().len();
@@ -147,6 +151,7 @@ async fn move_some(api: &Api, steps: &[Step]) -> Result<usize, Failure> {
         .take_while(fits)
         .flatten()
         .collect();
+
     let mut doing = "moving keys".to_owned();
     if operations.is_empty() {
         // As base64, this value is too large for a transaction.

@@ -83,6 +83,7 @@ pub(super) async fn run(tree: Tree) -> CommandResult {
             format!("there is no key that begins with {prefix:?}"),
         ));
     };
+
     // The names begin after the last slash of the prefix.
     let start = prefix.rfind('/').map_or(0, |slash| slash + 1);
     let mut root = Folder::default();

@@ -273,11 +273,13 @@ async fn start(flags: Start) -> CommandResult {
         deadline: deadline.unwrap_or_default(),
         ..new.plan()
     };
+
     let timeout = timeout.map(|text| time("-timeout", &text)).transpose()?;
     let api = of.client.api()?;
     let doing = "starting the release";
     let target = Target::of(ROUTE, &of.service);
     let report: ReleaseReport = decode(doing, &api.put_json(doing, target, &json!(plan)).await?)?;
+
     if report.current.state == ReleaseState::Promoted {
         print_note(
             "Nothing is judged now: this repeats a release that has ended. Give a changed build \

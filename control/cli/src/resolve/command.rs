@@ -100,6 +100,7 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
         headers: &headers,
         source: None,
     };
+
     let (facts, hidden) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
     let hidden_instances = hidden.instances.map(|(service, permission)| {
         format!("access control hides instances of {service}: the token lacks {permission}")
@@ -125,6 +126,7 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
                 .map(|rule| format!("gRPC clients ignore {rule}")),
         );
     }
+
     if resolve.shape.is_data() {
         resolve.shape.print(&explanation)?;
     } else {
@@ -135,17 +137,12 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
     } else if hidden.rules {
         print_note("The result is incomplete: the token may not read all rules");
     }
-    Ok(
-        if explanation
-            .instances
-            .iter()
-            .any(|instance| instance.share > 0.0)
-        {
-            0
-        } else {
-            PROBLEMS_FOUND
-        },
-    )
+
+    let can_call = explanation
+        .instances
+        .iter()
+        .any(|instance| instance.share > 0.0);
+    Ok(if can_call { 0 } else { PROBLEMS_FOUND })
 }
 
 fn invalid(flag: &str, text: &str, error: &dyn std::fmt::Display) -> Failure {

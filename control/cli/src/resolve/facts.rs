@@ -77,6 +77,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), 
         rules: lacks_rules,
         instances: None,
     };
+
     let routes = entries
         .iter()
         .flat_map(|entry| routes(entry, service))
@@ -87,84 +88,92 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), 
         Failure::caused_by(Kind::Failed, text, &error)
             .hint("clients keep the last valid rules; correct the config entry")
     })?;
+
+    // The rules can send calls to other services, also in other datacenters.
     let targets = rules
         .iter()
         .flat_map(Rules::targets)
         .map(|target| target.service.to_string());
     let names: BTreeSet<String> = targets.chain([service.to_owned()]).collect();
-    let mut instances = BTreeMap::new();
-    let mut cut_off = Vec::new();
+    let mut facts = Facts {
+        rules,
+        routes,
+        instances: BTreeMap::new(),
+        cut_off: Vec::new(),
+    };
     for name in names {
         if let (service, Some(datacenter)) = spill::split(&name) {
-            let doing = format!("reading {name:?}");
-            let target = Target::of("/v1/health/service/", service);
-            // Clients go on without a datacenter that they cannot read, and the explanation says
-            // so.
-            let answer = api
-                .for_datacenter(datacenter)
-                .get(&doing, target.flag("stale", true))
-                .await
-                .ok();
-            if answer
-                .as_ref()
-                .is_none_or(|answer| answer.header(KNOWN_LEADER) == Some("false"))
-            {
-                cut_off.push(name.clone());
-            }
-            if let Some(answer) = answer {
-                if answer.header(FILTERED_BY_ACLS) == Some("true") {
-                    let permission = answer.header(MISSING_PERMISSION).unwrap_or(READ_INSTANCES);
-                    hidden.instances = Some((name.clone(), permission.to_owned()));
-                }
-                instances.insert(name, decode(&doing, &answer)?);
-            }
-            continue;
-        }
-        match api
-            .look::<Vec<ServiceEntry>>(Target::of("/v1/health/service/", &name))
-            .await?
-        {
-            ReadResult::Seen {
-                mut value,
-                is_filtered,
-            } => {
-                fill_outputs(api, value.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
-                if is_filtered {
-                    hidden.instances = Some((name.clone(), missing_permission(api, &name).await?));
-                }
-                instances.insert(name, value);
-            }
-            ReadResult::Denied(reason) => {
-                return Err(Failure::new(
-                    Kind::Denied,
-                    format!("reading {name:?}: {reason}"),
-                ));
-            }
-            ReadResult::Failed(reason) => {
-                return Err(Failure::new(
-                    Kind::Failed,
-                    format!("reading {name:?}: {reason}"),
-                ));
-            }
+            let remote = api.for_datacenter(datacenter);
+            add_remote(&remote, &name, service, &mut facts, &mut hidden).await?;
+        } else {
+            add_local(api, &name, &mut facts, &mut hidden).await?;
         }
     }
+
+    // A service that permissions may hide is not reported as missing.
     let is_complete = !hidden.rules && hidden.instances.is_none();
-    if rules.is_none() && is_complete && instances.values().all(Vec::is_empty) {
+    if facts.rules.is_none() && is_complete && facts.instances.values().all(Vec::is_empty) {
         let failure = Failure::new(Kind::NotFound, format!("there is no service {service:?}"));
         return Err(match nearest_service(api, service).await? {
             Some(near) => failure.hint(format!("did you mean {near}?")),
             None => failure.hint("callboard catalog services lists all"),
         });
     }
-    Ok((
-        Facts {
-            rules,
-            routes,
-            instances,
-            cut_off,
-        },
-        hidden,
-    ))
+    Ok((facts, hidden))
+}
+
+/// Adds the instances of the target `name`, which is `service` in the datacenter of `api`.
+async fn add_remote(
+    api: &Api,
+    name: &str,
+    service: &str,
+    facts: &mut Facts,
+    hidden: &mut Hidden,
+) -> Result<(), Failure> {
+    let doing = format!("reading {name:?}");
+    let target = Target::of("/v1/health/service/", service).flag("stale", true);
+    let Ok(response) = api.get(&doing, target).await else {
+        // Clients go on without a datacenter that they cannot read, and the explanation says so.
+        facts.cut_off.push(name.to_owned());
+        return Ok(());
+    };
+
+    if response.header(KNOWN_LEADER) == Some("false") {
+        facts.cut_off.push(name.to_owned());
+    }
+    if response.header(FILTERED_BY_ACLS) == Some("true") {
+        let permission = response
+            .header(MISSING_PERMISSION)
+            .unwrap_or(READ_INSTANCES);
+        hidden.instances = Some((name.to_owned(), permission.to_owned()));
+    }
+    facts
+        .instances
+        .insert(name.to_owned(), decode(&doing, &response)?);
+    Ok(())
+}
+
+/// Adds the instances of a service of this datacenter.
+async fn add_local(
+    api: &Api,
+    name: &str,
+    facts: &mut Facts,
+    hidden: &mut Hidden,
+) -> Result<(), Failure> {
+    let failure = |kind, reason| Failure::new(kind, format!("reading {name:?}: {reason}"));
+    let target = Target::of("/v1/health/service/", name);
+    let (mut entries, is_filtered) = match api.look::<Vec<ServiceEntry>>(target).await? {
+        ReadResult::Seen { value, is_filtered } => (value, is_filtered),
+        ReadResult::Denied(reason) => return Err(failure(Kind::Denied, reason)),
+        ReadResult::Failed(reason) => return Err(failure(Kind::Failed, reason)),
+    };
+
+    fill_outputs(api, entries.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
+    if is_filtered {
+        hidden.instances = Some((name.to_owned(), missing_permission(api, name).await?));
+    }
+    facts.instances.insert(name.to_owned(), entries);
+    Ok(())
 }
 
 /// The service with the most similar name.

@@ -17,6 +17,7 @@ pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Termi
         }
         out.push('\n');
     }
+
     let (called, others): (Vec<&Instance>, Vec<&Instance>) = explanation
         .instances
         .iter()
@@ -25,26 +26,10 @@ pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Termi
         let text = format!("no instance of {} can be called", explanation.service);
         out.push_str(&format!("{}\n", terminal.paint(Tone::Bad, &text)));
     } else {
-        let notes = explains && called.iter().any(|instance| !instance.reason.is_empty());
-        let names = [
-            "SHARE", "INSTANCE", "ADDRESS", "NODE", "ZONE", "WEIGHT", "STATUS", "WHY",
-        ];
-        let mut rows = vec![head(&names[..names.len() - usize::from(!notes)])];
-        rows.extend(called.iter().map(|instance| {
-            let mut row = vec![
-                Cell::new(Tone::Strong, percent(instance.share)),
-                name(explanation, instance).into(),
-                instance.address.clone().into(),
-                instance.node.clone().into(),
-                or_dash(&instance.zone),
-                instance.weight.to_string().into(),
-                status(instance),
-            ];
-            row.extend(notes.then(|| Cell::from(instance.reason.clone())));
-            row
-        }));
+        let rows = called_rows(explanation, &called, explains);
         out.push_str(&terminal.table(0, &rows));
     }
+
     match (explains, others.len()) {
         (_, 0) => {}
         (false, count) => {
@@ -66,6 +51,31 @@ pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Termi
         }
     }
     out
+}
+
+/// The table of the instances that get calls. It has a column of reasons only if there are any.
+fn called_rows(explanation: &Explanation, called: &[&Instance], explains: bool) -> Vec<Vec<Cell>> {
+    let has_reasons = explains && called.iter().any(|instance| !instance.reason.is_empty());
+    let mut names = vec![
+        "SHARE", "INSTANCE", "ADDRESS", "NODE", "ZONE", "WEIGHT", "STATUS",
+    ];
+    names.extend(has_reasons.then_some("WHY"));
+
+    let mut rows = vec![head(&names)];
+    for instance in called {
+        let mut row = vec![
+            Cell::new(Tone::Strong, percent(instance.share)),
+            name(explanation, instance).into(),
+            instance.address.clone().into(),
+            instance.node.clone().into(),
+            or_dash(&instance.zone),
+            instance.weight.to_string().into(),
+            status(instance),
+        ];
+        row.extend(has_reasons.then(|| Cell::from(instance.reason.clone())));
+        rows.push(row);
+    }
+    rows
 }
 
 fn head(names: &[&str]) -> Vec<Cell> {

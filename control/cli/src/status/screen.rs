@@ -14,24 +14,15 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
     let mut out = headline(report, terminal);
     out.push('\n');
     out.push_str(&summary(report, terminal));
-    let problems = report.problems.iter().map(|problem| {
-        let (tone, word) = match problem.severity {
-            Severity::Critical => (Tone::Bad, "critical"),
-            Severity::Warning => (Tone::Warning, "warning"),
-        };
-        vec![
-            Cell::new(tone, word),
-            problem.subject.clone().into(),
-            problem.text.clone().into(),
-        ]
-    });
+
     section(
         &mut out,
         terminal,
         "Needs attention",
         &[],
-        problems.collect(),
+        problem_rows(report),
     );
+    // Critical problems come first, so this is the remedy of the most urgent one.
     if let Some(first) = report.problems.first() {
         out.push_str(&terminal.table(
             2,
@@ -41,6 +32,7 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
             ]],
         ));
     }
+
     let head = [
         "SERVER", "STATUS", "ROLE", "BEHIND", "CONTACT", "ADDRESS", "RELEASE",
     ];
@@ -56,28 +48,19 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
         &datacenter::HEAD,
         datacenters.collect(),
     );
-    let services = report.services.unhealthy.iter().map(|service| {
-        let tone = if service.status == "critical" {
-            Tone::Bad
-        } else {
-            Tone::Warning
-        };
-        let usable = format!("{} of {}", service.usable, service.instances);
-        vec![
-            service.name.clone().into(),
-            Cell::new(tone, service.status),
-            usable.into(),
-        ]
-    });
+
+    let head = ["SERVICE", "STATUS", "USABLE"];
     section(
         &mut out,
         terminal,
         "Unhealthy services",
-        &["SERVICE", "STATUS", "USABLE"],
-        services.collect(),
+        &head,
+        unhealthy_rows(report),
     );
+
     let head = ["SERVICE", "NEW", "STATE", "SHARE", "WHY"];
     section(&mut out, terminal, "Releases", &head, release_rows(report));
+
     let hidden = report
         .hidden
         .iter()
@@ -90,6 +73,40 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
         hidden.collect(),
     );
     out
+}
+
+fn problem_rows(report: &Report) -> Vec<Vec<Cell>> {
+    let mut rows = Vec::new();
+    for problem in &report.problems {
+        let (tone, word) = match problem.severity {
+            Severity::Critical => (Tone::Bad, "critical"),
+            Severity::Warning => (Tone::Warning, "warning"),
+        };
+        rows.push(vec![
+            Cell::new(tone, word),
+            problem.subject.clone().into(),
+            problem.text.clone().into(),
+        ]);
+    }
+    rows
+}
+
+fn unhealthy_rows(report: &Report) -> Vec<Vec<Cell>> {
+    let mut rows = Vec::new();
+    for service in &report.services.unhealthy {
+        let tone = if service.status == "critical" {
+            Tone::Bad
+        } else {
+            Tone::Warning
+        };
+        let usable = format!("{} of {}", service.usable, service.instances);
+        rows.push(vec![
+            service.name.clone().into(),
+            Cell::new(tone, service.status),
+            usable.into(),
+        ]);
+    }
+    rows
 }
 
 fn release_rows(report: &Report) -> Vec<Vec<Cell>> {
@@ -147,6 +164,7 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
 
+/// The first line: the datacenter, how healthy it is, and the node that was asked.
 fn headline(report: &Report, terminal: &Terminal) -> String {
     let critical = report
         .problems
@@ -159,7 +177,8 @@ fn headline(report: &Report, terminal: &Terminal) -> String {
         1 => ", 1 warning".to_owned(),
         several => format!(", {several} warnings"),
     };
-    let (tone, verdict) = match critical {
+
+    let (tone, health) = match critical {
         0 if report.hidden.is_empty() => (
             if warnings == 0 {
                 Tone::Good
@@ -172,6 +191,7 @@ fn headline(report: &Report, terminal: &Terminal) -> String {
         1 => (Tone::Bad, "1 critical problem".to_owned()),
         several => (Tone::Bad, format!("{several} critical problems")),
     };
+
     let place = if report.datacenter.is_empty() {
         "cluster"
     } else {
@@ -184,12 +204,13 @@ fn headline(report: &Report, terminal: &Terminal) -> String {
     };
     let text = format!(
         "{}{}",
-        terminal.paint(tone, &format!("{verdict}{warned}")),
+        terminal.paint(tone, &format!("{health}{warned}")),
         terminal.paint(Tone::Faint, &from)
     );
     format!("{}: {text}\n", terminal.paint(Tone::Strong, place))
 }
 
+/// The table below the headline: leader, quorum, clients, services and calls.
 fn summary(report: &Report, terminal: &Terminal) -> String {
     let leader = report
         .leader
@@ -203,18 +224,9 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         "{alive} of {} voters alive, {} needed",
         voters.known, voters.quorum
     );
+
     let clients = &report.clients;
     let services = &report.services;
-    let counted = |counts: &[(usize, &str)]| {
-        let shown = counts
-            .iter()
-            .enumerate()
-            .filter(|(place, (count, _))| *place == 0 || *count > 0);
-        shown
-            .map(|(_, (count, word))| format!("{count} {word}"))
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
     let clients = counted(&[
         (clients.alive, "alive"),
         (clients.cut_off, "cut off"),
@@ -226,6 +238,7 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         (services.critical, "critical"),
         (services.maintenance, "in maintenance"),
     ]);
+
     // A count is a lower bound if the token may not read every row.
     let seen = |what: &str, text: String| {
         if report.hidden.iter().any(|hidden| hidden.what == what) {
@@ -236,6 +249,7 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
     };
     let clients = seen("members", clients);
     let services = seen("services", services);
+
     let mut rows = vec![
         vec!["Leader".into(), leader],
         vec!["Quorum".into(), quorum.into()],
@@ -253,6 +267,17 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         rows.push(vec!["Calls".into(), seen("calls", text).into()]);
     }
     terminal.table(0, &rows)
+}
+
+/// Lists counts with their words. The first is always shown, and the others unless they are 0.
+fn counted(counts: &[(usize, &str)]) -> String {
+    let mut shown = Vec::new();
+    for (position, (count, word)) in counts.iter().enumerate() {
+        if position == 0 || *count > 0 {
+            shown.push(format!("{count} {word}"));
+        }
+    }
+    shown.join(", ")
 }
 
 /// Adds a table with a title, unless it has no rows.

@@ -129,6 +129,8 @@ async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> R
     let mut display = Display::open()?;
     let mut read_at = Instant::now();
     let mut problem = None::<String>;
+
+    // The read lives outside the loop, so that a key or a resize redraws without starting it again.
     let mut next = Box::pin(read(api, top, PAUSE));
     loop {
         let terminal = Terminal::of_stdout();
@@ -145,6 +147,7 @@ async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> R
         };
         view.lines = Display::height() - 1;
         Display::draw(&screen(&reading, view, &terminal), &footer)?;
+
         tokio::select! {
             result = &mut next => {
                 match result {
@@ -166,6 +169,7 @@ async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> R
                 Some(b'n') => view.order = Order::Name,
                 Some(_) => {}
             },
+            // Redraws the age while a read hangs.
             () = tokio::time::sleep(2 * PAUSE) => {}
             _ = resized.recv() => {}
             _ = interrupt.recv() => return Ok(()),

@@ -81,6 +81,8 @@ pub(super) fn screen(reading: &Reading, view: View, terminal: &Terminal) -> Stri
         routes(report, view),
         endpoints(report),
     ];
+    // The tables share the lines that are left. One with only its heading is not shown, and each
+    // gets at least three lines.
     let mut left = tables.iter().filter(|rows| rows.len() > 1).count();
     for mut rows in tables.into_iter().filter(|rows| rows.len() > 1) {
         let room = (view.lines.saturating_sub(out.lines().count()) / left)
@@ -237,6 +239,7 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         }
         rows.push(cells);
     }
+    // The first column, the caller, is dropped unless there is a row for each caller.
     rows.into_iter()
         .map(|mut row| row.split_off(usize::from(!view.by_caller)))
         .collect()
@@ -292,6 +295,7 @@ fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
             .cmp(&b.ejections.is_empty())
             .then(b.error_share.total_cmp(&a.error_share))
     });
+
     let mut rows = vec![heading(&[
         "INSTANCE",
         "NODE",

@@ -5,10 +5,10 @@ use callboard_proto::api::acl::parse_timestamp;
 
 use crate::doctor::dns::Reply;
 use crate::doctor::finding::{Findings, Part};
-use crate::doctor::node::NodeFacts;
+use crate::doctor::node::{NodeFacts, OwnToken};
 use crate::report_source::ReadResult;
 
-const DAY: i64 = 86_400;
+const DAY_SECONDS: i64 = 86_400;
 
 pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&Report>, now: i64) {
     token(findings, node, now);
@@ -23,6 +23,7 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&R
     dns(findings, node);
 }
 
+/// Judges the token by the response to a read of itself. `now` is in seconds since 1970.
 fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
     let source = node.token_source.as_deref();
     match (&node.token, source) {
@@ -39,25 +40,8 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
             "no token is set: requests have the permissions of the anonymous token",
             "set CONSUL_HTTP_TOKEN or -token-file",
         ),
-        (ReadResult::Seen { value, .. }, Some(source)) => {
-            let accessor = value["AccessorID"].as_str().unwrap_or_default();
-            let end = value["ExpirationTime"].as_str().and_then(parse_timestamp);
-            let end = end.map(|end| i64::try_from(end.as_secs()).unwrap_or(i64::MAX));
-            match end.map(|end| end - now) {
-                Some(left) if left < DAY => findings.warning(
-                    Part::Token,
-                    format!(
-                        "the token {accessor} (set by {source}) expires in {} minutes",
-                        left / 60
-                    ),
-                    "log in again, or create a new token: callboard acl token create",
-                ),
-                _ => findings.ok(
-                    Part::Token,
-                    format!("the token {accessor} (set by {source}) is valid"),
-                ),
-            }
-        }
+        (ReadResult::Seen { value, .. }, Some(source)) => valid_token(findings, value, source, now),
+
         (ReadResult::Denied(reason), Some(source)) => findings.failed(
             Part::Token,
             format!("the token set by {source} is not accepted: {reason}"),
@@ -78,6 +62,27 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
     }
 }
 
+fn valid_token(findings: &mut Findings, token: &OwnToken, source: &str, now: i64) {
+    let accessor = &token.accessor;
+    let end = token.expiration_time.as_deref().and_then(parse_timestamp);
+    let seconds_left = end.map(|end| i64::try_from(end.as_secs()).unwrap_or(i64::MAX) - now);
+    match seconds_left {
+        Some(left) if left < DAY_SECONDS => findings.warning(
+            Part::Token,
+            format!(
+                "the token {accessor} (set by {source}) expires in {} minutes",
+                left / 60
+            ),
+            "log in again, or create a new token: callboard acl token create",
+        ),
+        _ => findings.ok(
+            Part::Token,
+            format!("the token {accessor} (set by {source}) is valid"),
+        ),
+    }
+}
+
+/// Judges DNS by its response for the service `consul`, which every cluster has.
 fn dns(findings: &mut Findings, node: &NodeFacts) {
     let Some((server, reply)) = &node.dns else {
         let reason = match node.own.value() {
@@ -86,6 +91,7 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
         };
         return findings.skipped(Part::Dns, reason);
     };
+
     let port = server.port;
     let name = format!("consul.service.{}", server.domain);
     match reply {

@@ -11,46 +11,8 @@ use crate::doctor::server::ServerFacts;
 const SERVICE_PROBLEMS_MAX: usize = 12;
 
 pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerFacts]) {
-    if let Some(leader) = &report.leader {
-        let voters = &report.voters;
-        let alive = voters
-            .alive
-            .map(|alive| format!("; {alive} of {} voters are alive", voters.known));
-        findings.ok(
-            Part::Cluster,
-            format!("the leader is {leader}{}", alive.unwrap_or_default()),
-        );
-    }
-    for row in &report.datacenters {
-        if row
-            .link
-            .as_ref()
-            .is_some_and(|link| link.state == LinkState::Up)
-        {
-            findings.ok(Part::Cluster, format!("the link to {} is up", row.name));
-        }
-        if row
-            .replication
-            .as_ref()
-            .is_some_and(|state| state.lag_seconds.is_some() && state.error.is_none())
-        {
-            findings.ok(
-                Part::Cluster,
-                format!("replication from {} is current", row.name),
-            );
-        }
-    }
-    match &report.snapshots {
-        _ if report
-            .problems
-            .iter()
-            .any(|problem| problem.kind == Kind::Snapshots) => {}
-        Some(last) => findings.ok(Part::Cluster, last),
-        None => findings.skipped(
-            Part::Cluster,
-            "no snapshots are scheduled (snapshots.directory), as far as visible",
-        ),
-    }
+    note_what_works(findings, report);
+
     for problem in &report.problems {
         match problem.area {
             _ if problem.kind == Kind::Clock => add(findings, Part::Clock, problem),
@@ -61,6 +23,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
             Area::Services | Area::Calls => {}
         }
     }
+
     // A service fails the examination only when it is named.
     let mut of_services = report
         .problems
@@ -80,6 +43,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         let text = format!("{more} more problems of services and checks");
         findings.warning(Part::Cluster, text, "callboard status -o json lists them");
     }
+
     let views: Vec<(&str, &Vec<Member>)> = servers
         .iter()
         .filter_map(|server| {
@@ -88,6 +52,47 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         })
         .collect();
     compare(findings, &views);
+}
+
+/// Notes the leader, the links and the snapshots, as far as they are in order.
+fn note_what_works(findings: &mut Findings, report: &Report) {
+    if let Some(leader) = &report.leader {
+        let voters = &report.voters;
+        let alive = voters
+            .alive
+            .map(|alive| format!("; {alive} of {} voters are alive", voters.known));
+        findings.ok(
+            Part::Cluster,
+            format!("the leader is {leader}{}", alive.unwrap_or_default()),
+        );
+    }
+
+    for row in &report.datacenters {
+        let link = row.link.as_ref();
+        if link.is_some_and(|link| link.state == LinkState::Up) {
+            findings.ok(Part::Cluster, format!("the link to {} is up", row.name));
+        }
+        let replication = row.replication.as_ref();
+        if replication.is_some_and(|state| state.lag_seconds.is_some() && state.error.is_none()) {
+            findings.ok(
+                Part::Cluster,
+                format!("replication from {} is current", row.name),
+            );
+        }
+    }
+
+    // A problem of the snapshots has a finding of its own.
+    let mut problems = report.problems.iter();
+    if problems.any(|problem| problem.kind == Kind::Snapshots) {
+        return;
+    }
+    match &report.snapshots {
+        Some(last) => findings.ok(Part::Cluster, last),
+        None => findings.skipped(
+            Part::Cluster,
+            "no snapshots are scheduled (snapshots.directory), as far as visible",
+        ),
+    }
 }
 
 fn add(findings: &mut Findings, part: Part, problem: &Problem) {
@@ -104,6 +109,7 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
     let Some(((first, reference), others)) = views.split_first() else {
         return;
     };
+
     let known = statuses(reference);
     let mut agree = !others.is_empty();
     for (other, members) in others {
@@ -117,6 +123,7 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
             );
             continue;
         }
+
         let ids: BTreeSet<&str> = known.keys().chain(theirs.keys()).copied().collect();
         for id in ids {
             let status = |view: &Statuses<'_>| view.get(id).map_or("unknown", |(_, status)| status);
@@ -136,6 +143,7 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
             }
         }
     }
+
     if agree {
         findings.ok(
             Part::Cluster,

@@ -108,11 +108,13 @@ fn no_answer(server: &ServerFacts, failure: &Failure) -> (String, String) {
     }
 }
 
+/// Judges the certificate of an HTTPS address: its validity, and then why a request has failed.
 fn certificate(findings: &mut Findings, server: &ServerFacts, now: i64) {
     let authority = server.address.authority();
     let (true, Some(Ok(certificate))) = (server.address.is_https(), &server.certificate) else {
         return;
     };
+
     let end = certificate.end(now);
     match certificate.validity(now) {
         Validity::Ended => {
@@ -144,6 +146,8 @@ fn certificate(findings: &mut Findings, server: &ServerFacts, now: i64) {
             format!("the certificate of {authority} is valid until {end}"),
         ),
     }
+
+    // The TLS library's error arrives only as a text.
     let Some(Err(failure)) = &server.answer else {
         return;
     };

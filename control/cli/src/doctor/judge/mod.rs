@@ -19,6 +19,7 @@ pub(super) fn judge(facts: &Facts) -> Findings {
         .unwrap_or_default()
         .as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
+
     let mut findings = Findings::default();
     connection::judge(&mut findings, facts, now);
     if let Some(node) = &facts.node {

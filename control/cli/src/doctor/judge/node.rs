@@ -1,11 +1,7 @@
 //! Judges the services and the resources of the node.
 
-use std::collections::BTreeSet;
-
-use serde_json::Value;
-
 use crate::doctor::finding::{Findings, Part};
-use crate::doctor::node::NodeFacts;
+use crate::doctor::node::{Host, NodeFacts};
 use crate::report_source::ReadResult;
 
 /// The usage, in percent, from which a resource gets a warning, and from which it counts as nearly
@@ -39,18 +35,15 @@ fn services(findings: &mut Findings, node: &NodeFacts) {
             "the token may not read the services of the agent",
         );
     };
-    let listed: BTreeSet<&str> = listed["Services"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(id, _)| id.as_str())
-        .collect();
-    let missing: Vec<(&String, &Value)> = registered
-        .iter()
-        .filter(|(id, _)| !listed.contains(id.as_str()))
-        .collect();
-    for (id, service) in &missing {
-        let name = service["Service"].as_str().unwrap_or(id);
+
+    let is_listed = |id: &String| {
+        listed
+            .as_ref()
+            .is_some_and(|node| node.instances.contains_key(id))
+    };
+    let missing: Vec<_> = registered.iter().filter(|(id, _)| !is_listed(id)).collect();
+    for (id, instance) in &missing {
+        let name = &instance.service;
         findings.failed(
             Part::Node,
             format!(
@@ -63,6 +56,7 @@ fn services(findings: &mut Findings, node: &NodeFacts) {
             ),
         );
     }
+
     if missing.is_empty() {
         findings.ok(
             Part::Node,
@@ -74,19 +68,20 @@ fn services(findings: &mut Findings, node: &NodeFacts) {
     }
 }
 
-fn host(findings: &mut Findings, host: &ReadResult<Value>) {
+fn host(findings: &mut Findings, host: &ReadResult<Host>) {
     let Some(host) = host.value() else {
         return findings.skipped(
             Part::Node,
             "the token may not read memory and disk of the node (operator:read)",
         );
     };
-    let number = |part: &str, name: &str| host[part][name].as_u64().unwrap_or_default();
     let gibibytes = |bytes: u64| format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30));
-    let total = number("Disk", "total");
-    let free = number("Disk", "free");
+
+    let total = host.disk.total;
+    let free = host.disk.free;
+
     if total > 0 {
-        let path = host["Disk"]["path"].as_str().unwrap_or("/");
+        let path = host.disk.path.as_deref().unwrap_or("/");
         let text = format!(
             "disk: {} of {} are free on {path}",
             gibibytes(free),
@@ -99,8 +94,9 @@ fn host(findings: &mut Findings, host: &ReadResult<Value>) {
             "free some space; without it, writes fail",
         );
     }
-    let total = number("Memory", "total");
-    let free = number("Memory", "available");
+
+    let total = host.memory.total;
+    let free = host.memory.available;
     if total > 0 {
         let text = format!(
             "memory: {} of {} are available",
