@@ -115,16 +115,18 @@ impl Lines {
     pub(crate) fn push(&mut self, node: &str, output: &[u8]) -> Vec<u8> {
         let line = self.unfinished.entry(node.to_owned()).or_default();
         line.extend_from_slice(output);
+
         let mut printed = Vec::new();
-        while let Some(end) = line.iter().take(LINE_MAX).position(|byte| *byte == b'\n') {
-            write(&mut printed, node, &line[..end]);
-            line.drain(..=end);
+        loop {
+            let end = line.iter().take(LINE_MAX).position(|byte| *byte == b'\n');
+            let (length, consumed) = match end {
+                Some(end) => (end, end + 1),
+                None if line.len() >= LINE_MAX => (LINE_MAX, LINE_MAX),
+                None => return printed,
+            };
+            write(&mut printed, node, &line[..length]);
+            line.drain(..consumed);
         }
-        while line.len() >= LINE_MAX {
-            write(&mut printed, node, &line[..LINE_MAX]);
-            line.drain(..LINE_MAX);
-        }
-        printed
     }
 
     /// The unterminated last line of a node.
@@ -167,6 +169,17 @@ mod tests {
             ..JobCall::default()
         }
         .keys()
+    }
+
+    #[test]
+    fn lines_after_a_long_one_get_the_name_of_their_node() {
+        let long = "x".repeat(LINE_MAX);
+        let output = format!("{long}rest\nshort\n");
+
+        let printed = Lines::default().push("n1", output.as_bytes());
+
+        let printed = String::from_utf8(printed).unwrap().replace(&long, "LONG");
+        assert_eq!(printed, "    n1: LONG\n    n1: rest\n    n1: short\n");
     }
 
     #[test]
