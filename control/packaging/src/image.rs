@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use crate::{VERSION, output, write};
 
-/// Equal files give an equal archive.
+/// A `tar` command that leaves out times and local permissions, so that equal files give an equal
+/// archive.
 fn tar(owner: &str, archive: &Path, directory: &Path) -> Command {
     let mut command = Command::new("tar");
     command.args([
@@ -31,21 +32,16 @@ fn tar(owner: &str, archive: &Path, directory: &Path) -> Command {
     command
 }
 
-/// Carries out the container file in `context`. Writes the layer, and returns the settings of the
-/// image.
+/// Carries out the container file in `context`: copies its files below `root`, and packs them as
+/// `layer`. Returns the settings of the image. Only the instructions that our files use are known.
 fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
     let mut config = json!({});
+    // The paths that `COPY --chown` gives another owner than root, each after that owner.
     let mut owned = Vec::new();
+
     for line in fs::read_to_string(context.join("Containerfile"))?.lines() {
         let (instruction, rest) = line.split_once(' ').unwrap_or_default();
         let words: Vec<&str> = rest.split(' ').collect();
-        let port = |port: &&str| {
-            if port.contains('/') {
-                (*port).to_owned()
-            } else {
-                format!("{port}/tcp")
-            }
-        };
         match (instruction, &words[..]) {
             // OCI images have no health check.
             ("#" | "HEALTHCHECK", _) | ("FROM", ["scratch"]) => {}
@@ -58,29 +54,50 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
                         .arg(context.join(from))
                         .arg(root.join(&to)),
                 )?;
-                owned.extend(
-                    flags
-                        .first()
-                        .and_then(|flag| flag.rsplit_once(':'))
-                        .map(|(_, owner)| (owner.to_owned(), to)),
-                );
+                if let Some((_, owner)) = flags.first().and_then(|flag| flag.rsplit_once(':')) {
+                    owned.push((owner.to_owned(), to));
+                }
             }
             ("USER", _) => config["User"] = rest.into(),
             ("VOLUME", _) => config["Volumes"][rest] = json!({}),
             ("EXPOSE", _) => {
-                config["ExposedPorts"] = words.iter().map(|word| (port(word), json!({}))).collect();
+                config["ExposedPorts"] = words
+                    .iter()
+                    .map(|word| (with_protocol(word), json!({})))
+                    .collect();
             }
             ("ENTRYPOINT", _) => config["Entrypoint"] = serde_json::from_str(rest)?,
             ("CMD", _) => config["Cmd"] = serde_json::from_str(rest)?,
             _ => bail!("unknown instruction in the container file: {line}"),
         }
     }
+
+    // One run of `tar` sets one owner, so the paths of other owners are appended.
     let excluded = owned.iter().map(|(_, path)| format!("--exclude={path}"));
     output(tar("0", layer, root).args(excluded).args(["--create", "."]))?;
     for (owner, path) in &owned {
         output(tar(owner, layer, root).args(["--append", path]))?;
     }
     Ok(config)
+}
+
+/// A port of `EXPOSE` as OCI names it.
+fn with_protocol(port: &str) -> String {
+    if port.contains('/') {
+        port.to_owned()
+    } else {
+        format!("{port}/tcp")
+    }
+}
+
+/// OCI's name for an architecture of Debian.
+fn oci_architecture(debian: &str) -> &str {
+    match debian {
+        "armhf" => "arm",
+        "i386" => "386",
+        "ppc64el" => "ppc64le",
+        same => same,
+    }
 }
 
 /// Moves a file among the blobs. Returns its descriptor and its new path.
@@ -100,7 +117,8 @@ fn blob(layout: &Path, file: &Path, kind: &str) -> Result<(Value, String)> {
     ))
 }
 
-/// `architecture` is Debian's name, and `draft` a directory for intermediate files.
+/// Writes the image of the build directory `context` as `archive`. `architecture` is Debian's name,
+/// and `draft` a directory for intermediate files.
 pub(crate) fn build(
     context: &Path,
     name: &str,
@@ -111,14 +129,12 @@ pub(crate) fn build(
     let layout = draft.join("layout");
     let file = draft.join("blob");
     fs::create_dir_all(layout.join("blobs/sha256"))?;
+
+    // Each blob names the digests of those before it: the layer, the configuration, the manifest.
     let config = interpret(context, &draft.join("root"), &file)?;
     let (layer, layer_path) = blob(&layout, &file, "layer.v1.tar")?;
-    let architecture = match architecture {
-        "armhf" => "arm",
-        "i386" => "386",
-        "ppc64el" => "ppc64le",
-        same => same,
-    };
+
+    let architecture = oci_architecture(architecture);
     let layers = json!({"type": "layers", "diff_ids": [layer["digest"]]});
     fs::write(
         &file,
@@ -126,6 +142,7 @@ pub(crate) fn build(
             .to_string(),
     )?;
     let (config, config_path) = blob(&layout, &file, "config.v1+json")?;
+
     let kind = "application/vnd.oci.image.manifest.v1+json";
     fs::write(
         &file,
@@ -133,6 +150,8 @@ pub(crate) fn build(
             .to_string(),
     )?;
     let (mut manifest, _) = blob(&layout, &file, "manifest.v1+json")?;
+
+    // `index.json` is the entry point of OCI, and `manifest.json` that of `docker load`.
     let tag = format!("localhost/{name}:{VERSION}");
     manifest["annotations"] =
         json!({"io.containerd.image.name": tag, "org.opencontainers.image.ref.name": tag});
@@ -149,6 +168,7 @@ pub(crate) fn build(
     ] {
         write(&layout, name, contents.to_string().as_bytes(), 0o644)?;
     }
+
     output(tar("0", archive, &layout).args([
         "--create",
         "oci-layout",

@@ -12,6 +12,15 @@ use crate::output;
 use crate::programs::cargo;
 
 const MIT: &str = include_str!("../../../LICENSE-MIT");
+/// How the names of licence files begin, in upper case.
+const LICENCE_FILES: [&str; 6] = [
+    "LICENSE",
+    "LICENCE",
+    "UNLICENSE",
+    "COPYING",
+    "COPYRIGHT",
+    "NOTICE",
+];
 
 /// What a package says about licences.
 pub(crate) struct Licences {
@@ -24,19 +33,19 @@ pub(crate) struct Licences {
 /// Reads the licences for the binary of a crate of this workspace.
 pub(crate) fn of(root: &str, target: &str) -> Result<Licences> {
     // Unlike `metadata`, `tree` resolves the features of one package, as its build does.
-    let tree = [
-        "tree",
-        "--edges",
-        "normal,no-proc-macro",
-        "--prefix",
-        "none",
-        "--package",
-        root,
-        "--target",
-        target,
-    ];
-    let tree = output(cargo().args(tree))?;
+    let tree = output(
+        cargo()
+            .args([
+                "tree",
+                "--edges",
+                "normal,no-proc-macro",
+                "--prefix",
+                "none",
+            ])
+            .args(["--package", root, "--target", target]),
+    )?;
     let linked: BTreeSet<_> = tree.lines().filter_map(name_and_version).collect();
+
     let metadata = output(cargo().args([
         "metadata",
         "--format-version",
@@ -49,8 +58,10 @@ pub(crate) fn of(root: &str, target: &str) -> Result<Licences> {
     let packages = metadata["packages"]
         .as_array()
         .context("the metadata lists no crates")?;
+
+    // Many crates have the same text, which is printed once, after the names of all its files.
     let mut crates = String::new();
-    let mut owners = BTreeMap::<String, Vec<String>>::new();
+    let mut files_by_text = BTreeMap::<String, Vec<String>>::new();
     for (name, version) in linked {
         let package = packages
             .iter()
@@ -63,18 +74,20 @@ pub(crate) fn of(root: &str, target: &str) -> Result<Licences> {
         for (file, text) in
             texts_of(package, licence).with_context(|| format!("reading the licence of {name}"))?
         {
-            owners
+            files_by_text
                 .entry(text.trim_end().to_owned())
                 .or_default()
                 .push(format!("{name} {version}: {file}"));
         }
     }
+
     let rule = "=".repeat(78);
-    let mut texts: Vec<_> = owners
+    let mut texts: Vec<_> = files_by_text
         .iter()
         .map(|(text, files)| format!("{rule}\n{}\n\n{text}\n", files.join("\n")))
         .collect();
     texts.sort();
+
     let libc = if target.contains("musl") {
         "musl (MIT)"
     } else {
@@ -112,6 +125,8 @@ fn texts_of(package: &Value, licence: &str) -> Result<Vec<(String, String)>> {
             String::from_utf8_lossy(&text).into_owned(),
         ));
     }
+
+    // Without a file, only the MIT licence can be written out, with the authors of the manifest.
     if texts.is_empty() {
         ensure!(
             licence.split(" OR ").any(|choice| choice == "MIT"),
@@ -150,17 +165,7 @@ fn licence_files(directory: &Path) -> Result<BTreeSet<PathBuf>> {
             if !path.join("Cargo.toml").exists() {
                 found.extend(licence_files(&path)?);
             }
-        } else if [
-            "LICENSE",
-            "LICENCE",
-            "UNLICENSE",
-            "COPYING",
-            "COPYRIGHT",
-            "NOTICE",
-        ]
-        .iter()
-        .any(|it| name.starts_with(it))
-        {
+        } else if LICENCE_FILES.iter().any(|start| name.starts_with(start)) {
             found.insert(path);
         }
     }

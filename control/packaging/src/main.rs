@@ -1,5 +1,9 @@
 //! Builds the Debian packages of the control node and the sidecar, with static binaries that run on
 //! every distribution, or their container images.
+//!
+//! `programs` compiles the binaries, `licences` collects what they link, this file lays out each
+//! package, and `image` packs an image. It depends on no other crate of the workspace, and takes
+//! manual pages and completion scripts from the binaries themselves.
 
 mod image;
 mod licences;
@@ -131,12 +135,15 @@ fn main() -> Result<()> {
         Some(folder) => folder,
         None => programs::build(&target)?,
     };
+
     if arguments.images {
         for package in &PACKAGES {
             print_path(&package.image(&packed, &target, &arguments.maintainer, &arguments.out)?);
         }
         return Ok(());
     }
+
+    // Binaries for another architecture cannot run here to print their manual pages.
     let native = if is_native {
         packed.clone()
     } else {
@@ -178,66 +185,29 @@ impl Package {
         maintainer: &str,
         out: &Path,
     ) -> Result<PathBuf> {
-        let version = VERSION;
-        let architecture = architecture_of(target)?;
-        let root = out.join(self.name);
-        empty(&root)?;
-        let program = programs.packed.join(self.name);
-        let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
-        write(&root, &format!("usr/bin/{}", self.name), &bytes, 0o755)?;
-        let unit = self.unit.replace("/usr/local/bin/", "/usr/bin/");
-        // The first line is for operators who copy the unit by hand.
-        let unit = unit.split_once('\n').map_or(&*unit, |(_, rest)| rest);
-        write(
-            &root,
-            &format!("usr/lib/systemd/system/{}.service", self.name),
-            unit.as_bytes(),
-            0o644,
-        )?;
-        let (config, text) = self.config;
-        // A dynamic systemd user is in no group that could own the file.
-        write(
-            &root,
-            config,
-            text.as_bytes(),
-            if self.user.is_empty() { 0o644 } else { 0o640 },
-        )?;
-        self.document(target, maintainer, &root)?;
-        self.describe(&programs.native.join(self.name), &root)?;
-        self.container_folder(&bytes, &root, out)?;
         let name = self.name;
-        let about = self.about;
-        let size = bytes.len() / 1024;
-        // The scripts call useradd, and the units /bin/kill.
-        let control = format!(
-            "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: \
-             {maintainer}\nSection: net\nPriority: optional\nDepends: passwd, \
-             procps\nInstalled-Size: {size}\nDescription: {about}\n"
-        );
-        write(&root, "DEBIAN/control", control.as_bytes(), 0o644)?;
-        write(
-            &root,
-            "DEBIAN/conffiles",
-            format!("/{config}\n").as_bytes(),
-            0o644,
-        )?;
-        for (script, text) in SCRIPTS {
-            let unit = format!("{name}.service");
-            let text = text
-                .replace("{unit}", &unit)
-                .replace("{user}", self.user)
-                .replace("{data}", [self.data, self.cache].join(" ").trim());
-            let text = text
-                .replace("{name}", name)
-                .replace("{config}", &format!("/{config}"));
-            write(&root, &format!("DEBIAN/{script}"), text.as_bytes(), 0o755)?;
-        }
+        let architecture = architecture_of(target)?;
+        let root = out.join(name);
+        empty(&root)?;
+
+        let program = programs.packed.join(name);
+        let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
+        write(&root, &format!("usr/bin/{name}"), &bytes, 0o755)?;
+        self.write_unit_and_config(&root)?;
+        self.document(target, maintainer, &root)?;
+        self.describe(&programs.native.join(name), &root)?;
+        // The build context of the image takes its documents from the package.
+        self.container_folder(&bytes, &root, out)?;
+
+        self.write_control_files(&root, architecture, maintainer, bytes.len() / 1024)?;
+        // The checksums must be taken after the last file is written.
         output(
             Command::new("sh")
                 .args(["-e", "-c", FINISH])
                 .current_dir(&root),
         )?;
-        let path = out.join(format!("{name}_{version}_{architecture}.deb"));
+
+        let path = out.join(format!("{name}_{VERSION}_{architecture}.deb"));
         output(
             Command::new("dpkg-deb")
                 .args(["--root-owner-group", "--build"])
@@ -245,6 +215,55 @@ impl Package {
                 .arg(&path),
         )?;
         Ok(path)
+    }
+
+    fn write_unit_and_config(&self, root: &Path) -> Result<()> {
+        let unit = self.unit.replace("/usr/local/bin/", "/usr/bin/");
+        // The first line is for operators who copy the unit by hand.
+        let unit = unit.split_once('\n').map_or(&*unit, |(_, rest)| rest);
+        let path = format!("usr/lib/systemd/system/{}.service", self.name);
+        write(root, &path, unit.as_bytes(), 0o644)?;
+
+        let (path, text) = self.config;
+        // A dynamic systemd user is in no group that could own the file.
+        let mode = if self.user.is_empty() { 0o644 } else { 0o640 };
+        write(root, path, text.as_bytes(), mode)
+    }
+
+    /// Writes the directory `DEBIAN`: what dpkg knows of the package, and the scripts that it runs.
+    fn write_control_files(
+        &self,
+        root: &Path,
+        architecture: &str,
+        maintainer: &str,
+        size_kib: usize,
+    ) -> Result<()> {
+        let Package { name, about, .. } = self;
+        let config = format!("/{}", self.config.0);
+        // The scripts call useradd, and the units /bin/kill.
+        let control = format!(
+            "Package: {name}\nVersion: {VERSION}\nArchitecture: {architecture}\nMaintainer: \
+             {maintainer}\nSection: net\nPriority: optional\nDepends: passwd, \
+             procps\nInstalled-Size: {size_kib}\nDescription: {about}\n"
+        );
+        write(root, "DEBIAN/control", control.as_bytes(), 0o644)?;
+        write(
+            root,
+            "DEBIAN/conffiles",
+            format!("{config}\n").as_bytes(),
+            0o644,
+        )?;
+
+        for (script, text) in SCRIPTS {
+            let text = text
+                .replace("{unit}", &format!("{name}.service"))
+                .replace("{user}", self.user)
+                .replace("{data}", [self.data, self.cache].join(" ").trim())
+                .replace("{name}", name)
+                .replace("{config}", &config);
+            write(root, &format!("DEBIAN/{script}"), text.as_bytes(), 0o755)?;
+        }
+        Ok(())
     }
 
     /// Makes the archive of the container image and returns its path.
@@ -276,6 +295,7 @@ impl Package {
     fn document(&self, target: &str, maintainer: &str, root: &Path) -> Result<()> {
         let name = self.name;
         let licences = licences::of(self.source, target)?;
+        // A reproducible build sets the variable.
         let time = std::env::var("SOURCE_DATE_EPOCH")
             .map_or("now".to_owned(), |seconds| format!("@{seconds}"));
         let date = output(Command::new("date").args(["--utc", "-R", "--date", &time]))?;
@@ -283,6 +303,7 @@ impl Package {
             "{name} ({VERSION}) unstable; urgency=medium\n\n  * Build version {VERSION}.\n\n -- \
              {maintainer}  {date}"
         );
+
         let folder = root.join("usr/share/doc").join(name);
         write(&folder, "copyright", licences.copyright.as_bytes(), 0o644)?;
         for (file, text) in [
@@ -296,6 +317,7 @@ impl Package {
                     .arg(folder.join(file)),
             )?;
         }
+
         let overrides = format!(include_str!("../debian/lintian-overrides"), name = name);
         write(
             root,
@@ -305,7 +327,7 @@ impl Package {
         )
     }
 
-    /// Adds the completion scripts and the manual pages.
+    /// Adds the completion scripts and the manual pages, as `program` prints them.
     fn describe(&self, program: &Path, root: &Path) -> Result<()> {
         let name = self.name;
         for (shell, path) in [
@@ -326,6 +348,7 @@ impl Package {
                 0o644,
             )?;
         }
+
         let pages = root.join("usr/share/man/man1");
         output(Command::new(program).arg("man").arg(&pages))?;
         output(
@@ -356,6 +379,7 @@ impl Package {
     }
 }
 
+/// Removes a directory with its contents, if it exists.
 fn empty(directory: &Path) -> Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)
