@@ -18,7 +18,7 @@ pub struct Backend {
 struct Shared {
     status: AtomicU16,
     body: Mutex<String>,
-    asked: AtomicU64,
+    requests: AtomicU64,
     ended: AtomicBool,
 }
 
@@ -42,23 +42,26 @@ impl Backend {
         let address = listener
             .local_addr()
             .expect("a bound listener has an address");
+
         let shared = Arc::new(Shared {
             status: AtomicU16::new(200),
             body: Mutex::new(body.to_owned()),
-            asked: AtomicU64::new(0),
+            requests: AtomicU64::new(0),
             ended: AtomicBool::new(false),
         });
-        let seen = Arc::clone(&shared);
+
+        let served = Arc::clone(&shared);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                if seen.ended.load(Ordering::Acquire) {
+                if served.ended.load(Ordering::Acquire) {
                     return;
                 }
                 let Ok(stream) = stream else { continue };
-                let seen = Arc::clone(&seen);
-                std::thread::spawn(move || serve(stream, &seen));
+                let served = Arc::clone(&served);
+                std::thread::spawn(move || serve(stream, &served));
             }
         });
+
         Self { address, shared }
     }
 
@@ -70,7 +73,7 @@ impl Backend {
     /// The number of requests received.
     #[must_use]
     pub fn requests(&self) -> u64 {
-        self.shared.asked.load(Ordering::Acquire)
+        self.shared.requests.load(Ordering::Acquire)
     }
 }
 
@@ -88,40 +91,47 @@ fn serve(stream: TcpStream, shared: &Shared) {
         return;
     };
     let _ = stream.set_read_timeout(Some(Duration::from_secs(60)));
-    let mut lines = BufReader::new(stream);
-    let mut line = String::new();
-    loop {
-        let mut begun = false;
-        loop {
-            line.clear();
-            if !matches!(lines.read_line(&mut line), Ok(1..))
-                || shared.ended.load(Ordering::Acquire)
-            {
-                return;
-            }
-            if line.trim_end().is_empty() {
-                break;
-            }
-            begun = true;
-        }
-        if !begun {
-            continue;
-        }
-        shared.asked.fetch_add(1, Ordering::AcqRel);
-        let status = shared.status.load(Ordering::Acquire);
-        let body = shared
-            .body
-            .lock()
-            .expect("no thread panics while holding the lock")
-            .clone();
-        let answer = format!(
-            "HTTP/1.1 {status} {}\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: \
-             {}\r\n\r\n{body}",
-            if status == 200 { "OK" } else { "Other" },
-            body.len()
-        );
-        if out.write_all(answer.as_bytes()).is_err() {
+    let mut input = BufReader::new(stream);
+
+    while skip_request_head(&mut input, shared) {
+        shared.requests.fetch_add(1, Ordering::AcqRel);
+        if out.write_all(response(shared).as_bytes()).is_err() {
             return;
         }
     }
+}
+
+/// Reads up to the empty line that ends the next request head. Returns false if the connection or
+/// the server ends first.
+fn skip_request_head(input: &mut impl BufRead, shared: &Shared) -> bool {
+    let mut line = String::new();
+    let mut has_begun = false;
+    loop {
+        line.clear();
+        if !matches!(input.read_line(&mut line), Ok(1..)) || shared.ended.load(Ordering::Acquire) {
+            return false;
+        }
+
+        // Empty lines before a request do not count as one.
+        let is_empty = line.trim_end().is_empty();
+        if is_empty && has_begun {
+            return true;
+        }
+        has_begun |= !is_empty;
+    }
+}
+
+/// The response to any request. Its content type is the one that a metrics scraper expects.
+fn response(shared: &Shared) -> String {
+    let status = shared.status.load(Ordering::Acquire);
+    let reason = if status == 200 { "OK" } else { "Other" };
+    let body = shared
+        .body
+        .lock()
+        .expect("no thread panics while holding the lock");
+    format!(
+        "HTTP/1.1 {status} {reason}\r\nContent-Type: text/plain; version=0.0.4\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
 }

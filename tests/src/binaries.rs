@@ -123,12 +123,14 @@ fn build() -> PathBuf {
     if let Some(folder) = std::env::var_os(BIN_DIR_VARIABLE) {
         return PathBuf::from(folder);
     }
+
     let mut command = build_command();
     command.stdin(Stdio::null());
     let folder = profile_folder();
     if folder.file_name().is_some_and(|name| name == "release") {
         command.arg("--release");
     }
+
     let output = command.output().expect("starting cargo succeeds");
     assert!(
         output.status.success(),

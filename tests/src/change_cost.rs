@@ -1,6 +1,7 @@
 //! The CPU time that one change costs a node, depending on how much stays unchanged. For tests and
 //! the benchmark.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -58,6 +59,7 @@ impl Scenario {
                 "{}",
             )
         };
+
         let mut node = start("server", &["-server", "-bootstrap"]);
         let mut server = None;
         if matches!(change, Change::AgentCheck | Change::DrainedJob) {
@@ -65,6 +67,7 @@ impl Scenario {
             agent.join(&node);
             server = Some(std::mem::replace(&mut node, agent));
         }
+
         wait_for_leader(&node);
         Scenario {
             change,
@@ -98,39 +101,42 @@ impl Scenario {
     #[must_use]
     pub fn cost(&self, changes: usize) -> Duration {
         let http = self.node.http;
-        let mut stream = (self.change == Change::StreamedKey).then(|| {
-            let mut stream = ChangeStream::open(http, "/v1/kv/keys/?recurse", None, |row| {
-                row["Key"].as_str().into_iter().collect()
-            });
-            stream.next_line().expect("the stream begins");
-            stream
-        });
+        let mut stream = (self.change == Change::StreamedKey).then(|| follow_keys(http));
         let mut connection = Connection::open(http.address).expect("the node listens");
-        let times = || {
-            until("the CPU time is read", LONG, || {
-                threads(self.node.process.pid()).ok()
-            })
-        };
+
         let mut costs = Vec::new();
         // An even number leaves the row so that the first change of the next call changes it.
         for number in 0..changes.next_multiple_of(2) {
-            let before = times();
+            let before = self.cpu_time_by_thread();
             self.change(&mut connection, number % 2);
+            // Sending the change to the stream is part of its cost.
             if let Some(stream) = &mut stream {
-                while stream
-                    .next_line()
-                    .expect("the stream goes on")
-                    .get("Set")
-                    .is_none()
-                {}
+                wait_for_changed_row(stream);
             }
-            let spent = |(id, (time, _)): (i32, (Duration, u64))| {
-                time.saturating_sub(before.get(&id).map_or(Duration::ZERO, |earlier| earlier.0))
-            };
-            costs.push(times().into_iter().map(spent).sum::<Duration>());
+            costs.push(self.cpu_time_since(&before));
         }
+
         costs.sort_unstable();
         costs[costs.len() / 2]
+    }
+
+    fn cpu_time_by_thread(&self) -> BTreeMap<i32, Duration> {
+        // Reading fails when a thread ends meanwhile.
+        let threads = until("the CPU time is read", LONG, || {
+            threads(self.node.process.pid()).ok()
+        });
+        threads
+            .into_iter()
+            .map(|(id, (time, _))| (id, time))
+            .collect()
+    }
+
+    /// The CPU time that the living threads have used since an earlier reading.
+    fn cpu_time_since(&self, before: &BTreeMap<i32, Duration>) -> Duration {
+        self.cpu_time_by_thread()
+            .into_iter()
+            .map(|(id, time)| time.saturating_sub(before.get(&id).copied().unwrap_or_default()))
+            .sum()
     }
 
     /// Sets the first row to one of two states.
@@ -167,6 +173,24 @@ pub fn traffic_summary(number: usize) -> Value {
         .map(|at| json!({"Service": format!("s{number}-{at}"), "Calls": 10}))
         .collect();
     json!({"Caller": format!("c{number}"), "Process": "p", "PeriodMs": 5000, "Services": services})
+}
+
+/// Opens a change stream of the keys, and reads its first line, which has all of them.
+fn follow_keys(http: Http) -> ChangeStream {
+    let mut stream = ChangeStream::open(http, "/v1/kv/keys/?recurse", None, |row| {
+        row["Key"].as_str().into_iter().collect()
+    });
+    stream.next_line().expect("the stream begins");
+    stream
+}
+
+fn wait_for_changed_row(stream: &mut ChangeStream) {
+    loop {
+        let line = stream.next_line().expect("the stream goes on");
+        if line.get("Set").is_some() {
+            return;
+        }
+    }
 }
 
 fn add(change: Change, http: Http, numbers: &[usize]) {

@@ -38,12 +38,14 @@ impl ChangeStream {
             http.address
         );
         connection.send(head.as_bytes()).expect("sending succeeds");
+
         let reply = connection.read_head().expect("the head of a response");
         assert_eq!(
             (reply.status, reply.header("Content-Type")),
             (200, Some("application/x-ndjson")),
             "{path}"
         );
+
         Self {
             connection,
             arrived: Vec::new(),
@@ -61,47 +63,56 @@ impl ChangeStream {
     /// # Panics
     /// When a line is not as documented.
     pub fn next_line(&mut self) -> io::Result<Value> {
+        let line: Value = serde_json::from_slice(&self.read_line()?).expect("a line is JSON");
+        self.apply(&line);
+        Ok(line)
+    }
+
+    /// Reads chunks until a line is complete: the two need not end together.
+    fn read_line(&mut self) -> io::Result<Vec<u8>> {
         let mut searched = 0;
-        let end = loop {
-            if let Some(end) = self.arrived[searched..]
-                .iter()
-                .position(|byte| *byte == b'\n')
-            {
-                break searched + end;
+        loop {
+            let mut unsearched = self.arrived[searched..].iter();
+            if let Some(end) = unsearched.position(|byte| *byte == b'\n') {
+                return Ok(self.arrived.drain(..=searched + end).collect());
             }
+
             searched = self.arrived.len();
             if !self.connection.read_chunk(&mut self.arrived)? {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-        };
-        let line: Vec<u8> = self.arrived.drain(..=end).collect();
-        let line: Value = serde_json::from_slice(&line).expect("a line is JSON");
+        }
+    }
+
+    /// `All` replaces the rows, `Set` adds or changes some, and `Gone` names those that leave.
+    fn apply(&mut self, line: &Value) {
         self.index = line["Index"].as_u64().expect("each line has an index");
+
         if line.get("All").is_some() {
             self.rows.clear();
         }
-        let owned =
-            |identity: Vec<&str>| identity.into_iter().map(str::to_owned).collect::<Vec<_>>();
-        for row in ["All", "Set"]
+        let lists = ["All", "Set"]
             .iter()
-            .filter_map(|name| line[name].as_array())
-            .flatten()
-        {
-            self.rows.insert(owned((self.identity)(row)), row.clone());
+            .filter_map(|name| line[name].as_array());
+        for row in lists.flatten() {
+            self.rows.insert(self.identity_of(row), row.clone());
         }
+
         for gone in line["Gone"].as_array().into_iter().flatten() {
-            let gone = gone
-                .as_array()
-                .expect("an identity is a list")
-                .iter()
-                .filter_map(Value::as_str)
-                .collect();
+            let parts = gone.as_array().expect("an identity is a list").iter();
+            let identity: Vec<_> = parts.filter_map(Value::as_str).map(str::to_owned).collect();
             assert!(
-                self.rows.remove(&owned(gone)).is_some(),
+                self.rows.remove(&identity).is_some(),
                 "only rows that were there leave: {line}"
             );
         }
-        Ok(line)
+    }
+
+    fn identity_of(&self, row: &Value) -> Vec<String> {
+        (self.identity)(row)
+            .into_iter()
+            .map(str::to_owned)
+            .collect()
     }
 
     /// The rows of a whole response by identity, to compare them with those of the stream.
@@ -111,15 +122,7 @@ impl ChangeStream {
     #[must_use]
     pub fn by_identity(&self, answer: &Value) -> BTreeMap<Vec<String>, Value> {
         let rows = answer.as_array().expect("a list").iter();
-        rows.map(|row| {
-            (
-                (self.identity)(row)
-                    .into_iter()
-                    .map(str::to_owned)
-                    .collect(),
-                row.clone(),
-            )
-        })
-        .collect()
+        rows.map(|row| (self.identity_of(row), row.clone()))
+            .collect()
     }
 }

@@ -66,6 +66,7 @@ impl Section {
     pub fn hold(self) {
         let made = self.render();
         let path = path(self.page);
+
         if std::env::var_os("CALLBOARD_WRITE_TABLES").is_none() {
             let written =
                 sections(&std::fs::read_to_string(&path).unwrap_or_default()).remove(&self.title);
@@ -79,6 +80,7 @@ impl Section {
             );
             return;
         }
+
         // Tests in other threads and processes may write other sections of the same page.
         let page = std::fs::File::options()
             .create(true)
@@ -86,6 +88,7 @@ impl Section {
             .open(&path)
             .expect("opening the page succeeds");
         page.lock().expect("locking the page succeeds");
+
         let mut all = sections(&std::fs::read_to_string(&path).unwrap_or_default());
         all.insert(self.title, made);
         let text = all.into_values().collect::<Vec<_>>().join("\n");
@@ -104,6 +107,7 @@ impl Section {
                     .join(" | ")
             )
         };
+
         let mut page = format!("{HEADING}{}\n\n", self.title);
         if !self.about.is_empty() {
             // Writing to a String never fails.

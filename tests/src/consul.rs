@@ -61,6 +61,7 @@ impl Consul {
             command.arg(format!("-{name}-port={port}"));
         }
         adjust(&mut command);
+
         let mut consul = Self {
             process: Process::start(&mut command),
             http: Http::new(address),

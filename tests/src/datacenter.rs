@@ -63,6 +63,7 @@ impl WanServer {
             flags,
         ]
         .concat();
+
         let member = Member::configured(name, folder, &flags, &settings.to_string());
         Self {
             member,
@@ -88,6 +89,7 @@ impl WanServer {
         wait::until_true("the process to stop", START_LIMIT, || {
             let threads = std::fs::read_dir(format!("/proc/{}/task", self.member.process.pid()));
             let mut threads = threads.expect("the process exists").flatten();
+            // `T` is the state of a stopped thread; it follows the name in parentheses.
             threads.all(|thread| {
                 std::fs::read_to_string(thread.path().join("stat"))
                     .is_ok_and(|stat| stat.contains(") T "))
@@ -122,6 +124,7 @@ pub fn tls(folder: &Path, datacenter: &str, role: &str) -> Value {
                 .args(line.split(' ')),
         )
     };
+
     let ca = folder.join("consul-agent-ca.pem");
     let stem = format!("{datacenter}-{role}-consul-0");
     if !ca.exists() {

@@ -39,6 +39,7 @@ impl Disk {
             needs::program(name);
         }
         needs::root();
+
         let disk = Self {
             image: folder.with_extension("image"),
             folder: folder.to_path_buf(),
@@ -56,6 +57,8 @@ impl Disk {
             "mkfs.ext4: {}",
             String::from_utf8_lossy(&made.stderr)
         );
+
+        // Being root does not suffice to mount an image, so a trial finds out.
         let tried = disk
             .inside(Path::new("true"))
             .output()
@@ -64,6 +67,7 @@ impl Disk {
             let reason = String::from_utf8_lossy(&tried.stderr);
             needs::unavailable(&format!("loop devices ({})", reason.trim()));
         }
+
         disk
     }
 
@@ -101,6 +105,7 @@ pub fn hang(process: u32, folder: &Path) -> Hanging {
         .spawn()
         .expect("starting the program succeeds");
     let output = child.stdout.take().expect("standard output is piped");
+
     // From here on, dropping the value lets the writes go on.
     let hanging = Hanging(child);
     let mut line = String::new();

@@ -276,34 +276,41 @@ impl Connection {
 
     fn read_reply(&mut self, method: &str) -> io::Result<Reply> {
         let mut reply = self.read_head()?;
-        let status = reply.status;
-        if method == "HEAD" || status < 200 || status == 204 || status == 304 {
+        let has_no_body = method == "HEAD" || matches!(reply.status, ..200 | 204 | 304);
+        if has_no_body {
             return Ok(reply);
         }
-        if reply
+
+        let is_chunked = reply
             .header("Transfer-Encoding")
-            .is_some_and(|coding| coding.eq_ignore_ascii_case("chunked"))
-        {
+            .is_some_and(|coding| coding.eq_ignore_ascii_case("chunked"));
+        if is_chunked {
             reply.body = self.read_chunks()?;
         } else if let Some(length) = reply.header("Content-Length") {
-            let length: u64 = length
+            let length = length
                 .parse()
                 .map_err(|_| bad("Content-Length".to_owned()))?;
-            if length > BODY_MAX {
-                return Err(bad(format!("a body of {length} bytes")));
-            }
-            (&mut self.stream)
-                .take(length)
-                .read_to_end(&mut reply.body)?;
-            if reply.body.len() as u64 != length {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
+            reply.body = self.read_body(length)?;
         } else {
+            // Without either header, the body ends with the connection.
             (&mut self.stream)
                 .take(BODY_MAX)
                 .read_to_end(&mut reply.body)?;
         }
         Ok(reply)
+    }
+
+    fn read_body(&mut self, length: u64) -> io::Result<Vec<u8>> {
+        if length > BODY_MAX {
+            return Err(bad(format!("a body of {length} bytes")));
+        }
+
+        let mut body = Vec::new();
+        (&mut self.stream).take(length).read_to_end(&mut body)?;
+        if body.len() as u64 != length {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(body)
     }
 
     /// Reads status and headers; the body follows.
@@ -314,6 +321,7 @@ impl Connection {
             .and_then(|rest| rest.get(2..5))
             .and_then(|code| code.parse().ok())
             .ok_or_else(|| bad(format!("malformed status line: {line:?}")))?;
+
         let mut headers = Vec::new();
         loop {
             let line = self.read_line()?;
@@ -325,6 +333,7 @@ impl Connection {
                 .ok_or_else(|| bad(format!("malformed header: {line:?}")))?;
             headers.push((name.trim().to_owned(), value.trim().to_owned()));
         }
+
         Ok(Reply {
             status,
             headers,
@@ -347,15 +356,19 @@ impl Connection {
         if size > BODY_MAX || body.len() as u64 > BODY_MAX {
             return Err(bad("the body exceeds the limit".to_owned()));
         }
+
         if size == 0 {
+            // Trailers may follow the last chunk, up to an empty line.
             while !self.read_line()?.is_empty() {}
             return Ok(false);
         }
+
         let before = body.len() as u64;
         (&mut self.stream).take(size).read_to_end(body)?;
         if body.len() as u64 - before != size {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        // The line break behind the data.
         self.read_line()?;
         Ok(true)
     }

@@ -2,7 +2,7 @@
 //!
 //! | Module | Purpose |
 //! | --- | --- |
-//! | `binaries` | builds the programs once and returns their paths |
+//! | `binaries`, `cargo` | builds the programs once and returns their paths; cargo commands |
 //! | `process` | a child process, killed when the value is dropped |
 //! | `node` | a control node on free ports: start, kill, start again |
 //! | `consul` | a real Consul agent |
@@ -10,6 +10,7 @@
 //! | `change_cost` | the CPU time of one change among many rows |
 //! | `member` | a member of a cluster |
 //! | `servers` | three servers, one of which can be cut off |
+//! | `datacenter` | linked datacenters |
 //! | `http` | a small blocking HTTP/1.1 client, which also sends malformed requests |
 //! | `conformance` | the conformance pages, compared with the results of a run |
 //! | `description` | the OpenAPI document of a node |
@@ -21,6 +22,8 @@
 //! | `disk` | a disk that can be made to hang |
 //! | `backend` | a small HTTP server as the target of checks |
 //! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
+//! | `silent_host` | an address that neither accepts nor refuses connections |
+//! | `problems` | looks for a problem in every place that lists them |
 //! | `needs`, `tools` | what a test requires of the machine; the software that is installed for it |
 //! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
 //! | `sources` | the files of the workspace |

@@ -91,30 +91,20 @@ impl Member {
     ) -> Member {
         let config = dir.join(format!("{name}.json"));
         std::fs::write(&config, settings).expect("writing the configuration succeeds");
-        command.arg("agent");
-        command.args([
-            "-bind",
-            address,
-            "-client",
-            address,
-            "-node",
-            name,
-            "-datacenter",
-            "dc1",
-        ]);
+
         command
+            .arg("agent")
+            .args(["-bind", address, "-client", address])
+            .args(["-node", name, "-datacenter", "dc1"])
             .arg("-data-dir")
             .arg(dir.join(name))
             .arg("-config-file")
-            .arg(config);
-        command
+            .arg(config)
             .arg("-pid-file")
             .arg(dir.join(format!("{name}.pid")));
-        command.args([
-            "-http-port",
-            "0",
-            "-dns-port",
-            "-1",
+
+        // Port 0 takes a free one, and -1 turns the listener off.
+        command.args(["-http-port", "0", "-dns-port", "-1"]).args([
             "-server-port",
             "0",
             "-serf-lan-port",
@@ -126,6 +116,7 @@ impl Member {
         }
         // Of a repeated flag, the last one counts.
         command.args(flags);
+
         let (process, http, dns, gossip) = run(&mut command);
         Member {
             process,

@@ -35,6 +35,7 @@ impl Network {
         let address = |nth: u32| format!("10.213.{part}.{}", first + nth);
         let near = address(1);
         let far = address(2);
+
         let namespace = Namespace::make(purpose);
         // From here on, dropping the value cleans up.
         let network = Self {
@@ -44,12 +45,15 @@ impl Network {
             near,
             far,
         };
+
+        // The link is a pair of virtual interfaces, of which one is in the namespace.
         let name = network.namespace.name();
         let cable = network.cable.as_str();
         let far_end = network.far_end.as_str();
         ip(&[
             "link", "add", cable, "type", "veth", "peer", "name", far_end, "netns", name,
         ])?;
+
         ip(&["addr", "add", &format!("{}/30", network.near), "dev", cable])?;
         ip(&["link", "set", cable, "up"])?;
         ip(&[

@@ -119,17 +119,9 @@ impl Node {
                 .arg("-data-dir")
                 .arg(folder),
         };
-        command.args([
-            "-node",
-            "n1",
-            "-bind",
-            "127.0.0.1",
-            "-client",
-            "127.0.0.1",
-            "-dns-port",
-            "0",
-        ]);
-        command.args(FREE_NODE_PORTS).args(["-grpc-port", "-1"]);
+
+        command.args(["-node", "n1"]);
+        add_listeners(&mut command);
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);
         }
@@ -226,29 +218,16 @@ impl Node {
     /// Starts a client agent named `n1`.
     fn agent_of(server: Server, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let mut command = Command::new(binaries::control());
-        command.args([
-            "agent",
-            "-node",
-            "n1",
-            "-bind",
-            "127.0.0.1",
-            "-client",
-            "127.0.0.1",
-            "-dns-port",
-            "0",
-        ]);
-        command.args(FREE_NODE_PORTS).args([
-            "-grpc-port",
-            "-1",
-            "-retry-join",
-            &server.gossip,
-            "-data-dir",
-        ]);
-        command.arg(server.folder.path().join("agent"));
+        command.args(["agent", "-node", "n1"]);
+        add_listeners(&mut command);
+        command
+            .args(["-retry-join", &server.gossip, "-data-dir"])
+            .arg(server.folder.path().join("agent"));
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);
         }
         command.args(&flags);
+
         Self {
             server: Some(server),
             ..Self::serving(Process::start(&mut command), data_dir, flags)
@@ -277,10 +256,13 @@ impl Node {
     fn serving(process: Process, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let Addresses { http, https, dns } = addresses(&process);
         let http = Http::new(http);
+
+        // Without a leader, the body is the empty string in JSON: two quotes.
         wait::until_true("a leader", START_LIMIT, || {
             http.request("GET", "/v1/status/leader", b"")
                 .is_ok_and(|reply| reply.status == 200 && reply.body.len() > 2)
         });
+
         wait::until_true("the registration of the node", START_LIMIT, || {
             // With ACLs, only the management token may read this; without ACLs, requests need no
             // token.
@@ -289,6 +271,7 @@ impl Node {
                 reply.is_ok_and(|reply| reply.text().contains("serfHealth"))
             })
         });
+
         Self {
             process,
             server: None,
@@ -299,6 +282,15 @@ impl Node {
             flags,
         }
     }
+}
+
+/// Has a node listen on free loopback ports, and not for gRPC. The caller sets the HTTP port.
+fn add_listeners(command: &mut Command) {
+    command
+        .args(["-bind", "127.0.0.1", "-client", "127.0.0.1"])
+        .args(["-dns-port", "0"])
+        .args(FREE_NODE_PORTS)
+        .args(["-grpc-port", "-1"]);
 }
 
 /// The server of a client agent.
@@ -314,6 +306,7 @@ impl Server {
     fn start(data_dir: Option<&Path>, flags: &[String]) -> Self {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let mut command = Node::command(data_dir, &[]);
+
         // The ports belong to the agent.
         let mut others = flags.iter();
         while let Some(flag) = others.next() {
@@ -323,6 +316,7 @@ impl Server {
                 command.arg(flag);
             }
         }
+
         // Nothing but the port is needed from the server, whose tokens only the test knows.
         let gossip = SocketAddr::from(([127, 0, 0, 1], free_port()));
         command.args([
@@ -331,6 +325,7 @@ impl Server {
             "-serf-lan-port",
             &gossip.port().to_string(),
         ]);
+
         let process = Process::start(&mut command);
         let _ = addresses(&process);
         let gossip = gossip.to_string();
@@ -360,9 +355,9 @@ pub struct Addresses {
 #[must_use]
 pub fn addresses(process: &Process) -> Addresses {
     let line = process.line(START_LIMIT);
-    let said: Value = serde_json::from_str(&line)
+    let printed: Value = serde_json::from_str(&line)
         .unwrap_or_else(|error| panic!("{error} in the first line: {line}"));
-    let address = |key: &str| said[key].as_str().and_then(|text| text.parse().ok());
+    let address = |key: &str| printed[key].as_str().and_then(|text| text.parse().ok());
     let http = address("http").unwrap_or_else(|| panic!("no HTTP address in {line}"));
     Addresses {
         http,

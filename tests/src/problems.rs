@@ -20,50 +20,63 @@ const LIMIT: Duration = Duration::from_secs(60);
 pub fn find_everywhere(nodes: &[Http], kinds: &[&str]) {
     needs::program("chromium");
     let address = nodes[0].address.to_string();
-    let rows = |command: &str, list: &str| {
-        let output = Command::new(binaries::control())
-            .args([command, "-o", "json", "-http-addr", &address])
-            .output();
-        let report: Value =
-            serde_json::from_slice(&output.expect("the program starts").stdout).unwrap_or_default();
-        report[list].as_array().cloned().unwrap_or_default()
-    };
     let mut browser = Command::new(needs::program("node"));
     browser
         .arg(binaries::workspace().join("tests/console/problems.mjs"))
         .arg(format!("http://{address}"));
+
     for kind in kinds {
         let problem = wait::until(&format!("{kind} in status and doctor"), LIMIT, || {
-            let problem = rows("status", "Problems")
-                .into_iter()
-                .find(|problem| problem["Kind"] == *kind)?;
-            let subject = problem["Subject"].as_str()?;
-            let is_it = |finding: &Value| {
-                finding["Remedy"] == problem["Remedy"]
-                    && finding["Text"]
-                        .as_str()
-                        .is_some_and(|it| it.starts_with(subject))
-            };
-            rows("doctor", "Findings")
-                .iter()
-                .any(is_it)
-                .then_some(problem)
+            in_status_and_doctor(&address, kind)
         });
-        let series = format!("callboard_problems{{kind=\"{kind}\",");
         wait::until_true(&format!("{kind} in the metrics"), LIMIT, || {
-            let pages: String = nodes
-                .iter()
-                .map(|node| node.get("/metrics").text())
-                .collect();
-            pages
-                .lines()
-                .any(|line| line.starts_with(&series) && !line.ends_with(" 0"))
+            is_in_metrics(nodes, kind)
         });
         assert!(
             problem["Text"] != "" && problem["Remedy"] != "",
             "{problem}"
         );
-        browser.arg(kind);
     }
-    succeed(browser.env("CALLBOARD_NPM_MODULES", tools::NPM.file("node_modules")));
+
+    succeed(
+        browser
+            .args(kinds)
+            .env("CALLBOARD_NPM_MODULES", tools::NPM.file("node_modules")),
+    );
+}
+
+/// The problem of a kind as `status` lists it, if `doctor` has the same subject and remedy.
+fn in_status_and_doctor(address: &str, kind: &str) -> Option<Value> {
+    let problem = report_rows(address, "status", "Problems")
+        .into_iter()
+        .find(|problem| problem["Kind"] == kind)?;
+    let subject = problem["Subject"].as_str()?;
+
+    let is_same = |finding: &Value| {
+        let text = finding["Text"].as_str();
+        finding["Remedy"] == problem["Remedy"] && text.is_some_and(|text| text.starts_with(subject))
+    };
+    let findings = report_rows(address, "doctor", "Findings");
+    findings.iter().any(is_same).then_some(problem)
+}
+
+/// A list in the JSON output of a command; empty if the command prints none.
+fn report_rows(address: &str, command: &str, list: &str) -> Vec<Value> {
+    let output = Command::new(binaries::control())
+        .args([command, "-o", "json", "-http-addr", address])
+        .output()
+        .expect("the program starts");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    report[list].as_array().cloned().unwrap_or_default()
+}
+
+fn is_in_metrics(nodes: &[Http], kind: &str) -> bool {
+    let series = format!("callboard_problems{{kind=\"{kind}\",");
+    let pages: String = nodes
+        .iter()
+        .map(|node| node.get("/metrics").text())
+        .collect();
+    pages
+        .lines()
+        .any(|line| line.starts_with(&series) && !line.ends_with(" 0"))
 }

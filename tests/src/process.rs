@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::wait;
 
 /// How many bytes of each output stream are kept, the newest ones.
-const KEPT: usize = 256 * 1024;
+const KEPT_BYTES: usize = 256 * 1024;
 
 /// How long the output streams may stay open after the process has ended.
 const OUTPUT_CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// How many lines of a log a failed test prints.
-const LOGGED: usize = 60;
+const PRINTED_LOG_LINES: usize = 60;
 
 /// How many lines of standard output may wait for [`Process::line`].
-const LINES: usize = 1024;
+const QUEUED_LINES: usize = 1024;
 
 /// A running child process.
 #[derive(Debug)]
@@ -66,23 +66,19 @@ impl Process {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap_or_else(|error| panic!("starting {command:?}: {error}"));
+
+        // Each pipe is read all the time, because a full one would block the process.
         let stdout = Arc::new(Mutex::new(VecDeque::new()));
-        let stderr = Arc::new(Mutex::new(VecDeque::new()));
-        let (tell, lines) = sync_channel(LINES);
+        let (line_sender, lines) = sync_channel(QUEUED_LINES);
         let out = child.stdout.take().expect("standard output is piped");
-        let err = child.stderr.take().expect("standard error is piped");
         let kept = Arc::clone(&stdout);
-        let reads_out = std::thread::spawn(move || {
-            for line in BufReader::new(out).lines() {
-                let Ok(line) = line else { return };
-                keep(&kept, line.as_bytes());
-                keep(&kept, b"\n");
-                // The reader of lines may be slow or gone; the kept bytes contain the line, too.
-                let _ = tell.try_send(line);
-            }
-        });
+        let reads_out = std::thread::spawn(move || drain_lines(out, &kept, &line_sender));
+
+        let stderr = Arc::new(Mutex::new(VecDeque::new()));
+        let err = child.stderr.take().expect("standard error is piped");
         let kept = Arc::clone(&stderr);
         let reads_err = std::thread::spawn(move || drain(err, &kept));
+
         Self {
             child,
             name,
@@ -189,7 +185,7 @@ impl Drop for Process {
         if std::thread::panicking() {
             let log = self.stderr();
             let lines: Vec<&str> = log.lines().collect();
-            let last = &lines[lines.len().saturating_sub(LOGGED)..];
+            let last = &lines[lines.len().saturating_sub(PRINTED_LOG_LINES)..];
             eprintln!(
                 "the last lines of the log of {} (process {}):\n{}",
                 self.name,
@@ -204,9 +200,18 @@ impl Drop for Process {
 #[track_caller]
 pub fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("starting the program succeeds");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success(), "{command:?}: {said}");
-    said
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{command:?}: {text}");
+    text
+}
+
+fn drain_lines(from: impl Read, kept: &Mutex<VecDeque<u8>>, lines: &SyncSender<String>) {
+    for line in BufReader::new(from).lines().map_while(Result::ok) {
+        keep(kept, line.as_bytes());
+        keep(kept, b"\n");
+        // The reader of lines may be slow or gone; the kept bytes contain the line, too.
+        let _ = lines.try_send(line);
+    }
 }
 
 fn drain(mut from: impl Read, kept: &Mutex<VecDeque<u8>>) {
@@ -221,7 +226,7 @@ fn keep(kept: &Mutex<VecDeque<u8>>, bytes: &[u8]) {
         .lock()
         .expect("no thread panics while holding the lock");
     kept.extend(bytes);
-    let surplus = kept.len().saturating_sub(KEPT);
+    let surplus = kept.len().saturating_sub(KEPT_BYTES);
     kept.drain(..surplus);
 }
 

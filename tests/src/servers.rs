@@ -16,6 +16,7 @@ pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, 
     let network = Network::make(purpose).expect("creating a network succeeds");
     let program = binaries::control();
     let flags = [&["-server", "-bootstrap-expect", "3"], flags].concat();
+
     let start = |name: &str, inside: bool| {
         let (address, command) = if inside {
             (&network.far, network.inside(&program))
@@ -31,6 +32,7 @@ pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, 
             r#"{"limits": {"http_max_conns_per_client": 1000}}"#,
         )
     };
+
     let servers = vec![start("s1", true), start("s2", false), start("s3", false)];
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
