@@ -39,39 +39,36 @@ struct Folder {
 
 /// Runs a subcommand of `data-dir`. The node must be stopped.
 pub(crate) fn run(arguments: &DataDir) -> CommandResult {
-    let (DataDirCommand::Downgrade(Folder { folder })
-    | DataDirCommand::Truncate {
-        folder: Folder { folder },
-        ..
-    }) = &arguments.command;
-    check_owner(folder)?;
-
-    let result = match &arguments.command {
-        DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| {
-            if changed {
+    let failed =
+        |error| Failure::caused_by(Kind::Failed, "Error changing the data directory", &error);
+    let outcome = match &arguments.command {
+        DataDirCommand::Downgrade(Folder { folder }) => {
+            check_owner(folder)?;
+            if offline::downgrade(folder).map_err(failed)? {
                 "Converted the log for Callboard 0.3.0"
             } else {
                 "Nothing to convert: Callboard 0.3.0 can use this directory"
             }
-        }),
-        DataDirCommand::Truncate { consent, .. } => {
+        }
+
+        DataDirCommand::Truncate {
+            folder: Folder { folder },
+            consent,
+        } => {
+            check_owner(folder)?;
             consent.require(&format!(
                 "Discard the log in {} from its first damage on?",
                 folder.display()
             ))?;
-            offline::truncate(folder).map(|changed| {
-                if changed {
-                    "Removed the damaged part of the log"
-                } else {
-                    "Found no damage in the log"
-                }
-            })
+            if offline::truncate(folder).map_err(failed)? {
+                "Removed the damaged part of the log"
+            } else {
+                "Found no damage in the log"
+            }
         }
     };
 
-    print_line(result.map_err(|error| {
-        Failure::caused_by(Kind::Failed, "Error changing the data directory", &error)
-    })?)?;
+    print_line(outcome)?;
     Ok(0)
 }
 

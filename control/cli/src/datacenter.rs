@@ -90,46 +90,37 @@ struct Follow {
 
 /// Runs a subcommand of `operator datacenter`.
 pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
-    let (client, target, doing, done) = match datacenter.command {
-        DatacenterCommand::List(flags) => return list(flags).await,
-        DatacenterCommand::Promote(flags) => return promote(flags).await,
-        DatacenterCommand::Follow(Follow {
-            discard,
-            primary,
-            client,
-        }) => {
+    match datacenter.command {
+        DatacenterCommand::List(flags) => list(flags).await,
+        DatacenterCommand::Promote(flags) => promote(flags).await,
+
+        DatacenterCommand::Follow(flags) => {
             let target = Target::new("/v1/operator/datacenters/follow")
-                .flag("discard", discard)
-                .maybe("primary", primary.as_deref());
-            (
-                client,
-                target,
-                "following the primary",
-                "The datacenter follows the primary",
-            )
+                .flag("discard", flags.discard)
+                .maybe("primary", flags.primary.as_deref());
+            let done = "The datacenter follows the primary";
+            change(&flags.client, target, "following the primary", done).await
         }
+
         DatacenterCommand::Expel(Named { client, name }) => {
+            let target = Target::of("/v1/operator/datacenters/expel/", &name);
             let done = "The datacenter is expelled; it still knows the tokens and the mesh's root \
                         key that it had";
-            (
-                client,
-                Target::of("/v1/operator/datacenters/expel/", &name),
-                "expelling the datacenter",
-                done,
-            )
+            change(&client, target, "expelling the datacenter", done).await
         }
-        DatacenterCommand::Admit(Named { client, name }) => (
-            client,
-            Target::of("/v1/operator/datacenters/admit/", &name),
-            "admitting the datacenter",
-            "The datacenter is admitted",
-        ),
-    };
+        DatacenterCommand::Admit(Named { client, name }) => {
+            let target = Target::of("/v1/operator/datacenters/admit/", &name);
+            let done = "The datacenter is admitted";
+            change(&client, target, "admitting the datacenter", done).await
+        }
+    }
+}
 
-    success(
-        doing,
-        client.api()?.ask(Method::PUT, target, "", TIMEOUT).await?,
-    )?;
+/// Sends a request without a body. `doing` begins the message of an error, and `done` is printed
+/// on success.
+async fn change(client: &ClientFlags, target: Target, doing: &str, done: &str) -> CommandResult {
+    let response = client.api()?.ask(Method::PUT, target, "", TIMEOUT).await?;
+    success(doing, response)?;
     print_line(done)?;
     Ok(0)
 }

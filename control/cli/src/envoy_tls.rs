@@ -100,6 +100,8 @@ impl AgentTls {
             return Ok(found);
         }
 
+        // TLS is wanted, and the address does not promise it. Without a scheme, the ports that the
+        // agent reports decide.
         let given = grpc_address::configured(given);
         let has_scheme = given.as_ref().is_some_and(|text| text.contains("://"));
         if !has_scheme {
@@ -199,22 +201,7 @@ impl AgentTls {
     /// copied.
     fn trusted(&self) -> Result<Value, Failure> {
         let Some(directory) = &self.options.ca_path else {
-            let path = self
-                .options
-                .ca_file
-                .clone()
-                .or_else(|| std::env::var_os("SSL_CERT_FILE").map(PathBuf::from));
-            let path = path.or_else(|| {
-                SYSTEM_CAS
-                    .iter()
-                    .map(PathBuf::from)
-                    .find(|path| path.is_file())
-            });
-            return file(
-                &path.ok_or_else(|| {
-                    Failure::usage("no CA to verify the agent; set -grpc-ca-file")
-                })?,
-            );
+            return file(&self.single_ca_file()?);
         };
 
         let listed = std::fs::read_dir(directory)
@@ -222,6 +209,8 @@ impl AgentTls {
         let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
         paths.retain(|path| path.is_file());
         paths.sort();
+
+        // Only the certificates are copied: the directory may hold other files, such as keys.
         let mut trusted = String::new();
         for path in self.options.ca_file.iter().chain(&paths) {
             let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
@@ -236,6 +225,21 @@ impl AgentTls {
             )));
         }
         Ok(json!({"inline_string": trusted}))
+    }
+
+    /// The configured file of CAs, or else that of the system.
+    fn single_ca_file(&self) -> Result<PathBuf, Failure> {
+        self.options
+            .ca_file
+            .clone()
+            .or_else(|| std::env::var_os("SSL_CERT_FILE").map(PathBuf::from))
+            .or_else(|| {
+                SYSTEM_CAS
+                    .iter()
+                    .map(PathBuf::from)
+                    .find(|path| path.is_file())
+            })
+            .ok_or_else(|| Failure::usage("no CA to verify the agent; set -grpc-ca-file"))
     }
 }
 

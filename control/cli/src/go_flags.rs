@@ -44,6 +44,7 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
             continue;
         }
 
+        // Go takes a flag with one dash or two, and its value after `=` or as the next word.
         let bare = text.trim_start_matches('-');
         let (name, value) = match bare.split_once('=') {
             Some((name, value)) => (name, Some(value)),

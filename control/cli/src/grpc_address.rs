@@ -128,8 +128,8 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         }
         ports => ports?,
     };
-    // The gRPC port is on the host of the HTTP address.
 
+    // The gRPC port is on the host of the HTTP address.
     let authority = api
         .client
         .servers()

@@ -77,21 +77,12 @@ impl History {
     /// Lists versions, or prints one.
     pub(crate) async fn show(&self, listing: &Listing) -> CommandResult {
         let versions = match listing.version {
+            // As data, one version is a list of one; as text, it is only its value.
             Some(version) if listing.shape.is_data() => vec![self.version(version).await?],
-            Some(version) => {
-                let deletion = || {
-                    Failure::new(
-                        Kind::NotFound,
-                        format!("version {version} is a deletion, without a value"),
-                    )
-                };
-                let (value, _) = self.value(version).await?.ok_or_else(deletion)?;
-                return write_value(&[&value[..], b"\n"].concat()).map(|()| 0);
-            }
+            Some(version) => return self.print_value(version).await.map(|()| 0),
             None if listing.deleted => {
-                self.api
-                    .json(READING, self.target(None).flag("deleted", true))
-                    .await?
+                let target = self.target(None).flag("deleted", true);
+                self.api.json(READING, target).await?
             }
             None => {
                 self.print_purges().await?;
@@ -107,20 +98,22 @@ impl History {
                     row.version.to_string()
                 }
             };
-            return listing
-                .shape
-                .print(&versions, versions.iter().map(name))
-                .map(|()| 0);
+            listing.shape.print(&versions, versions.iter().map(name))?;
+            return Ok(0);
         }
 
-        let mut lines = vec![cells([
-            "Version",
-            "Time",
-            if listing.deleted { "Deleted" } else { "Change" },
-            "Token",
-        ])];
+        let subject = if listing.deleted { "Deleted" } else { "Change" };
+        let mut lines = vec![cells(["Version", "Time", subject, "Token"])];
         lines.extend(versions.iter().map(|row| line(row, listing.deleted)));
         write(table(&lines).as_bytes()).map(|()| 0)
+    }
+
+    async fn print_value(&self, version: u64) -> Result<(), Failure> {
+        let Some((value, _)) = self.value(version).await? else {
+            let text = format!("version {version} is a deletion, without a value");
+            return Err(Failure::new(Kind::NotFound, text));
+        };
+        write_value(&[&value[..], b"\n"].concat())
     }
 
     /// Compares two versions.
@@ -161,8 +154,8 @@ impl History {
             version,
             missing,
         } = decode(&doing, &response.map_err(|error| self.with_hint(error))?)?;
-        // Version 0 stands for the time before the key or entry existed.
 
+        // Version 0 stands for the time before the key or entry existed.
         if version == 0 {
             return print_line(format!(
                 "Undid the creation of {}; another rollback restores it",
@@ -174,6 +167,7 @@ impl History {
             return print_line(format!("Rolled {} back to version {version}", self.name))
                 .map(|()| 0);
         }
+
         keys.iter()
             .try_for_each(|key| print_line(format!("Restored: {key}")))?;
         if missing > 0 {

@@ -55,6 +55,7 @@ pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
 /// within `depth` lists and objects, and the values of each row.
 pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
     let check = |row: &str| {
+        // A short row cannot hold too many lists and objects, so it needs no scan.
         if row.len() > CONTAINERS_MAX {
             check_json_size(row)
                 .map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error))

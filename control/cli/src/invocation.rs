@@ -112,6 +112,7 @@ fn report(
         };
     }
 
+    // A command of Consul that does not exist here gets an explanation instead of the usage.
     let is_unknown = matches!(
         error.kind(),
         ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument
@@ -120,6 +121,7 @@ fn report(
         return exit_codes.report(Err(failure));
     }
 
+    // The parser's tips get the word that the other errors use.
     output::print_note(
         error
             .to_string()
@@ -127,6 +129,7 @@ fn report(
             .replace("\n  tip: ", "\nhint: ")
             .trim_end(),
     );
+
     let names_command = arguments
         .get(1)
         .is_some_and(|word| definition.find_subcommand(word).is_some());

@@ -76,6 +76,7 @@ pub(crate) async fn run(keyring: Keyring) -> CommandResult {
         .await;
     }
 
+    // Exactly one of them has a key.
     for (key, method, text) in writes {
         if let Some(key) = key {
             print_line(format!("==> {text}"))?;

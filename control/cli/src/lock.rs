@@ -136,6 +136,7 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     let client = api.client;
 
     lock.print_step(&format!("Setting up lock at path: {}", lock.prefix));
+    // The handlers come before the lock, so that a signal never ends the process while it holds it.
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     let taking = take(&client, &lock, settings);

@@ -51,10 +51,10 @@ pub(crate) async fn login(login: Login) -> CommandResult {
 
     let mut meta = json!({});
     for pair in &login.meta {
-        let pair = pair.split_once('=').ok_or_else(|| {
+        let (key, value) = pair.split_once('=').ok_or_else(|| {
             Failure::usage(format!("-meta {pair:?} is invalid; accepted: KEY=VALUE"))
         })?;
-        meta[pair.0] = json!(pair.1);
+        meta[key] = json!(value);
     }
 
     let body = json!({"AuthMethod": login.method, "BearerToken": bearer, "Meta": meta}).to_string();
@@ -66,6 +66,7 @@ pub(crate) async fn login(login: Login) -> CommandResult {
         .await?;
     let token: Token = decode(doing, &answer)?;
 
+    // The token exists from here on, so a failure to store it is a partial result.
     let path = &login.token_sink_file;
     let written = private_files::create(path).and_then(|mut file| {
         file.write_all(token.secret_id.as_bytes())?;

@@ -49,6 +49,7 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
         (false, true) if maint.reason.is_some() => {
             return Err(Failure::usage("Reason may only be provided with -enable"));
         }
+        // Without a flag, the command lists what is in maintenance.
         (false, false) => {
             let checks = api
                 .json("Error getting checks", Target::new("/v1/agent/checks"))

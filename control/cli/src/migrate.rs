@@ -79,6 +79,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         .hint("import after `callboard bridge cutover`"));
     }
 
+    // The plan only reads, so a dry run shows the same differences as a real one.
     let mut plan = Box::pin(callboard_migrate::Import::plan(
         source,
         &target,
@@ -101,6 +102,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         print_note(format!("{written} rows were written"));
     }
 
+    // A copy that lacks or alters rows fails the command, so that a script notices.
     for (what, rows) in [("refused", &plan.refused), ("changed", &plan.changed)] {
         for (row, reason) in rows {
             print_note(format!("{what}: {row}: {reason}"));
@@ -175,8 +177,8 @@ pub(crate) async fn export(export: Export) -> CommandResult {
             Ok(())
         }
     });
-    // As on standard output, a reader that has closed the pipe is no error.
 
+    // As on standard output, a reader that has closed the pipe is no error.
     if written
         .as_ref()
         .is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)

@@ -390,6 +390,7 @@ async fn set_config(flags: SetConfig) -> CommandResult {
         ),
     ];
 
+    // The index of the read makes the write conditional.
     let index = text(&config, "ModifyIndex");
     for (member, value) in changes {
         if let Some(value) = value {

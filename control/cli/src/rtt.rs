@@ -27,6 +27,7 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
     let api = rtt.client.api()?;
     let to = match (&rtt.to, rtt.wan) {
         (Some(to), _) => to.clone(),
+        // The default is the agent itself. Between datacenters, a node is named NODE.DATACENTER.
         (None, wan) => {
             let Agent {
                 node_name: node,

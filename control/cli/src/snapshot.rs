@@ -206,6 +206,7 @@ async fn restore(
     let Verified { file, .. } = verified(&saved.file)?;
     let api = saved.client.api()?;
 
+    // A single datacenter has no links that could lose anything.
     let datacenters: Vec<String> = api
         .json(DOING, Target::new("/v1/catalog/datacenters"))
         .await?;

@@ -213,19 +213,21 @@ fn create_cert(
     )?;
 
     let mut lines = vec![format!("==> Using {} and {}", ca.display(), key.display())];
+    let stem_of = |number| {
+        format!(
+            "{}-{}-{}-{number}",
+            options.dc,
+            role.as_str(),
+            options.domain
+        )
+    };
+    let is_free = |stem: &String| {
+        !folder.join(format!("{stem}.pem")).exists()
+            && !folder.join(format!("{stem}-key.pem")).exists()
+    };
     let stem = (0..NUMBER_MAX)
-        .map(|number| {
-            format!(
-                "{}-{}-{}-{number}",
-                options.dc,
-                role.as_str(),
-                options.domain
-            )
-        })
-        .find(|stem| {
-            !folder.join(format!("{stem}.pem")).exists()
-                && !folder.join(format!("{stem}-key.pem")).exists()
-        })
+        .map(stem_of)
+        .find(is_free)
         .ok_or(Error::Full)?;
     lines.extend(write(folder, &stem, &issued)?);
     Ok(lines)
@@ -258,6 +260,7 @@ fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Erro
             source,
         });
     }
+
     let key = write(format!("{stem}-key.pem"), &issued.key, 0o600)?;
     Ok(vec![
         write(format!("{stem}.pem"), &issued.certificate, 0o644)?,

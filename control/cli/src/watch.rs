@@ -66,6 +66,7 @@ async fn follow(watch: Watch) -> CommandResult {
     let mut progress = Progress::new(watch.query.kind);
     let mut failures = 0;
     loop {
+        // Rounds keep a least distance, so that a stream of changes does not become a busy loop.
         let next = Instant::now() + ROUND_MIN;
         match poll(&api, watch.query.kind, &target, progress.index()).await {
             Ok(found) => {

@@ -280,8 +280,8 @@ impl Read {
             if is_over || has_link_changed || has_other_rights {
                 return Ok((parts, if has_gone_back { index } else { seen }));
             }
-            // A blocked reader holds no state.
 
+            // A blocked reader holds no state.
             drop(parts);
             let mut changes: FuturesUnordered<_> = remote
                 .iter_mut()

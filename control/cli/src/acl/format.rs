@@ -412,6 +412,7 @@ impl Links {
         }
 
         if !self.service_identity.is_empty() {
+            // The form is NAME, or NAME:DC1,DC2 for an identity that is valid only there.
             let identity = |text: &String| match text.split_once(':') {
                 Some((name, list)) => {
                     json!({"ServiceName": name, "Datacenters": list.split(',').collect::<Vec<_>>()})

@@ -107,6 +107,7 @@ pub(super) async fn examine(
         api.look(Target::new("/v1/agent/host")),
     )?;
 
+    // The registry is asked by the node's name, which only a readable `/v1/agent/self` gives.
     let name = own.value().and_then(|own| own.config.node_name.clone());
     let catalogued = match &name {
         Some(name) => Some(api.look(Target::of("/v1/catalog/node/", name)).await?),

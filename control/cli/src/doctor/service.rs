@@ -65,6 +65,8 @@ pub(super) async fn examine(
     // The name only tells which targets are remote, and a node without servers may not know it.
     let datacenter = api.asked_datacenter().await.unwrap_or_default();
     let rules = compile(&entries.into_iter().collect(), name, &datacenter);
+
+    // The rules can send the calls to other services; without rules they go to the named one.
     let mut targets: BTreeSet<String> = rules
         .iter()
         .flatten()
@@ -85,6 +87,8 @@ pub(super) async fn examine(
         dns: None,
     };
     add_instances(api, &mut facts).await?;
+
+    // A service without instances may be a mistyped name.
     if facts.instances.as_ref().is_ok_and(Vec::is_empty) {
         facts.near = nearest_service(api, name).await?;
     }

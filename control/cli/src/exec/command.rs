@@ -73,6 +73,7 @@ impl Exec {
             ..Job::default()
         };
 
+        // A lone dash stands for a script on standard input.
         if self.program == ["-"] {
             let script = data("-")?;
             return if script.is_empty() {
@@ -201,6 +202,7 @@ impl RemoteJob<'_> {
         wait: Duration,
         replication: Duration,
     ) -> CommandResult {
+        // The job is written as a lock of the session, so that it is deleted with the session.
         let json = |error| Failure::caused_by(Kind::Failed, "writing JSON", &error);
         let how = KvPut {
             acquire: Some(self.call.session.clone()),
@@ -234,7 +236,9 @@ impl RemoteJob<'_> {
         let mut lines = Lines::default();
         let started = Instant::now();
         let followed = self.follow(wait, tally, &mut lines).await;
-        if !write_if_read(&lines.unfinished_lines())? || !followed? {
+        // Unfinished lines are printed also after an error. A closed output ends the command.
+        let is_output_open = write_if_read(&lines.unfinished_lines())? && followed?;
+        if !is_output_open {
             return Ok(0);
         }
 
@@ -309,12 +313,14 @@ impl RemoteJob<'_> {
         };
         let value = row.bytes().map_err(|error| unusable(&error))?;
 
+        // Output without bytes is a heartbeat of a command that prints nothing.
         if result.part != Part::Exit {
             if value.is_empty() {
                 self.print_step(&format!("==> {node}: heartbeat received"));
             }
             return Ok(lines.push(node, &value));
         }
+
         let text = String::from_utf8_lossy(&value);
         let code = text
             .trim()

@@ -200,6 +200,7 @@ pub(crate) async fn run(mut init: Init) -> CommandResult {
             .hint("add the host first, then: callboard init -host NAME -service NAME -- COMMAND"));
     }
 
+    // Without a name, the directory is the current one if it is that of a cluster.
     let changes = !init.client.is_empty() || !init.host.is_empty() || init.prometheus || init.renew;
     let here = Path::new(".");
     let is_here = if changes {
@@ -297,6 +298,8 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
     let client = single(&mut init.client, "-client", "run the command for each host")?;
     let hint = "run the command for each service, with -host";
     let service = single(&mut init.service, "-service", hint)?;
+
+    // A cluster on Kubernetes has a manifest in place of a directory for each node.
     if folder.join(kubernetes::SECRET).exists() {
         return if init.renew {
             kubernetes::renew(init.days, &init.release, init.names, folder)
@@ -306,6 +309,7 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
             ))
         };
     }
+
     let hint = "name the directory that `callboard init` created for the cluster, or run the \
                 command in it";
     let cluster = Directory::read(folder).map_err(|failure| failure.hint(hint))?;
@@ -316,12 +320,14 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
     if init.prometheus {
         return print_line(prometheus::add(&cluster).await?).map(|()| 0);
     }
+
     check_upstreams(&init.upstream)?;
     if let Some(node) = client {
         let host = host(node, service, &init)?;
         return host.add(&cluster, init.allow).await;
     }
 
+    // What remains is `-host`: a change on hosts that the cluster has already.
     let hosts = cluster.hosts(&init.host)?;
     let unnamed_edge = init.edge.then(|| (edge::DEFAULT_NAME.to_owned(), None));
     match service.or(unnamed_edge) {

@@ -58,6 +58,7 @@ impl Directory {
         };
         let management_token = read(MANAGEMENT_TOKEN)?.trim().to_owned();
 
+        // The servers' configurations tell the datacenter and the addresses of the API.
         let mut datacenter = None;
         let mut addresses = Vec::new();
         let mut nodes = Vec::new();

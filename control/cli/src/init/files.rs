@@ -155,6 +155,7 @@ impl NodeFiles<'_> {
             .iter()
             .map(|address| SocketAddr::new(*address, GOSSIP_PORT))
             .collect();
+
         let configuration = format!(
             include_str!("templates/callboard.hcl"),
             name = self.node.name,

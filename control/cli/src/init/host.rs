@@ -53,13 +53,16 @@ impl Host {
             parts += &format!(" and a sidecar for {}", service.name);
             units = "callboard callboard-sidecar";
         }
+
+        // Up to here nothing has changed, so a refused check leaves no token behind.
+        let created = addition.create(&files).await?;
         print_line(format!(
             "\
 Created {}: {parts}, with tokens for this host.
 Copy the directory to {address}, and run there:
   sudo sh {name}/install.sh
   sudo systemctl enable --now {units}",
-            addition.create(&files).await?.display()
+            created.display()
         ))?;
 
         if let Some(service) = &self.service {

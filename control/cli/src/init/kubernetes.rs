@@ -106,6 +106,8 @@ pub(super) fn create(
 ) -> CommandResult {
     let hint = "name a new directory; the keys of a cluster are never overwritten";
     directory::check_absent(folder).map_err(|failure| failure.hint(hint))?;
+
+    // All servers share one Secret, and so one certificate.
     let ca = new_authority()?;
     let [management, recovery] = [(); 2].map(|()| Uuid::new_v4().to_string());
     let dns = Uuid::new_v4();
@@ -136,6 +138,7 @@ pub(super) fn create(
         with_certificate(secret, &names, datacenter, days, &ca)?,
     ));
     directory::write(folder, &files)?;
+
     print_line(format!(
         "\
 Created {folder}, readable only by you. Keep {CA_KEY} and management.token like a root password.
@@ -191,6 +194,7 @@ pub(super) fn renew(days: u32, release: &Release, added: Names, folder: &Path) -
         days,
         &ca,
     )?;
+
     names.save(folder)?;
     let unwritable =
         |error| Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error);

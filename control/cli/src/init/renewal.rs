@@ -22,6 +22,7 @@ pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> Command
         names.save(&cluster.path)?;
     }
 
+    // A certificate is of no use beyond the end of its CA.
     let now = OffsetDateTime::now_utc().unix_timestamp();
     let end = now + i64::from(days) * 86_400;
     if let Some(ca) = Certificate::from_pem(&cluster.ca.certificate)
@@ -43,6 +44,7 @@ pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> Command
             }
         }
     }
+
     if failed.is_empty() {
         return Ok(0);
     }

@@ -207,6 +207,7 @@ impl Which {
             return Err(failure.hint("`callboard leave` takes a server out of the cluster"));
         }
 
+        // The instance is the last one if callers have no other usable instance of its service.
         let is_alternative = |(at, other): (usize, &WithJson<Definition>)| {
             let is_usable = || {
                 matches!(
@@ -360,6 +361,8 @@ impl Instance {
         self.refuse_at_other_agent()?;
         self.api.require_own_datacenter(doing).await?;
 
+        // A registration replaces the whole instance, so it starts from what its owner has, as
+        // JSON.
         let mut definition = self
             .definition
             .json

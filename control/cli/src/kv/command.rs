@@ -101,6 +101,7 @@ async fn read(get: Get) -> CommandResult {
     }
 
     if get.keys {
+        // Without a separator, the list has the keys of all levels.
         let target = Target::of("/v1/kv/", key)
             .flag("keys", true)
             .maybe("separator", (!get.recurse).then_some(&*get.separator));
@@ -205,6 +206,7 @@ async fn remove(delete: Delete) -> CommandResult {
         format!("Error! Could not delete key {key}")
     };
 
+    // A condition that fails is no error status: the body says `false`.
     let done: Value = decode(&doing, &api.delete(&doing, target).await?)?;
     if done != Value::Bool(true) {
         return Err(Failure::new(

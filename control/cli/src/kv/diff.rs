@@ -64,6 +64,7 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
         return Err(missing(key, true));
     }
 
+    // Each side has its keys without its prefix, so that equal names are compared.
     let mut code = 0;
     for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         if unified_diff::print(

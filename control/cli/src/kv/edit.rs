@@ -51,6 +51,8 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
         return Ok(0);
     }
 
+    // The write is conditional, so that it undoes no change made during the edit. Index 0 requires
+    // that the key still does not exist.
     let (index, flags) = row.map_or((0, 0), |row| (row.modify_index.0, row.flags));
     if let Err(failure) = put_if_unchanged(&api, key, index, flags, after).await {
         file.disable_cleanup(true);

@@ -80,6 +80,7 @@ pub(crate) async fn run(put: Put) -> CommandResult {
     let api = put.client.api()?;
     let key = without_leading_slash(&put.key);
     let mut value = data(put.value.as_deref().unwrap_or_default())?;
+
     if put.base64 {
         let text = String::from_utf8_lossy(&value).trim().to_owned();
         let decoded = decode_base64(&text);

@@ -110,8 +110,8 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
         .iter()
         .map(|row| row.key.to_string())
         .collect();
-    // A locked key would lose its holder, and an existing one would be overwritten.
 
+    // A locked key would lose its holder, and an existing one would be overwritten.
     let step = |row: KvShown| {
         let to = row.key.replacen(from, to, 1);
         if !row.session.is_empty() {

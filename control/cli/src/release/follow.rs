@@ -63,6 +63,8 @@ async fn until_end(
             _ => tokio::time::sleep(PAUSE).await,
         }
 
+        // The release goes on without this command, so a failed read is retried, and reported once
+        // for each outage.
         match read_again(api, &report).await {
             Ok(Some(present)) => {
                 report = present;

@@ -105,12 +105,14 @@ pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
         version_row("new", &report.new),
         version_row("old", &report.old),
     ];
+    // Without calls, the three columns about them would be empty.
     if report.old.calls + report.new.calls == 0 {
         for line in &mut versions {
             line.truncate(3);
         }
     }
 
+    // The report also has decisions of earlier releases of the service.
     let mut decisions = vec![cells(["TIME", "STATE", "SHARE", "REASON"])];
     for one in report
         .earlier

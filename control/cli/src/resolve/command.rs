@@ -80,17 +80,12 @@ async fn ignored(api: &Api, service: &str) -> Result<Vec<String>, Failure> {
 
 /// Prints the instances.
 pub(crate) async fn run(resolve: Resolve) -> CommandResult {
-    let uri: Uri = if resolve.path.starts_with('/') {
-        resolve
-            .path
-            .parse()
-            .map_err(|error| invalid("-path", &resolve.path, &error))?
-    } else {
-        return Err(Failure::usage(format!(
-            "-path {:?} is invalid; it begins with /",
-            resolve.path
-        )));
-    };
+    if !resolve.path.starts_with('/') {
+        let text = format!("-path {:?} is invalid; it begins with /", resolve.path);
+        return Err(Failure::usage(text));
+    }
+    let uri = resolve.path.parse::<Uri>();
+    let uri = uri.map_err(|error| invalid("-path", &resolve.path, &error))?;
     let method = Method::from_bytes(resolve.method.as_bytes());
     let method = method.map_err(|error| invalid("-method", &resolve.method, &error))?;
     let headers = headers(&resolve.header)?;
@@ -101,6 +96,7 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
         source: None,
     };
 
+    // If the token sees no instance, "none can be called" would be a false diagnosis.
     let (facts, hidden) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
     let hidden_instances = hidden.instances.map(|(service, permission)| {
         format!("access control hides instances of {service}: the token lacks {permission}")

@@ -190,16 +190,16 @@ fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
 }
 
 fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
-    let mut sorted: Vec<&Figures> = if view.by_caller {
+    let figures = if view.by_caller {
         &report.edges
     } else {
         &report.services
-    }
-    .iter()
-    .collect();
+    };
+    let mut sorted: Vec<&Figures> = figures.iter().collect();
     let key = |row: &Figures| view.order.key(row.rate, row.error_share, row.p99_ms);
     sorted.sort_by(|a, b| key(b).total_cmp(&key(a)));
 
+    // Spaces before a label align it with the numbers below.
     let labels = [
         "CALLER",
         "SERVICE",
@@ -239,6 +239,7 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         }
         rows.push(cells);
     }
+
     // The first column, the caller, is dropped unless there is a row for each caller.
     rows.into_iter()
         .map(|mut row| row.split_off(usize::from(!view.by_caller)))

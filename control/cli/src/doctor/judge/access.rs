@@ -27,6 +27,7 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&R
 fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
     let source = node.token_source.as_deref();
     match (&node.token, source) {
+        // Without access control the read fails too, and only its text tells so.
         (ReadResult::Denied(reason) | ReadResult::Failed(reason), _)
             if reason.contains("ACL support disabled") =>
         {
@@ -94,35 +95,33 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
 
     let port = server.port;
     let name = format!("consul.service.{}", server.domain);
-    match reply {
-        Err(reason) => findings.failed(
-            Part::Dns,
-            format!("the DNS server on port {port} does not respond: {reason}"),
-            "open the port (UDP and TCP); a server that listens only on loopback needs \
-             addresses.dns or client_addr",
-        ),
-        Ok(Reply::Addresses(count)) if *count > 0 => {
+    let empty_answer = match reply {
+        Err(reason) => {
+            return findings.failed(
+                Part::Dns,
+                format!("the DNS server on port {port} does not respond: {reason}"),
+                "open the port (UDP and TCP); a server that listens only on loopback needs \
+                 addresses.dns or client_addr",
+            );
+        }
+        Ok(Reply::Refused(code)) => code.as_str(),
+        Ok(Reply::Addresses(0)) => "no address",
+        Ok(Reply::Addresses(_)) => {
             let reach = if server.is_private {
                 ", for its own host only"
             } else {
                 ""
             };
-            findings.ok(
-                Part::Dns,
-                format!("the DNS server on port {port} resolves {name}{reach}"),
-            );
+            let text = format!("the DNS server on port {port} resolves {name}{reach}");
+            return findings.ok(Part::Dns, text);
         }
-        Ok(reply) => {
-            let answer = match reply {
-                Reply::Refused(code) => code.clone(),
-                Reply::Addresses(_) => "no address".to_owned(),
-            };
-            findings.failed(
-                Part::Dns,
-                format!("the DNS server on port {port} responds to {name} with: {answer}"),
-                "DNS reads with the node's dns token, which needs node:read and service:read: \
-                 callboard acl set-agent-token dns TOKEN; after `callboard init`, run finish.sh",
-            );
-        }
-    }
+    };
+
+    // The service exists, so the likely cause is a token that may not read it.
+    findings.failed(
+        Part::Dns,
+        format!("the DNS server on port {port} responds to {name} with: {empty_answer}"),
+        "DNS reads with the node's dns token, which needs node:read and service:read: \
+         callboard acl set-agent-token dns TOKEN; after `callboard init`, run finish.sh",
+    );
 }

@@ -44,6 +44,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         findings.warning(Part::Cluster, text, "callboard status -o json lists them");
     }
 
+    // Only the addresses that responded with their members can be compared.
     let views: Vec<(&str, &Vec<Member>)> = servers
         .iter()
         .filter_map(|server| {
@@ -114,6 +115,7 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
     let mut agree = !others.is_empty();
     for (other, members) in others {
         let theirs = statuses(members);
+        // Two nodes of one cluster have members in common.
         if known.keys().all(|id| !theirs.contains_key(id)) {
             agree = false;
             findings.failed(

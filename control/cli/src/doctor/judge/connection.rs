@@ -116,6 +116,7 @@ fn certificate(findings: &mut Findings, server: &ServerFacts, now: i64) {
     };
 
     let end = certificate.end(now);
+    // A certificate that is not valid explains a failed request, so nothing more is looked for.
     match certificate.validity(now) {
         Validity::Ended => {
             let text = format!("the certificate of {authority} expired {end}");

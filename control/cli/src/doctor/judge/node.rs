@@ -77,9 +77,9 @@ fn host(findings: &mut Findings, host: &ReadResult<Host>) {
     };
     let gibibytes = |bytes: u64| format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30));
 
+    // A total of 0 means that the node has not reported the figure.
     let total = host.disk.total;
     let free = host.disk.free;
-
     if total > 0 {
         let path = host.disk.path.as_deref().unwrap_or("/");
         let text = format!(

@@ -27,6 +27,7 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts, now: i64) {
             );
         }
     };
+
     rules(findings, service);
     if let Some(permission) = &service.hidden_by {
         findings.warning(
@@ -66,11 +67,11 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts, now: i64) {
     for found in instances {
         instance(findings, found, state(found), fault);
     }
-    if !is_served
-        && instances
-            .iter()
-            .any(|it| state(it) == InstanceState::Starting)
-    {
+
+    let is_starting = instances
+        .iter()
+        .any(|it| state(it) == InstanceState::Starting);
+    if !is_served && is_starting {
         findings.warning(
             Part::Service,
             format!("no instance of {name} can be called yet"),
