@@ -340,7 +340,7 @@ impl<'a> Call<'a> {
 
         let registration = match (owner, &command) {
             (Owner::Elsewhere, _) => None,
-            (Owner::Application, Command::Register(registration)) => Some(registration),
+            (Owner::Application, Command::Register(registration)) => Some(&**registration),
             _ => return Ok(self.api.local.write(self.writer(), command).await?),
         };
 
