@@ -302,7 +302,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
             .collect(),
         service: wanted.service,
         dns: query.dns.clone(),
-        datacenter: datacenter.clone(),
+        datacenter,
         meta: meta(&view, options),
     };
     let mut response = call.filtered(&result, &access);

@@ -204,7 +204,8 @@ mod tests {
         for (action, word) in [("critical", "held back"), ("removed", "not held")] {
             let row = json!({"Kind": "check", "Action": action, "Node": "n1", "ServiceID": "web-2",
                 "CheckID": format!("{RELEASE_HOLD}web-2")});
-            let line = change(&row, &Terminal::of_stdout());
+            let entry = Entry::deserialize(&row).unwrap();
+            let line = entry.change("check", &Terminal::of_stdout());
             assert!(
                 line.contains(word) && line.ends_with("  web-2 on n1\n"),
                 "{line}"
