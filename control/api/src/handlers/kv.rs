@@ -287,8 +287,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     let condition = if let Some(text) = call.params.get("cas") {
         KvCondition::Cas(index("cas", text)?)
     } else if let Some(text) = call.params.get("acquire") {
-        // A lock is not proposed directly: the cluster first decides whether the key is free for
-        // it.
+        // A lock is not proposed from here, because only the leader knows the lock delays.
         let session = session(text);
         let value = call.body(value_max).await?;
         // Boxed, so that other writes have a small state.
