@@ -53,7 +53,7 @@ pub enum Error {
     Join(#[source] callboard_cluster::JoinError),
     /// The list of services from configuration files cannot be read. Nothing was started.
     #[error(transparent)]
-    Definitions(#[from] callboard_node::config_services::DefinitionError),
+    Definitions(#[from] callboard_node::definitions::config_services::DefinitionError),
     /// The directory with the services and checks of this agent cannot be used. Nothing was
     /// started.
     #[error("reading the local state")]

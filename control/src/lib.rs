@@ -43,8 +43,8 @@ pub use callboard_cluster::{identity, tls, watch};
 pub use callboard_node::catalog::{explain, gateway};
 pub use callboard_node::host::info as host_info;
 pub use callboard_node::{
-    change_log, check, config_services, connect, dns, event, exec, local_state, log_stream,
-    session, telemetry, watch_handler,
+    change_log, connect, definitions::config_services, dns, event, exec, health::check,
+    health::session, local_state, telemetry, telemetry::log_stream, watch_handler,
 };
 pub use callboard_registry::prepared_query as query;
 pub use error::Error;

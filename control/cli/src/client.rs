@@ -23,7 +23,7 @@ use serde_json::Value;
 use crate::error::{Failure, Kind};
 use crate::input::file_text;
 use crate::output::print_note;
-pub(crate) use callboard_node::api_target::Target;
+pub(crate) use callboard_node::api_shared::target::Target;
 
 /// The timeout of requests that do not wait for anything.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);

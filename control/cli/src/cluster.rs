@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use callboard_node::kubernetes::{Departure, Kubernetes};
+use callboard_node::login::kubernetes::{Departure, Kubernetes};
 use clap::Args;
 use http::Method;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use callboard_node::datacenter_report::{DatacenterReport, LinkState};
-use callboard_node::replication::Promotion;
+use callboard_node::datacenters::replication::Promotion;
+use callboard_node::datacenters::report::{DatacenterReport, LinkState};
 use callboard_node::text::timestamp::age;
 use clap::{Args, Subcommand};
 use http::Method;

@@ -1,7 +1,7 @@
 //! Compares what two clusters decide when no rule or intention matches, and which datacenters they
 //! reach.
 
-use callboard_node::api_target::Target;
+use callboard_node::api_shared::target::Target;
 use serde_json::Value;
 
 use crate::error::Error;

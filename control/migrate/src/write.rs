@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_node::api_target::Target;
+use callboard_node::api_shared::target::Target;
 use callboard_proto::acl::rows::ANONYMOUS;
 use futures_util::{StreamExt as _, stream};
 use http::Method;

@@ -61,11 +61,3 @@ pub mod telemetry;
 pub mod text;
 pub mod traffic;
 pub mod watch_handler;
-
-// Former paths.
-pub use api_shared::{bridge, history, target as api_target};
-pub use datacenters::{copies, replication, report as datacenter_report};
-pub use definitions::{config_services, consul_data};
-pub use health::{check, presence_loss, session};
-pub use login::{jwks, kubernetes};
-pub use telemetry::log_stream;

@@ -15,8 +15,8 @@ use callboard_cluster::{
 };
 use callboard_consensus::{Options, Role};
 use callboard_node::connect::{Authority, AuthorityOptions};
-use callboard_node::replication::Replication;
-use callboard_node::session::{self, SessionSettings, Sessions};
+use callboard_node::datacenters::replication::Replication;
+use callboard_node::health::session::{self, SessionSettings, Sessions};
 use callboard_proto::NodeName;
 use callboard_proto::config_entry::Action;
 use callboard_registry::{AutopilotSettings, Topic};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cli::print_note;
-use callboard_node::log_stream::LogStream;
+use callboard_node::telemetry::log_stream::LogStream;
 use callboard_node::text::mask::mask;
 use callboard_node::text::printable;
 use tokio::signal::unix::{Signal, SignalKind, signal};

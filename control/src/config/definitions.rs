@@ -3,7 +3,7 @@
 //! They follow the rules of the HTTP API and are validated when the file is read, so that an error
 //! names the file. `config_services` registers them.
 
-use callboard_node::config_services::Definition;
+use callboard_node::definitions::config_services::Definition;
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_value};

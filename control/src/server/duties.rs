@@ -9,12 +9,13 @@ use callboard_cluster::links::LinkHandler;
 use callboard_cluster::{
     Cluster, acl, check_clock, expire_decisions, retry_join, state_expiry, tls, trim_history,
 };
-use callboard_node::consul_data::ConsulData;
-use callboard_node::copies::Origin;
+use callboard_node::datacenters::copies::Origin;
+use callboard_node::definitions::consul_data::ConsulData;
 use callboard_node::exec::Exec;
 use callboard_node::traffic::publish_verdicts;
 use callboard_node::{
-    change_log, check, connect, dns, event, exec, local_state, presence_loss, session, telemetry,
+    change_log, connect, dns, event, exec, health::check, health::presence_loss, health::session,
+    local_state, telemetry,
 };
 use callboard_xds::GrpcListener;
 use tokio::net::{TcpListener, UdpSocket};

@@ -11,7 +11,7 @@ use callboard_cluster::Cluster;
 use callboard_cluster::acl::{self, Acl};
 use callboard_cluster::identity::{Identity, node_row};
 use callboard_cluster::tls::{self, Tls};
-use callboard_node::config_services::ConfigServices;
+use callboard_node::definitions::config_services::ConfigServices;
 use callboard_registry::{Command, HistoryLimits, NodeUpdate, Registration};
 use tokio::sync::watch;
 
@@ -24,7 +24,7 @@ use crate::server::watches::Watches;
 /// The services and checks of the configuration files, as rows of this node.
 pub(super) fn definition_rows(
     config: &Config,
-) -> Result<Vec<callboard_node::config_services::Definition>, String> {
+) -> Result<Vec<callboard_node::definitions::config_services::Definition>, String> {
     config.definitions.rows(&config.node_name)
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use callboard_api::AuditLog;
 use callboard_cluster::auto_encrypt::AutoEncrypt;
 use callboard_cluster::private_files;
-use callboard_node::consul_data::{ConsulData, is_of_consul_server};
+use callboard_node::definitions::consul_data::{ConsulData, is_of_consul_server};
 use tracing::warn;
 
 use super::certificates::Certificates;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use callboard_node::log_stream::LogStream;
+use callboard_node::telemetry::log_stream::LogStream;
 
 use crate::config::AgentFlags;
 

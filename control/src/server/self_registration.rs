@@ -9,7 +9,7 @@ use std::time::Duration;
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{self, Acl};
 use callboard_cluster::identity::Identity;
-use callboard_node::replication::Replication;
+use callboard_node::datacenters::replication::Replication;
 use callboard_proto::Index;
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::config_entry::ConfigEntry;

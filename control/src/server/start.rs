@@ -13,7 +13,7 @@ use callboard_cluster::sockets::Listener;
 use callboard_cluster::tasks::{TaskFailure, Tasks};
 use callboard_cluster::{Cluster, RpcServer};
 use callboard_consensus::Role;
-use callboard_node::consul_data::ConsulData;
+use callboard_node::definitions::consul_data::ConsulData;
 use callboard_node::local_state::LocalState;
 use callboard_proto::NodeName;
 use callboard_registry::Topic;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use callboard_cluster::tasks::TaskFailure;
 use callboard_cluster::{Cluster, Member};
-use callboard_node::log_stream::LogStream;
+use callboard_node::telemetry::log_stream::LogStream;
 use callboard_tests::wait;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};

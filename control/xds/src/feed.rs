@@ -14,7 +14,7 @@ use callboard_node::catalog::client_rules::remove_unusable;
 use callboard_node::catalog::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::service_entry;
 use callboard_node::connect::domain;
-use callboard_node::copies::{Copies, CopyView, instance_for_wan, node_for_wan};
+use callboard_node::datacenters::copies::{Copies, CopyView, instance_for_wan, node_for_wan};
 use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
 use callboard_proto::api::health::ServiceEntry;

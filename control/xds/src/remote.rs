@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::Secret;
-use callboard_node::copies::{ALL, Copies, CopyView};
+use callboard_node::datacenters::copies::{ALL, Copies, CopyView};
 use callboard_proto::api::discovery_chain::Target;
 use callboard_proto::{ServiceName, spill};
 use callboard_registry::{ChangedTopics, Topic};

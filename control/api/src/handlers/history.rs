@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use callboard_cluster::View;
 use callboard_cluster::acl::Access;
-use callboard_node::history::{RolledBack, VersionShown};
+use callboard_node::api_shared::history::{RolledBack, VersionShown};
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use callboard_cluster::acl::Secret;
-use callboard_node::api_target::Target;
+use callboard_node::api_shared::target::Target;
 use callboard_node::problems::{CatalogHealth, Hidden, Problem, Report, Source, gather, judge};
 use callboard_registry::Topic;
 use futures_util::future::BoxFuture;

@@ -3,7 +3,7 @@
 use callboard_cluster::View;
 use callboard_cluster::acl::{Access, Secret};
 use callboard_node::catalog::service_entry;
-use callboard_node::copies::{ALL, Failover};
+use callboard_node::datacenters::copies::{ALL, Failover};
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::prepared::{

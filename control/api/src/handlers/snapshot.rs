@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use callboard_cluster::identity::VERSION;
 use callboard_cluster::{Cluster, Restore};
-use callboard_node::replication::RestoreEffect;
+use callboard_node::datacenters::replication::RestoreEffect;
 use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;

@@ -139,7 +139,7 @@ async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
         .telemetry
         .set_presences(call.api.checks.presences());
     let datacenters = if call.api.cluster.is_server() {
-        callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication)
+        callboard_node::datacenters::report::report(&call.api.copies, &call.api.replication)
     } else {
         Vec::new()
     };

@@ -63,8 +63,8 @@ impl ConsulLink {
     /// The same address can lead to another cluster from a server than from the bridge.
     async fn connect(&self) -> Result<Client, Failure> {
         let connection = self.state.consul.as_ref().ok_or_else(other_cluster)?;
-        let client =
-            callboard_node::bridge::client(connection).map_err(|error| unreachable(&error))?;
+        let client = callboard_node::api_shared::bridge::client(connection)
+            .map_err(|error| unreachable(&error))?;
         let response = client
             .raw()
             .request_within(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard_cluster::View;
 use callboard_cluster::acl::Secret;
-use callboard_node::copies::{ALL, CopyView, HEARTBEAT, ServiceCopy};
+use callboard_node::datacenters::copies::{ALL, CopyView, HEARTBEAT, ServiceCopy};
 use callboard_proto::api::query::{Consistency, ReadOptions, passing};
 use callboard_proto::{Index, ServiceName};
 use callboard_registry::Topic;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use callboard_cluster::acl::{Denial, MissingPermission, UnknownToken};
-use callboard_node::check::HeartbeatError;
 use callboard_node::event::FireError;
+use callboard_node::health::check::HeartbeatError;
 use callboard_node::local_state::WriteError;
 use callboard_proto::acl::Fallback;
 use callboard_proto::api::decode::DecodeError;

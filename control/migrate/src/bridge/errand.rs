@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_node::api_target::Target;
+use callboard_node::api_shared::target::Target;
 use callboard_proto::bridge::{BRIDGE, KEYS, Move, PAIRING, Side};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,11 @@ impl WayToConsul<'_> {
 pub async fn run_errand(state: &Move, errand: Errand) -> Result<Value, String> {
     let run = async {
         let connection = state.consul.as_ref().ok_or(Error::Ended("has ended"))?;
-        let consul = Remote::new(callboard_node::bridge::client(connection)?, None, false);
+        let consul = Remote::new(
+            callboard_node::api_shared::bridge::client(connection)?,
+            None,
+            false,
+        );
         Box::pin(perform(&consul, state, errand)).await
     };
     run.await.map_err(|error| error.to_string())

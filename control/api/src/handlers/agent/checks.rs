@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_cluster::acl::of_check;
-use callboard_node::check::{Heartbeat, HeartbeatError};
+use callboard_node::health::check::{Heartbeat, HeartbeatError};
 use callboard_node::local_state::{Answer, is_final};
 use callboard_proto::acl::Level;
 use callboard_proto::acl::Resource;

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use callboard_cluster::identity::VERSION;
 use callboard_node::host;
-use callboard_node::log_stream::{Received, SUBSCRIBERS_MAX};
+use callboard_node::telemetry::log_stream::{Received, SUBSCRIBERS_MAX};
 use callboard_proto::acl::{Level, Resource};
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, StatusCode};

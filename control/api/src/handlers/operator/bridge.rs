@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_migrate::bridge::{Errand, run_errand};
-use callboard_node::bridge::BridgeReport;
+use callboard_node::api_shared::bridge::BridgeReport;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::{Consistency, ReadOptions};
 use callboard_registry::{BridgeRow, Command, Outcome, Registry, Topic};

@@ -1,7 +1,7 @@
 //! `/v1/operator/datacenters…`: the state of links, and the choice of the primary.
 
-use callboard_node::datacenter_report::{DatacenterReport, report};
-use callboard_node::replication::Promotion;
+use callboard_node::datacenters::replication::Promotion;
+use callboard_node::datacenters::report::{DatacenterReport, report};
 use callboard_proto::acl::{Level, Resource};
 
 use crate::request::call::Call;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_node::datacenter_report::LinkState;
+use callboard_node::datacenters::report::LinkState;
 use callboard_node::problems::{Area, Kind, Member, Problem, Report, Severity};
 
 use crate::doctor::finding::{Findings, Part};
