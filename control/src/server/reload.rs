@@ -7,8 +7,9 @@
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use callboard::http::FileVersion;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -138,8 +139,8 @@ impl Reloader {
         }
     }
 
-    /// The modification time of each file.
-    fn fingerprint(&self) -> Vec<(PathBuf, Option<SystemTime>)> {
+    /// The version of each file.
+    fn fingerprint(&self) -> Vec<(Option<FileVersion>, PathBuf)> {
         let mut files = Vec::new();
         for path in self.flags.config_file.iter().chain(&self.flags.config_dir) {
             files.push(path.clone());
@@ -148,17 +149,8 @@ impl Reloader {
             }
         }
         files.sort();
-        let written = |path: &PathBuf| {
-            std::fs::metadata(path)
-                .and_then(|found| found.modified())
-                .ok()
-        };
-        files
-            .into_iter()
-            .map(|path| {
-                let at = written(&path);
-                (path, at)
-            })
-            .collect()
+
+        let with_version = |path: PathBuf| (FileVersion::of(&path), path);
+        files.into_iter().map(with_version).collect()
     }
 }
