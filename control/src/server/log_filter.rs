@@ -44,6 +44,25 @@ const MOVED: [(&str, &str); 25] = [
     ("xds", "callboard_xds"),
 ];
 
+/// The crate whose modules of release 0.6.0 are in directories.
+const NODE_CRATE: &str = "callboard_node::";
+/// Those modules, and the targets that their events have.
+const MOVED_IN_NODE: [(&str, &str); 10] = [
+    ("check", "callboard_node::health::check"),
+    (
+        "config_services",
+        "callboard_node::definitions::config_services",
+    ),
+    ("consul_data", "callboard_node::definitions::consul_data"),
+    ("copies", "callboard_node::datacenters::copies"),
+    ("jwks", "callboard_node::login::jwks"),
+    ("kubernetes", "callboard_node::login::kubernetes"),
+    ("presence", "callboard_node::health::presence"),
+    ("presence_loss", "callboard_node::health::presence_loss"),
+    ("replication", "callboard_node::datacenters::replication"),
+    ("session", "callboard_node::health::session"),
+];
+
 /// The filter for a level of the settings.
 pub(crate) fn of_level(level: &str) -> EnvFilter {
     // The Raft engine logs every step at info, and other libraries below info. `CALLBOARD_LOG`
@@ -79,8 +98,12 @@ fn parse(text: &str) -> Result<EnvFilter, Error> {
     })
 }
 
-/// Translates a directive for a target of release 0.3.0 to the targets that replace it.
+/// Translates a directive for a target of an earlier release to the targets that replace it.
 fn aliases(directive: &str) -> Vec<String> {
+    if let Some(path) = directive.strip_prefix(NODE_CRATE) {
+        return moved_targets(&MOVED_IN_NODE, path);
+    }
+
     let Some(rest) = directive.strip_prefix(RELEASED_CRATE) else {
         return Vec::new();
     };
@@ -89,8 +112,13 @@ fn aliases(directive: &str) -> Vec<String> {
             .map(|name| format!("callboard_{name}{rest}"))
             .into();
     };
+    moved_targets(&MOVED, path)
+}
+
+/// `path` is a directive without its crate, such as `check::alias=debug`.
+fn moved_targets(moved: &[(&str, &str)], path: &str) -> Vec<String> {
     let (module, rest) = path.split_at(path.find([':', '=', '[']).unwrap_or(path.len()));
-    MOVED
+    moved
         .iter()
         .filter(|(name, _)| *name == module)
         .map(|(_, target)| format!("{target}{rest}"))
@@ -117,6 +145,10 @@ mod tests {
             (
                 "callboard_control::cluster::gossip=trace",
                 "callboard_cluster::gossip=trace",
+            ),
+            (
+                "callboard_node::check::alias=debug",
+                "callboard_node::health::check::alias=debug",
             ),
             ("callboard_control::http", "callboard_api=trace"),
             (
