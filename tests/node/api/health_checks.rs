@@ -99,3 +99,20 @@ fn the_examples_register_services_that_pass() {
     assert_eq!(reported["Status"], "warning");
     assert_eq!(reported["Output"], "error rate 2% > 1% (warning)");
 }
+
+/// An application that starts with a wrong path of its check fails in two ways, one after the other.
+#[test]
+fn the_failure_after_a_refused_connection_is_listed_at_once() {
+    let node = Node::dev();
+    let service = serde_json::json!({"Name": "web", "Check": {"TTL": "10m"}});
+    node.http.put_json("/v1/agent/service/register", &service);
+
+    for output in ["GET /health: connection refused", "GET /health: 404"] {
+        let update = serde_json::json!({"Status": "critical", "Output": output});
+        node.http
+            .put_json("/v1/agent/check/update/service:web", &update);
+
+        let listed = node.http.get("/v1/health/checks/web").ok().json();
+        assert_eq!(listed[0]["Output"], output);
+    }
+}

@@ -11,7 +11,6 @@ use callboard_cluster::ttl_timers::{self, TtlTimers};
 use callboard_cluster::{CheckTimers, Cluster, Error, HeartbeatOutcome, PresenceId};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::valid::InvalidRequest;
-use callboard_proto::check::LISTENS_ELSEWHERE;
 use callboard_proto::definition::{Figures, Probe};
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckId, CheckStatus, NodeName};
@@ -22,7 +21,7 @@ use tracing::debug;
 
 use super::alias::Reader;
 use super::key::{Key, key_of, ttl_of};
-use super::outputs::DelayedOutputs;
+use super::outputs::{DelayedOutputs, FailureKind};
 use super::scripts::Scripts;
 use crate::health::presence::{Dependent, Presences};
 
@@ -390,11 +389,8 @@ impl Checks {
             // A check begins as critical, so its first failure changes no status; operators need
             // the reason at once.
             Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
-            // An application that listens on another address fails first as one that is still
-            // starting. The second output names another remedy, so it is written at once too.
-            Some(known)
-                if output.contains(LISTENS_ELSEWHERE)
-                    != known.output.contains(LISTENS_ELSEWHERE) => {}
+            // A failure that needs another remedy must not show the earlier one for minutes.
+            Some(known) if FailureKind::of(&output) != FailureKind::of(&known.output) => {}
             // Only the output has changed. The random delay spreads the writes of many checks.
             Some(known) if known.status == status => {
                 let interval = self.shared.settings.update_interval;

@@ -6,9 +6,36 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
+use callboard_proto::check::LISTENS_ELSEWHERE;
 use callboard_proto::text::Text;
 
 use super::key::Key;
+
+/// What an output says is wrong. An output of another kind is written without the delay.
+///
+/// Every application refuses connections while it starts. What follows is the fault that its
+/// operator has to mend, such as a wrong address or a wrong path of the check.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum FailureKind {
+    NotListening,
+    ListensElsewhere,
+    /// Also an output that names no failure.
+    Other,
+}
+
+impl FailureKind {
+    pub(super) fn of(output: &str) -> FailureKind {
+        // Later lines are the body of a response, which can say anything.
+        let first_line = output.lines().next().unwrap_or_default();
+        if output.contains(LISTENS_ELSEWHERE) {
+            FailureKind::ListensElsewhere
+        } else if first_line.ends_with("connection refused") {
+            FailureKind::NotListening
+        } else {
+            FailureKind::Other
+        }
+    }
+}
 
 /// Outputs that are not in the registry yet.
 #[derive(Debug, Default)]
