@@ -92,6 +92,12 @@ fn an_ejected_instance_is_named_although_calls_succeed() {
     let calm = after(&one_error, "status");
     check(&calm, 0, "dc1: healthy (");
     check(&calm, 0, "Calls     80.0% success, 1.0 calls/s");
+    let doubted = after(&one_error, "doctor");
+    check(
+        &doubted,
+        0,
+        "skip  80.0% success, 1.0 calls/s: too few calls to judge",
+    );
 
     let ejected = summary(
         500,

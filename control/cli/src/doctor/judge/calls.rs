@@ -5,6 +5,9 @@ use callboard_node::problems::{Area, Calls, Report, Severity};
 use crate::doctor::finding::{Findings, Part};
 use crate::traffic_text::{HOW_TO_REPORT, unreported};
 
+/// The share of failed calls that is not called healthy. Among enough calls, it is a problem.
+const DOUBTFUL_ERROR_SHARE: f64 = 0.01;
+
 /// With a named service, the failing calls of another one are only a warning.
 pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&str>) {
     let problems: Vec<_> = report
@@ -47,7 +50,19 @@ fn coverage(findings: &mut Findings, calls: &Calls, service: Option<&str>, is_we
     let is_asked_missing = service.is_some() && !missing.is_empty();
 
     match calls.text() {
-        Some(text) if is_well && !is_asked_missing => findings.ok(Part::Calls, text),
+        Some(text) if is_well && !is_asked_missing => {
+            // One or two failures raise no problem, even if they are all the calls that there were.
+            if calls.error_share >= DOUBTFUL_ERROR_SHARE {
+                let text = format!("{text}: too few calls to judge");
+                findings.unseen(
+                    Part::Calls,
+                    text,
+                    "`callboard calls SERVICE` lists the failed ones",
+                );
+            } else {
+                findings.ok(Part::Calls, text);
+            }
+        }
         None if is_well && missing.is_empty() => {
             let text = "no calls of SDKs or sidecars are visible";
             findings.unseen(Part::Calls, text, HOW_TO_REPORT);
