@@ -100,6 +100,7 @@ impl AutoEncrypt {
                 continue;
             };
 
+            // A certificate that is due counts as none, so that the server issues a new one.
             held = held.filter(|(_, renew_at)| SystemTime::now() < *renew_at);
             match self
                 .ask(cluster, server, held.as_ref().map(|(root, _)| root.clone()))

@@ -213,6 +213,7 @@ impl Cluster {
         // A stale read arrives here only if the state is too old, and then becomes a default one.
         let guarantee = match consistency {
             Consistency::Consistent => Some(ReadGuarantee::Quorum),
+            // No other node can have replaced this leader, so there is nothing to confirm.
             Consistency::Stale | Consistency::Leader if self.is_sole_leader() => None,
             Consistency::Stale | Consistency::Leader => Some(ReadGuarantee::Lease),
         };

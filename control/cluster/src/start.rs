@@ -109,6 +109,7 @@ impl Cluster {
 
             let id = cluster_id::run(cluster.clone(), id_file, cluster.shared.stop.clone());
             cluster.tasks().duty("cluster id", id);
+            // A client agent has no log to look after.
             if !cluster.is_client_agent() {
                 cluster.start_log_upkeep(&consensus_tasks);
             }
@@ -185,6 +186,7 @@ impl Cluster {
             "leadership log",
             operator_log::run(self.clone(), expect, stop()),
         );
+        // A job, not a duty: it ends when the cluster has started.
         if let Some(expect) = expect {
             tasks.job("bootstrap", bootstrap::run(self.clone(), expect, stop()));
         }

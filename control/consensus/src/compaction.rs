@@ -44,10 +44,12 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
         return Ok(());
     }
 
+    // On a full disk the checkpoint goes to another directory, until the log has made room.
     let written = match state.freeze().build_snapshot().await {
         Err(_) if is_full && options.data_dir.is_some() => spill(log, state).await,
         written => written.map(drop),
     };
+    // The log is still intact, so the node starts with it.
     if let Err(error) = written {
         warn!(
             error = &error as &dyn std::error::Error,

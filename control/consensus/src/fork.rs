@@ -41,6 +41,7 @@ impl ForkCheck {
             }
 
             let engine = self.engine.get();
+            // Purged entries and those in a checkpoint were committed too.
             let committed = self
                 .log
                 .committed()

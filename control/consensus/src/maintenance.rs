@@ -129,6 +129,7 @@ impl Maintenance {
         loop {
             let abstention = Arc::clone(&self.abstention);
             let applied = Arc::clone(&self.applied);
+            // A node with a damaged log or a wrong state would pass that on as a leader.
             let may_lead = move || !abstention.is_repairing() && !*applied.diverged.borrow();
             let timers = timers::run(
                 self.engine.get(),
@@ -188,6 +189,7 @@ impl Maintenance {
                 let metrics = metrics.borrow_and_update();
                 (Status::read(&metrics), leads_others(&metrics))
             };
+            // The engine still reports a leader that has lost its quorum, so that is corrected here.
             if quorum.is_lost(leads, Instant::now()) && status.role == Role::Leader {
                 status = status.without_quorum();
             }
@@ -254,6 +256,7 @@ impl Maintenance {
             .options
             .checkpoint_due(entries, new_bytes, checkpoint_bytes)
             && !*self.applied.diverged.borrow();
+        // After a failure the next attempt waits for more entries, unless the log grows too long.
         let may_try = applied >= progress.not_before
             || new_bytes >= self.options.log_bytes_max(checkpoint_bytes);
 

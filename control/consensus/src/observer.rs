@@ -38,6 +38,7 @@ impl Raft {
                     ..options.clone()
                 };
                 let mut opened = open(Arc::new(earlier), Box::new(machine)).await?;
+                // The log is closed after a failed replay too, before the directory is unlocked.
                 let replayed = replay(&opened.log, &mut opened.state, opened.dir.as_ref()).await;
                 opened.log.close().await;
                 replayed?;

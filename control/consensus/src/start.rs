@@ -116,6 +116,8 @@ pub(crate) fn run(
             append_max: options.election_max,
             log: log.clone(),
         };
+        // A leader may still hold a lease that this node granted before its restart. Until that
+        // ends, the node neither votes nor calls an election.
         let abstention = Arc::new(initial_abstention(&log, node_id, &options));
         let quiet = QuietUntil::new(abstention.lease_end());
 
@@ -143,6 +145,7 @@ pub(crate) fn run(
         let changes = published.changes.subscribe();
         let leadership = published.leadership.subscribe();
 
+        // The last handle drops `alive`, which ends the maintenance task.
         let (alive, gone) = oneshot::channel();
         let slot = Arc::new(EngineSlot::new(engine.clone(), config, network));
         let checkpointer = Checkpointer::new(Arc::clone(&slot));

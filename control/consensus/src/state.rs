@@ -161,6 +161,7 @@ impl State {
             }
         }
 
+        // A large batch may take many milliseconds, which other tasks must not wait for.
         let apply = || {
             if bytes > LONG_WORK_BYTES {
                 long_work(|| machine.apply(&proposals))

@@ -183,6 +183,7 @@ impl Status {
             ServerState::Leader => Role::Leader,
             ServerState::Shutdown => Role::Stopped,
         };
+        // The engine reports an orderly shutdown as an error too, but that is no failure.
         let stopped = metrics.running_state.as_ref().err();
         let fatal = stopped
             .filter(|fatal| !matches!(fatal, Fatal::Stopped))
@@ -215,6 +216,7 @@ impl Status {
             checkpoint: metrics.snapshot.index().unwrap_or(0),
             purged: metrics.purged.index().unwrap_or(0),
             voters: ids().filter(votes).map(peer).collect(),
+            // No change of the voters is under way: there is one set, and its entry is committed.
             settled: members.get_joint_config().len() == 1
                 && metrics.membership_config.log_id().index() <= metrics.local_committed.index(),
             learners: ids().filter(|id| !votes(id)).map(peer).collect(),

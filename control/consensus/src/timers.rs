@@ -31,7 +31,8 @@ impl QuietUntil {
     }
 }
 
-/// Runs until the engine stops. The node calls no election unless `may_lead` holds.
+/// Sends the heartbeats of a leader and allows the elections of a follower, until the engine stops.
+/// The node calls no election before `quiet` ends, or unless `may_lead` holds.
 pub(crate) async fn run(
     engine: Engine,
     options: Arc<Options>,

@@ -33,6 +33,7 @@ impl Registry {
             checks_replace,
         } = registration;
         let key = node.name.folded();
+        // Nothing below can fail, so a refusal leaves no part of the registration behind.
         if let Err(refusal) =
             self.check_registration(&key, &node, node_update, instance.as_ref(), &checks)
         {
@@ -130,6 +131,7 @@ impl Registry {
             .services
             .entry(service)
             .or_insert_with(|| ServiceRow::new(instance.service.clone(), change.at));
+        // Only a new member gets a slot, so that an update keeps the one that it has.
         if row.members.insert(place.clone()).is_none() {
             self.slots.join(&instance.service.folded(), &place);
         }
@@ -147,6 +149,7 @@ impl Registry {
         }
 
         self.instances.insert(place.clone(), instance);
+        // Maintenance outlasts a deregistration, so its check returns with the instance.
         self.restore_maintenance(&place, change);
     }
 
@@ -188,6 +191,7 @@ impl Registry {
             return;
         }
 
+        // A check shows the service and the tags of its instance, whatever the writer has sent.
         if let Some(instance) = self.instances.get(&(key.clone(), check.instance.clone())) {
             check.service = instance.service.clone();
             check.service_tags = instance.tags.clone();

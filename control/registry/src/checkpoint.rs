@@ -476,6 +476,8 @@ impl Registry {
         Registry::default().read_with(from, skip_keys)
     }
 
+    /// Decodes a checkpoint of any known format, and checks its invariants. `keys` reads the keys,
+    /// and may share their memory with those of `self`.
     fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
         let mut from = Decoder::new(from);
         let format: u8 = from.value()??;

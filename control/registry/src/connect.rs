@@ -91,6 +91,7 @@ impl Registry {
         seen: Index,
         change: &mut Change<'_>,
     ) -> Outcome {
+        // A new root is prepared from the active one, which must still be the same.
         if self.connect.changed != seen || self.connect.roots.is_empty() {
             return Outcome::Conflict;
         }

@@ -67,6 +67,7 @@ impl Registry {
                 let row = self.current(place)?;
                 Some(DecisionRow {
                     passing: Some(passing),
+                    // Without a new warning weight, the one that was decided earlier stays.
                     warning: warning.or(row.warning),
                     forget_after,
                     ..row
@@ -340,6 +341,7 @@ impl Registry {
                 shown.is_some()
             };
 
+            // The maintenance check is in the catalog for as long as its subject is.
             let is_maintained = row.maintenance.as_ref().is_none_or(|check| {
                 let is_shown = self
                     .check(&place.0, check.id.as_str())

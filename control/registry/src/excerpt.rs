@@ -91,6 +91,7 @@ impl Registry {
         let mut excerpt = Excerpt::default();
         for name in nodes {
             excerpt.nodes.extend(self.node(name).cloned());
+            // A decision that sets weights comes with the instance as callers see it.
             let shown = |row: &DecisionRow| {
                 row.registered
                     .as_ref()
@@ -191,7 +192,8 @@ impl From<Excerpt> for Registry {
             decisions,
         } = excerpt;
 
-        // Of two rows with one id, the later one is kept.
+        // Instances come as they were registered. Those with decided weights are appended, and
+        // replace them: of two rows with one id, the later one is kept.
         instances.extend(
             decisions
                 .iter()
@@ -251,6 +253,7 @@ impl From<Excerpt> for Registry {
             .map(|(row, _)| (row.key(), row))
             .collect();
 
+        // Slots and virtual addresses are not sent, so they are assigned anew here.
         for (place, instance) in &registry.instances {
             registry.slots.join(&instance.service.folded(), place);
         }

@@ -115,6 +115,7 @@ impl Registry {
             }
         }
 
+        // A sum, so that the order in which the agent visits its rows does not matter.
         changes.checksum = hashes.iter().copied().fold(0, u64::wrapping_add);
         // If the agent has another number of rows than remain from its time, some were removed.
         if created_earlier != known.rows {
@@ -189,6 +190,7 @@ impl Registry {
         for row in changes.checks {
             checks_at = checks_at.max(row.modified);
             let node = row.node.folded();
+            // The check may have moved to another instance, which is part of its key.
             next.drop_check_row(&node, &row.id);
             next.check_owners
                 .insert((node.clone(), row.id.clone()), row.instance.clone());

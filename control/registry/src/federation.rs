@@ -98,6 +98,7 @@ impl Registry {
                 row.map(|row| [stored(row.entry.name()), denials(&row)].concat())
                     .unwrap_or_default()
             }
+            // These make no revocation of their own.
             Command::Register(_)
             | Command::DeregisterNode { .. }
             | Command::DeregisterInstance { .. }

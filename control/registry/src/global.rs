@@ -308,6 +308,7 @@ impl Registry {
             .get(&token.accessor)
             .map_or(modified, |known| known.created);
 
+        // A secret must lead to one token, and the primary's wins over one of this datacenter.
         let same_secret = acl.by_secret.get(&token.secret).cloned();
         for accessor in same_secret.iter().chain([&token.accessor]) {
             if let Some(old) = acl.tokens.remove(accessor) {

@@ -102,7 +102,8 @@ impl Registry {
         }
     }
 
-    /// The keys and config entries that a command may change, with their present content.
+    /// The keys and config entries that a command may change, with their present content. `record`
+    /// compares that with the state after the command.
     pub(crate) fn before_write(&self, command: &Command) -> RowsBefore {
         let tree = |prefix: &Text| {
             self.kv_under(prefix)
@@ -306,6 +307,7 @@ impl Registry {
                 .is_some_and(|time| now.saturating_sub(time) > limits.age)
         };
 
+        // The loop changes the table, so it runs over a clone, which is cheap.
         for subject in self.history.rows().clone().keys() {
             let mut row = self.history_up_to(subject, self.live(subject).as_ref());
             let is_forgotten = self.is_forgotten_early(subject, &row, now);

@@ -34,6 +34,7 @@ impl Registry {
 
         match condition {
             KvCondition::Always => {}
+            // The index zero stands for a key that does not exist.
             KvCondition::Cas(index) => {
                 if known.map_or(Index::ZERO, |known| known.modified) != index {
                     return Outcome::ConditionMet(false);
@@ -74,6 +75,7 @@ impl Registry {
             session: holder,
             lock_index,
             created: known.map_or(change.at, |known| known.created),
+            // An existing key keeps its text, so that both rows share its memory.
             key: known.map_or(&key, |known| &known.key).clone(),
             modified: change.touch(Topic::Key(key)),
         };

@@ -46,6 +46,7 @@ impl Registry {
         let definition = row.definition.clone();
         let known = self.queries.rows.get(&*definition.id);
         let refuse = |refusal| Outcome::Refused(refusal);
+        // A creation needs an unused id, and an update a known one.
         if known.is_none() != is_new {
             return refuse(if is_new {
                 Refusal::Query(format!("query ID {:?} exists already", definition.id))
@@ -201,6 +202,7 @@ impl Registry {
             }
         }
 
+        // Every query was found above, so equal counts rule out any further entry.
         ensure!(
             named == table.names.len() + table.templates.len(),
             "a name of no query"

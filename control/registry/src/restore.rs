@@ -80,6 +80,7 @@ impl Registry {
             }
         }
 
+        // A read of a service waits on the index of that service.
         for name in self.services.clone().keys() {
             self.services[name].index = at;
         }
@@ -101,6 +102,7 @@ impl Registry {
             self.queries.changed,
             self.coordinates.changed,
         ] = [at; 3];
+        // Keys that the restore removes have no tombstones, so every absent key counts as changed.
         self.tombstones.floor = at;
         self.recent_keys = RecentKeys::starting(at);
         self.index = at;

@@ -108,12 +108,15 @@ fn parse_meta(bytes: &[u8]) -> serde_json::Result<SnapshotMeta> {
     serde_json::from_value(meta.into())
 }
 
+/// Writes an archive: a gzipped tar of the metadata, the state and their checksums. `encode`
+/// chooses the form of the metadata.
 fn write_with(
     registry: &Registry,
     version: &str,
     to: &mut dyn Write,
     encode: fn(&SnapshotMeta) -> serde_json::Result<Vec<u8>>,
 ) -> Result<(), SnapshotError> {
+    // The pieces of an unfinished restore are no part of a backup.
     let registry = Registry {
         staged: None,
         ..registry.clone()
@@ -185,6 +188,7 @@ pub fn read<E: From<SnapshotError>>(
         let mut entry = entry.map_err(SnapshotError::Read)?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let size = entry.size();
+        // Each of the three files may appear once; a second one is surplus.
         let read = match path.as_str() {
             META if meta.is_none() => entry
                 .take(ENVELOPE_MAX)
@@ -225,6 +229,7 @@ pub fn read<E: From<SnapshotError>>(
     let state = state.ok_or(SnapshotError::Missing(STATE))?;
     let sums = sums.ok_or(SnapshotError::Missing(SUMS))?;
     let sums = String::from_utf8_lossy(&sums);
+    // The lines have the form that `sha256sum` writes: the sum, two spaces, the name.
     for (name, sum) in [(META, digest(&SHA256, &meta)), (STATE, state)] {
         let listed = sums
             .lines()

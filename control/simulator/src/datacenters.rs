@@ -31,7 +31,8 @@ const CHANGING: &str = "changing";
 /// The servers of the two datacenters.
 type Sides = [Vec<Arc<Node>>; 2];
 
-/// Returns the number of entries that both datacenters have had.
+/// Runs two linked datacenters through faults, promotions and restores, and checks that they
+/// converge without reviving a token. Returns the number of entries that both have had.
 pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>) -> usize {
     let network = Arc::<Network>::default();
     let sides = [1, 2].map(|number| start_datacenter(number, &network, consensus));
@@ -107,6 +108,7 @@ async fn cause_events(
     for _ in 0..EVENTS {
         let side = fastrand::usize(..2);
         let first_server = &sides[side][0];
+        // The states that a later restore may go back to.
         saved[side].extend(first_server.process().map(|at| at.cluster.registry()));
 
         // The number of cases of an event is its weight.

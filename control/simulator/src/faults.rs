@@ -71,6 +71,7 @@ impl Faults {
             ]);
         }
 
+        // A run has only a few kinds, so that it repeats and combines them often.
         fastrand::shuffle(&mut kinds);
         kinds.truncate(fastrand::usize(2..8));
         kinds.push(Heal);
@@ -104,6 +105,7 @@ impl Faults {
         let fault = self.kinds[fastrand::usize(..self.kinds.len())];
         let node = &nodes[0];
         info!(?fault, nodes = ?nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>());
+        // A crash usually loses power, and with it what was not synced.
         let effect = if fastrand::u8(..4) == 0 {
             Effect::None
         } else {
@@ -144,6 +146,7 @@ impl Faults {
                 disk.capacity = Some(disk.used() + room);
             }
             Fault::StepClock => system::step_wall_clock(),
+            // Time jumps for all servers at once, and none of them runs meanwhile.
             Fault::Pause => {
                 let pause = millis(100..1500);
                 system::set_elapsed(system::elapsed() + pause);

@@ -116,6 +116,8 @@ impl Invariants {
                 );
             }
 
+            // A session must last as long as its holder was promised. One that this server has not
+            // applied yet has not ended.
             for (id, (created, until)) in &self.leases {
                 let has_ended = index >= *created && registry.session(id).is_none();
                 assert!(

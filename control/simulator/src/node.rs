@@ -145,6 +145,7 @@ impl Node {
             if self.disk.lock().capacity.is_some() {
                 sleep(RESTART_DELAY).await;
             }
+            // A recovery keeps servers off, as an operator would.
             self.switched_off
                 .subscribe()
                 .wait_for(|off| !off)
@@ -154,7 +155,7 @@ impl Node {
         }
     }
 
-    /// Returns why the server ended.
+    /// Runs a started server until it is killed or stops by itself, and returns why it ended.
     async fn serve(
         &self,
         cluster: Cluster,
@@ -250,6 +251,7 @@ impl Node {
         };
         let links = Links::new(cluster.clone(), options);
 
+        // Replication needs access control and a CA, which a run does not exercise.
         let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
         let datacenter = links.own().into();
         let primary = "dc1".into();
@@ -278,6 +280,8 @@ impl Node {
         replication
     }
 
+    /// The options of one start of this server, on the simulated network and disk. `dead` cuts the
+    /// process off from both.
     fn options(&self, setup: &Setup, dead: &CancellationToken) -> ClusterOptions {
         let interface = Interface {
             network: setup.network.clone(),

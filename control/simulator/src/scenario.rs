@@ -84,7 +84,8 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
     anyhow::bail!("the run does not end")
 }
 
-/// Returns the number of responses that clients got.
+/// Chooses a cluster by the seed, and takes it through faults and sometimes a recovery. Every
+/// eighth seed runs two datacenters instead. Returns the number of responses that clients got.
 async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
     // Small limits, so that a short run fills segments, reads from the disk, purges, and sends
     // checkpoints.

@@ -71,6 +71,7 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
         }
     };
 
+    // The limit on open files bounds how many connections the node accepts.
     if let Some(limit) = callboard::check::open_files::raise() {
         callboard_cluster::descriptors::set_limit(limit);
     }
@@ -226,6 +227,7 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     let listeners = Listeners::bind(&config).await?;
     let server = Box::pin(Server::start(config, listeners, process, stop.clone())).await?;
     if let Some(path) = &pid_file {
+        // Only after the start, so that a node that fails there leaves another one's file alone.
         write_pid(path)?;
     }
 

@@ -32,6 +32,7 @@ pub struct AclConfig {
 }
 
 impl AclKeys {
+    /// Validates the keys of `acl`, and reads the files of the agent's tokens.
     pub(super) fn resolve(self) -> Result<AclConfig, ConfigError> {
         // The key has no effect, but a wrong value is refused.
         if let Some(policy) = &self.down_policy

@@ -75,6 +75,7 @@ pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<Stri
         }
     }
 
+    // A client agent has no CA, so a provider that a server would refuse does not stop it.
     if file.server == Some(false)
         && file
             .connect

@@ -38,7 +38,8 @@ fn takes_effect(
 }
 
 impl AutoEncryptSettings {
-    /// A key that cannot take effect is a warning, because released versions start with it.
+    /// Decides whether this node issues certificates to client agents, or requests its own. A key
+    /// that cannot take effect is only a warning, because released versions start with it.
     pub(super) fn resolve(
         file: &FileConfig,
         tls: &TlsSettings,

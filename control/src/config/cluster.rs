@@ -69,6 +69,7 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// Validates the role of the node and how it starts or joins a cluster, and applies defaults.
     pub(super) fn resolve(file: &FileConfig, dev: bool) -> Result<ClusterSettings, ConfigError> {
         let bootstrap = file.bootstrap.unwrap_or(false);
         let bootstrap_expect = file.bootstrap_expect.filter(|count| *count > 0);

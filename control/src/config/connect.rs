@@ -32,6 +32,7 @@ impl std::fmt::Debug for CaConfig {
 }
 
 impl ConnectSettings {
+    /// Validates the keys of `connect`. Only the built-in CA is supported.
     pub(super) fn resolve(file: &FileConfig) -> Result<ConnectSettings, ConfigError> {
         let keys = &file.connect;
         match keys.ca_provider.as_deref() {

@@ -58,6 +58,7 @@ impl Definitions {
                 let token = token.map(Text::from);
                 let request: ServiceRequest = from_value(loose::service(value), Unknown::Refuse)
                     .map_err(|error| wrong(error.detail()))?;
+                // The row is built only to find mistakes while the error can still name the file.
                 service_row(request.clone(), token.clone(), &node).map_err(wrong)?;
                 self.services.push((request, token));
             }

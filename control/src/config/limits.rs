@@ -101,6 +101,7 @@ pub struct QuerySettings {
 }
 
 impl LimitSettings {
+    /// Validates the limits on connections, sizes and rates, and applies defaults.
     pub(super) fn resolve(file: &FileConfig) -> Result<LimitSettings, ConfigError> {
         let keys = &file.limits;
 
@@ -213,6 +214,8 @@ fn writing_network(text: &str) -> Result<IpNet, ConfigError> {
 }
 
 impl HttpSettings {
+    /// Validates the keys of `http_config`. `own_names` are the host names of this node, which are
+    /// allowed besides `allowed_hosts`.
     pub(super) fn resolve(
         file: &FileConfig,
         own_names: &[String],

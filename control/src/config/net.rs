@@ -181,6 +181,8 @@ fn covers(one: &SocketAddr, other: &SocketAddr) -> bool {
 }
 
 impl NetSettings {
+    /// Decides where the node listens and what it advertises, from the settings and the addresses
+    /// of this host. Nothing is bound yet.
     pub(super) fn resolve(
         file: &FileConfig,
         dev: bool,
@@ -418,6 +420,7 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
             Some("") => return Err(invalid(key, "unix:// must be followed by a path")),
             Some(path) => Address::Unix(path.into()),
             None => {
+                // An IPv6 address may be written in brackets.
                 let plain = word
                     .strip_prefix('[')
                     .and_then(|word| word.strip_suffix(']'))

@@ -105,6 +105,7 @@ pub(super) fn resolve(
         node_name.ok_or_else(|| invalid("node_name", "the host has no name; set -node"))?;
     let datacenter = datacenter(&file)?;
 
+    // `scripts` allows script checks from any source, `scripts_local` those of these files.
     let scripts = file.enable_script_checks.unwrap_or(false);
     let scripts_local = scripts || file.enable_local_script_checks.unwrap_or(false);
     if let Some(reason) = definitions.contradiction(scripts_local) {
@@ -282,7 +283,7 @@ fn check_join_commands(file: &FileConfig) -> Result<(), ConfigError> {
 }
 
 /// Removes the join addresses that a cloud provider would have to be asked for, and returns a
-/// warning for each.
+/// warning for each. Fails if that leaves the node no way into a cluster.
 fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     for (key, addresses) in [
@@ -295,7 +296,7 @@ fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError>
                 return true;
             }
 
-            // The other fields of the address may be secrets.
+            // The warning names only the provider, because the other fields may be secrets.
             let provider = address
                 .split_whitespace()
                 .find(|word| word.starts_with("provider="));
@@ -313,6 +314,7 @@ fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError>
     let is_first = file.bootstrap == Some(true) || file.bootstrap_expect == Some(1);
     match warnings.first() {
         Some(warning) if file.start_join.is_empty() && file.retry_join.is_empty() && !is_first => {
+            // The first warning becomes the error. It begins with its key, as written above.
             let (key, reason) = warning.split_once(": ").unwrap_or(("retry_join", warning));
             Err(invalid(key, format!("{reason}. No other address is given")))
         }

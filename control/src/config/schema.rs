@@ -159,7 +159,8 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// Normalizes a value; `None` if it sets nothing.
+    /// Checks a value against the shape of its key, and converts it to the form that serde reads.
+    /// `path` is the dotted name of the key. `None` if the value sets nothing.
     fn value(
         &mut self,
         value: Value,
@@ -170,6 +171,7 @@ impl Walk<'_> {
         if value.is_null() || (value == "" && !matches!(shape, Shape::Text)) {
             return Ok(None);
         }
+        // A key without effect is accepted with any value, and reported later.
         if let Shape::Unneeded(reason) = shape {
             self.unneeded.insert(path.to_owned(), reason);
             return Ok(None);

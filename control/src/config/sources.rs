@@ -204,7 +204,7 @@ impl Sources {
         }
     }
 
-    /// Merges a tree.
+    /// Validates the settings of one source, and merges them over those of the earlier sources.
     pub(super) fn tree(&mut self, origin: Origin, mut tree: Value) -> Result<(), ConfigError> {
         // Old keys are merged first, so that a present key in the same source wins.
         let (present, warnings) = old_keys::take(&mut tree);

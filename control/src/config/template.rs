@@ -174,6 +174,7 @@ fn source(words: &[Word], host: &Host) -> Result<Source, String> {
         ("GetPrivateInterfaces", []) => return Ok(rows(&|ip| host.private().contains(ip))),
         ("GetPublicInterfaces", []) => return Ok(rows(&|ip| host.public().contains(ip))),
         ("GetDefaultInterfaces", []) => {
+            // All addresses of the interface through which this host reaches other networks.
             let default = host
                 .interfaces
                 .iter()

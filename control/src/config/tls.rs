@@ -60,6 +60,7 @@ pub struct TlsSettings {
 }
 
 impl TlsSettings {
+    /// Gives each interface its settings, from its own keys and the defaults. No file is read.
     pub(super) fn resolve(file: &FileConfig) -> Result<TlsSettings, ConfigError> {
         // The older keys stand for `tls.defaults`, which takes precedence.
         let given = &file.tls.defaults;
@@ -99,6 +100,7 @@ impl TlsSettings {
                 &defaults,
                 file.verify_incoming_rpc,
             )?,
+            // The error is kept as a value: it closes only this port, and does not stop a start.
             grpc: interface("grpc", &file.tls.grpc, &defaults, None)
                 .map_err(|error| error.to_string()),
         })

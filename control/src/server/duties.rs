@@ -116,7 +116,8 @@ impl Node {
         tasks.duty("registration of this node", keep);
 
         let defined = definition_rows(config);
-        // This must precede the restart of the checks from the last run.
+        // Scripts of the configuration files may run where others may not. So they are named
+        // before the checks of the last run start again.
         let own_checks = defined.iter().flatten().flat_map(|row| &row.checks);
         api.checks.set_own(own_checks.map(|new| &new.check));
         match defined {
@@ -133,6 +134,7 @@ impl Node {
             let adopted = consul.adopt(&api.local, &api.checks, &own_node).await;
             adopted.map_err(Error::ConsulAgentData)?;
         }
+        // Started last, so that its first sync has the services of both sources.
         tasks.duty(
             "local state",
             local_state::run(api.local.clone(), self.stop()),
@@ -209,6 +211,7 @@ impl Node {
             tasks.job("warning of anonymous writes", warn);
         }
 
+        // A client agent has only an excerpt, and does not see the changes of the cluster.
         if !api.cluster.is_client_agent() {
             let follow = change_log::follow(
                 api.changes.clone(),
@@ -256,6 +259,7 @@ impl Node {
         let Node {
             api, config, tasks, ..
         } = self;
+        // A port for TLS is served only if its certificate was loaded.
         let mut grpc: Vec<_> = sockets.grpc.into_iter().map(GrpcListener::Plain).collect();
         if let Some(tls) = &certificates.grpc {
             let secure = sockets.grpc_tls.into_iter();

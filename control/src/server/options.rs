@@ -110,6 +110,7 @@ pub(super) fn cluster_options(
     })?;
 
     let cluster = &config.cluster;
+    // A development node keeps its log and its keyring in memory.
     let data_dir = config.data_dir.clone().filter(|_| !config.dev);
     let keyring = Keyring::open(KeyringOptions {
         key: cluster.encrypt.as_ref().map(|key| &**key.reveal()),

@@ -37,6 +37,8 @@ pub(super) struct Addresses {
     pub(super) grpc: (Option<SocketAddr>, Option<SocketAddr>),
 }
 
+/// Does the steps of a start that come before the registry is opened: it checks the data directory,
+/// opens the audit log and loads the certificates.
 pub(super) fn prepare(config: &Config, listeners: &Listeners) -> Result<Prepared, Error> {
     // The directory of a Consul server is refused before anything in it is changed.
     let consul = consul_data(config)?;

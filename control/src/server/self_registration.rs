@@ -26,6 +26,9 @@ const RETRY: Duration = Duration::from_secs(2);
 
 /// Keeps the node's own row in the catalog equal to [`Identity`]. A leader also writes its own
 /// health check; the health of other nodes is written by the leader's reconciliation.
+///
+/// A new leader first writes what the cluster needs from its configuration: the built-in policies
+/// and tokens, the `initial` management token, and the config entries in `first`.
 pub(super) async fn keep_registered(
     replication: Replication,
     cluster: Cluster,
@@ -80,6 +83,8 @@ pub(super) async fn keep_registered(
             }
         }
 
+        // A new leader writes its health along with its row. Otherwise only a row that differs is
+        // written.
         let registration = if leads && !led && identity.server {
             Some(identity.registration())
         } else if knows_leader && !written(&cluster, &identity) {
@@ -98,6 +103,7 @@ pub(super) async fn keep_registered(
                 error = &error as &dyn std::error::Error,
                 "could not register this node in the catalog; retrying"
             );
+            // A leader then repeats its first writes after a short pause.
             led = false;
         }
 

@@ -168,11 +168,13 @@ impl Server {
             biased;
             () = self.stop.cancelled() => {
                 service_manager::stopping();
+                // The node stays a member, but writes need not wait for an election.
                 self.cluster.hand_over().await;
                 Ok(())
             }
             () = self.leave.cancelled() => {
                 service_manager::stopping();
+                // A late registration would bring the node back into the catalog.
                 let _paused = self.local.pause().await;
                 self.cluster.leave().await;
                 Ok(())
@@ -193,6 +195,7 @@ impl Server {
         self.stop.cancel();
         self.tasks.ended().await;
         self.cluster.shutdown().await;
+        // A duplicate identity or outdated data stops the log on purpose, and explains more.
         match self.cluster.stop_reason() {
             Some(reason) => Err(Error::Identity { reason }),
             None => result,

@@ -93,6 +93,7 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
             Ok(found) => found,
             Err(error) => {
                 let error = format!("{error:#}");
+                // A lasting failure is logged once, and again only if its reason changes.
                 if last_failure.as_ref() != Some(&error) {
                     warn!(watch, error, "the query of a watch failed; retrying");
                 }

@@ -64,6 +64,7 @@ pub async fn delete_expired_tokens(
             pause = PAUSE;
             let command = Command::Acl(AclCommand::TokensDelete { accessors });
             match cluster.propose(command).await {
+                // The pause was computed from the state before the deletion, so look again.
                 Ok(_) => continue,
                 Err(error) => {
                     warn!(

@@ -16,7 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Runs until stopped.
+/// Keeps `acl` informed of the leader's access control settings, until stopped. While the leader
+/// is unknown or does not respond, the last known ones stay in effect.
 pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationToken) {
     let mut status = cluster.subscribe();
     loop {

@@ -463,6 +463,8 @@ impl Acl {
         now: Duration,
     ) -> Result<Access, UnknownToken> {
         let rules = self.rules();
+        // Everything besides the token's own row that its rights depend on. A restore may bring
+        // other rows with the same indexes.
         let stamp = StateVersion {
             rules,
             restore_generation: registry.restore_generation(),
@@ -473,6 +475,7 @@ impl Acl {
         let token = registry
             .acl_token_of(&hash)
             .filter(|token| same(&token.secret, &hash));
+        // Unknown secrets are refused before the cache, so that they cannot fill it.
         if token.is_none() && !self.has_no_row(&hash) {
             return Err(UnknownToken);
         }
@@ -556,6 +559,7 @@ impl Acl {
         sources: &Sources,
         sets: &mut Vec<Arc<RuleSet>>,
     ) -> Result<(), InvalidRules> {
+        // An empty list stands for every datacenter.
         let here = |datacenters: &[Text]| {
             datacenters.is_empty()
                 || datacenters

@@ -32,6 +32,7 @@ pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand
             templates::reading_everything(),
         ),
     ];
+    // The digest is filled in here, and the indexes when the command is applied.
     let policies = policies.map(|(id, name, description, rules)| {
         digested_policy(PolicyRow {
             id: id.into(),

@@ -108,6 +108,7 @@ fn participants(cluster: &Cluster) -> Vec<Participant> {
         .collect()
 }
 
+/// Compares the registries of all members with the leader's, and starts a repair if they differ.
 /// Returns whether every member has reported the leader's hash.
 async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Result<bool, Error> {
     // Every node hashes its registry when it applies this entry, so all hash the same state.
@@ -160,6 +161,7 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
 
     match count_votes(own, &hashes, silent) {
         _ if differing.is_empty() => return Ok(!reports.contains(&Report::Unknown)),
+        // The silent voters could still outvote this leader, so no registry is replaced yet.
         Majority::Open => warn!(
             log_index,
             silent, "the registries differ; waiting for the hashes of more voters"

@@ -58,6 +58,7 @@ impl Gossip {
                 }
             };
 
+            // The gossip task owns the member list. It returns this node's state after the merge.
             let (answer, merged) = oneshot::channel();
             self.request(TaskRequest::MergeState(theirs, answer))
                 .await?;

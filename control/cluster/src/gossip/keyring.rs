@@ -179,6 +179,8 @@ impl Keyring {
             }
         }
 
+        // The count of sent messages begins at 0 in every process. The salt gives each process
+        // a derived key of its own, so that no key is used twice with one count.
         let mut salt = [0; SALT_LEN];
         SystemRandom::new()
             .fill(&mut salt)

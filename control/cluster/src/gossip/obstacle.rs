@@ -109,6 +109,7 @@ impl Obstacle {
         let has_expired = |stated: &Statement| {
             certificate(stated).is_some_and(|it| it.validity(now) == Validity::Ended)
         };
+        // If the own certificate has expired too, that is reported below instead.
         if servers.iter().all(has_expired) && !has_expired(own) {
             let cause = "the certificates of the servers, or their CA, have expired";
             return Some(Self::new(cause, RENEW));

@@ -24,7 +24,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// How long a member may take to show that it holds an identity.
 const HOLDER_RESPONSE_MAX: Duration = Duration::from_secs(1);
 
-/// Runs until stopped.
+/// Accepts gossip connections over TCP and serves each in a task of its own, until stopped.
 pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: CancellationToken) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -56,6 +56,7 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
                             "gossip request over TCP failed"
                         );
                     }
+                    // Naming them moves both into the task, so that they last as long as it.
                     drop((permit, descriptor));
                 });
             }

@@ -34,6 +34,8 @@ impl Gossip {
         tasks: &Tasks,
         stop: CancellationToken,
     ) -> (Gossip, mpsc::Receiver<TimedBroadcast>) {
+        // One task owns the state of gossip. The handle sends it requests, and reads what it
+        // publishes.
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
         let (members_sender, members) = watch::channel(Arc::default());
         let (coordinate_sender, coordinate) = watch::channel(Coordinate::default());

@@ -100,6 +100,7 @@ pub(super) struct GossipTask {
 }
 
 impl GossipTask {
+    /// Prepares the task with this node as the only member, and publishes that list.
     pub(super) fn new(
         local: MemberInfo,
         socket: Arc<dyn Datagrams>,
@@ -147,7 +148,7 @@ impl GossipTask {
         task
     }
 
-    /// Runs until stopped.
+    /// Handles datagrams, timers and the requests of the handle, one at a time, until stopped.
     pub(super) async fn run(
         mut self,
         mut requests: mpsc::Receiver<TaskRequest>,
@@ -176,6 +177,7 @@ impl GossipTask {
                     ),
                 },
                 () = sleep_until(due) => self.fire_timers(),
+                // Refutes an order to leave; see `receive_broadcast`.
                 () = sleep_until(self.stay_at) => {
                     self.stay_at = None;
                     self.broadcast(Broadcast::Stay { name: self.foca.identity().name.clone() });
@@ -321,6 +323,7 @@ impl GossipTask {
                 );
             }
             TaskRequest::AnnounceLeave(answer) => {
+                // Set first, or this node would refute its own announcement.
                 self.leaving = true;
                 let local = self.foca.identity();
                 let name = local.name.clone();
@@ -377,6 +380,7 @@ impl GossipTask {
             events,
         } = state;
 
+        // The sender is checked before anything is merged, so a refused node leaves no trace.
         let local = self.foca.identity();
         if sender.datacenter != local.datacenter {
             return Err(format!(

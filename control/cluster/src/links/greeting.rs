@@ -44,6 +44,7 @@ impl Greeting {
                 "{theirs:?} cannot be the name of a linked datacenter"
             ));
         }
+        // Servers of one datacenter greet each other too, so an equal name alone is no conflict.
         if ours == theirs && self.own.is_rival(&other.own) {
             return Err(format!(
                 "two clusters are named {ours}; give each its own datacenter"

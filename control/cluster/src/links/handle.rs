@@ -347,6 +347,7 @@ impl Links {
             }
         };
 
+        // A slow datacenter must not collect waiting requests without a limit.
         let _permit = requests
             .try_acquire()
             .map_err(|_no_permit| LinkError::Busy)?;
@@ -507,6 +508,8 @@ impl Links {
                 self.own()
             ));
         }
+
+        // Only a proof in this greeting counts, not the sender's own claim to have one.
         let stated = Record {
             proves_key: self.check_key(theirs)? && theirs.own.proves_key,
             ..theirs.own.clone()
@@ -525,6 +528,7 @@ impl Links {
             self.0.changed.send_replace(());
         }
 
+        // A sibling is another server of this datacenter.
         let is_sibling = theirs.datacenter == self.own();
         if is_sibling {
             self.note_sibling(theirs)?;

@@ -120,7 +120,8 @@ impl Links {
         }
     }
 
-    /// Runs one task for each datacenter, and stores their list.
+    /// Keeps one task running for each known datacenter that is not expelled, and stores the
+    /// directory, so that the next start finds them again.
     async fn follow_directory(&self) {
         let mut changes = self.0.directory.subscribe();
         let mut tasks = BTreeMap::new();
@@ -161,6 +162,7 @@ impl Links {
                 warn!(file = %file.display(), %error, "could not store the known datacenters");
             }
 
+            // An expulsion changes the registry and not the directory, so it needs its own wait.
             // `self` keeps the channel open.
             tokio::select! {
                 _ = changes.changed() => {}
@@ -374,6 +376,7 @@ impl Links {
                 link.heard = Some(Instant::now());
                 link.following = theirs.following;
                 link.progress = theirs.progress;
+                // The time of the first greeting without a leader, until one has a leader again.
                 link.leaderless_since = link
                     .leaderless_since
                     .or(link.heard)

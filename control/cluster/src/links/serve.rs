@@ -118,6 +118,7 @@ impl Port {
         mut stream: Box<dyn Stream>,
         address: IpAddr,
     ) -> Result<(), Cause> {
+        // The certificate is kept, because only a greeting names the datacenter it must match.
         let mut certificate = None;
         if let Some(tls) = &self.links.0.options.tls {
             let secured = timeout(
@@ -172,6 +173,8 @@ impl Port {
             .max_concurrent_streams(4 * REQUESTS_MAX as u32)
             .max_pending_accept_reset_streams(REQUESTS_MAX);
 
+        // Ends when greetings stay away. Once one was accepted, the wait is longer, because large
+        // bodies may delay the next.
         let quiet = async {
             let mut patience = QUIET_MAX;
             while let Ok(Ok(())) = timeout(patience, greetings.changed()).await {

@@ -47,6 +47,7 @@ pub(crate) fn next_action(
         return Some(Action::Remove(*id));
     }
 
+    // Promotions come before the removal of failed voters, so that a replacement votes first.
     for learner in &status.learners {
         let Some(member) = members.by_raft_id(learner.id) else {
             continue;
@@ -70,6 +71,8 @@ pub(crate) fn next_action(
         MemberRole::Server { expect, .. } => Some(u64::from(expect)),
         MemberRole::Client => None,
     });
+
+    // A failed voter is removed only while there are more than the cluster is meant to have.
     let voters_needed = expected.fold(settings.voters_min.max(TOLERANT), u64::max);
     if !quorum || status.voters.len() as u64 <= voters_needed {
         return None;

@@ -79,7 +79,8 @@ impl Cluster {
         Some(servers.into_iter().take(expect).map(voter).collect())
     }
 
-    /// Collects the promises of all servers, then starts the cluster.
+    /// Has every server promise to start a cluster with this list of voters and no other, then
+    /// starts it.
     async fn start_with(&self, voters: Vec<(InitialVoter, SocketAddr)>) -> Result<(), String> {
         let list: Vec<InitialVoter> = voters.iter().map(|(voter, _)| voter.clone()).collect();
         self.promise_bootstrap(list.clone())

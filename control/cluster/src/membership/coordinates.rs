@@ -32,7 +32,7 @@ const DISTANCE_RATIO_MIN: f64 = 0.05;
 /// The least change of the error estimate that is worth a write.
 const ERROR_CHANGE_MIN: f64 = 0.1;
 
-/// Runs until stopped.
+/// Writes the network coordinate of this node to the registry when it has moved, until stopped.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let Ok(node) = NodeName::parse(&cluster.local_member().name) else {
         return;
@@ -56,6 +56,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         let measured = current != Coordinate::default()
             || (begun.elapsed() >= INTERVAL_MIN && cluster.members().len() == 1);
 
+        // A coordinate belongs to a row of the catalog, so it waits for the node's registration.
         let differs = known.map_or(measured, |known| differs(&known, &current));
         if differs && registry.node(&node).is_some() {
             let row = NodeCoordinate {

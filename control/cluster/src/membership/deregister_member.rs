@@ -54,6 +54,7 @@ struct Removal {
 
 /// Plans the removal of a node, or of only its agent's part if applications keep rows on it.
 fn removal(registry: &Registry, name: &NodeName) -> Removal {
+    // The rows of applications do not depend on the agent, so they outlast it.
     let (stay, go): (Vec<_>, Vec<_>) = registry
         .instances_on(name)
         .partition(|instance| instance.is_of_application());
@@ -64,6 +65,7 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
         .filter(|check| !registry.is_decided(name, &check.id))
         .partition(|check| check.is_of_application() && check.definition.is_some());
 
+    // If nothing stays, one command removes the node with all its rows.
     let known = registry
         .node(name)
         .filter(|_| !stay.is_empty() || !checks_stay.is_empty());

@@ -57,6 +57,7 @@ fn assess(
             last_contact,
             last_term,
             healthy,
+            // The caller fills this in from the history of the server's health.
             since: Duration::ZERO,
         }
     };

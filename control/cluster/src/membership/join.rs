@@ -150,6 +150,7 @@ pub async fn retry_join(
 ) -> bool {
     let begun = Instant::now();
     let mut attempts = 0;
+    // When the last failure was counted against `attempts_max`.
     let mut counted = None::<Instant>;
     let mut reported_no_leader = begun;
     let mut has_found_member = false;

@@ -39,6 +39,7 @@ impl Cluster {
             return;
         }
 
+        // Without another member up, there is none to tell or to hand over to.
         let alone = !self
             .members()
             .iter()
@@ -66,6 +67,7 @@ impl Cluster {
             self.ask_for_own_removal().await;
         }
 
+        // The last datagrams must be sent before the process ends.
         if self.gossip.leave().await.is_ok() {
             tokio::time::sleep(LINGER).await;
         }

@@ -59,7 +59,8 @@ impl Memory {
     }
 }
 
-/// Runs until stopped.
+/// Keeps the Raft cluster and the catalog in step with the member list of gossip, until stopped.
+/// A round runs at each change of that list or of this node's leadership, and periodically.
 pub(crate) async fn run(
     cluster: Cluster,
     initial_autopilot: AutopilotSettings,
@@ -135,6 +136,8 @@ async fn round_as_leader(
         let seen_for = first_seen.or_insert_with(Instant::now).elapsed();
         complete &= reconcile(cluster, member, seen_for).await;
     }
+
+    // The loop above cannot see members that have disappeared from the list.
     for info in memory.previous.values() {
         if members.get(&info.name).is_none() {
             complete &= remove(cluster, info).await;
@@ -289,6 +292,7 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         return update_address(cluster, info).await;
     }
 
+    // Each of two such servers has begun a log of its own, and the two cannot be merged.
     let own_role = cluster.local_member().role;
     if let (
         MemberRole::Server {
@@ -381,7 +385,8 @@ fn updated(written: Result<(), Error>) -> bool {
     written.is_ok()
 }
 
-/// Registers the node, the `serfHealth` check and, for a server, the service `consul`.
+/// Registers the node, the `serfHealth` check and, for a server, the service `consul`. Returns
+/// whether nothing is left to do.
 async fn register(cluster: &Cluster, member: &Member) -> bool {
     let name = &member.name;
     let info = &member.info;

@@ -101,6 +101,7 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
 
     let mut voters: Vec<Peer> = Vec::new();
     for row in rows {
+        // A row is a plain address, or an object with an id.
         let (id, address, non_voter) = match row {
             Row::Address(address) => (String::new(), address, false),
             Row::Server {

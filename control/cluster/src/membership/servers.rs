@@ -13,6 +13,7 @@ impl Cluster {
         let members = self.members();
         let status = self.status.borrow();
         let row = |peer: &callboard_consensus::Peer, voter| {
+            // The log may name a server that gossip does not list. It is shown without a name.
             let info = members.by_raft_id(peer.id).map(|member| &member.info);
             let last_index = if peer.id == status.node_id {
                 status.last_log

@@ -72,6 +72,7 @@ impl ReadBarriers {
                         return Ok(());
                     }
                 }
+                // The leader confirms its leadership, and names the index that this node needs.
                 Leader::Remote(_) => {
                     if let Some(index) = self.ask(guarantee).await {
                         return self.forwarder.wait_applied(index).await;

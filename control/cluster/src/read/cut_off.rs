@@ -35,7 +35,8 @@ impl Cluster {
     }
 }
 
-/// Runs until stopped.
+/// Notices when this node has been without a leader for `CUT_OFF_AFTER`, and then wakes its
+/// blocked readers, whose state may be outdated. Runs until stopped.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     // When a leader was last known, and for how long it had been silent by then.
     let mut known_at = Instant::now();

@@ -74,6 +74,7 @@ pub(super) async fn handle(
         return response;
     }
 
+    // Requests and streams that an agent passes on for its clients have their own handlers.
     if path.starts_with(HTTP) {
         return answer_http(cluster, handlers, caller, request).await;
     }
@@ -92,6 +93,7 @@ pub(super) async fn handle(
     };
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
     *response.status_mut() = status;
+    // The agent names this index in its next request, whichever server gets that.
     if shown.is_some() {
         response
             .headers_mut()
@@ -159,6 +161,7 @@ async fn answer(
     }
 
     let agent = agent_of(caller, request.headers());
+    // The headers decide whether a message about the log is accepted, before its body is read.
     if is_for_servers(request.uri().path()) {
         if cluster.is_client_agent() {
             return Err((
@@ -201,6 +204,7 @@ async fn answer(
             .map_err(|error| failed(&error));
     }
 
+    // The term in the path lets the sender conclude that a later leader has not taken the entry.
     if let Some(term) = path.strip_prefix("/internal/write/") {
         let term = term
             .parse()
@@ -399,6 +403,7 @@ async fn write(
         entry.to_vec()
     };
 
+    // A planned stop waits for the write.
     let _in_progress = cluster.shared.forwarded_writes.begin();
     let written = match cluster.forwarder.leader() {
         Leader::Local(now) if term.is_none_or(|term| term == now) => cluster
@@ -491,6 +496,7 @@ async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
                     format!("the header has {length} bytes, the limit is {HEAD_MAX}"),
                 ));
             }
+            // The length of the data has 8 bytes.
             if rest.len() >= length + 8 {
                 first.advance(4);
                 break first.split_to(length);

@@ -200,6 +200,7 @@ impl RpcClient {
             .statement(from)
             .map(|statement| statement.cluster)
             .unwrap_or_default();
+        // A receiver whose log ends before this index has lost entries; see `check_data`.
         let receiver_kept = gossip
             .statement(to.id)
             .map_or(0, |statement| statement.kept)
@@ -432,6 +433,7 @@ impl RpcClient {
         first.extend_from_slice(&head);
         first.extend_from_slice(&body.total().to_be_bytes());
 
+        // The body counts the pieces that are taken from it, which shows the progress below.
         let pieces = Arc::new(AtomicU64::new(0));
         let counted = pieces.clone();
         let rest = futures_util::stream::try_unfold(

@@ -206,6 +206,7 @@ async fn connection(
     let (role, node) = match admitted {
         Admission::As(role) => (role, None),
         Admission::Agent(node) => (Role::Agent, Some(node)),
+        // A caller without a certificate never reaches the other routes.
         Admission::Applicant => {
             let issuer = service.handlers.issuer.as_deref();
             let Some((tls, issuer)) = service.tls.as_ref().zip(issuer) else {

@@ -151,6 +151,7 @@ pub fn certificate_for(
     )?;
     let key = super::signing_key::signing_key(key)?;
 
+    // For a server this is the name that other nodes verify, such as `server.dc1.consul`.
     let name = format!(
         "{}.{}.{}",
         options.role.as_str(),

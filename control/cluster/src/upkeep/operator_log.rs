@@ -16,7 +16,8 @@ use crate::upkeep::hanging_log;
 /// How often a node that waits repeats what is missing.
 const REPEAT: Duration = Duration::from_secs(10);
 
-/// Runs until stopped. `expect` is the number of servers with which this node starts a cluster.
+/// Logs changes of the leader and of the voters, and periodically what this node waits for, until
+/// stopped. `expect` is the number of servers with which this node starts a cluster.
 pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: CancellationToken) {
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
     let mut status = cluster.subscribe();
@@ -115,6 +116,7 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
         return;
     }
 
+    // Only the most specific cause is logged, so they are tried in that order.
     let members = cluster.members();
     if cluster.leader_address().is_empty()
         && let Some(Obstacle { cause, remedy }) =
@@ -124,6 +126,7 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
         return;
     }
 
+    // Without voters, this node has not become part of a cluster yet.
     if voters.is_empty() {
         let servers: Vec<&str> = members
             .iter()

@@ -310,6 +310,8 @@ impl Forwarder {
                 }
                 Attempt::Failed(error) => return Err(error),
                 Attempt::NotWritten => {}
+                // The entry may have been written, and repeating it could apply it twice. So the
+                // log must show its fate first.
                 Attempt::Unknown {
                     term,
                     bound,
@@ -431,6 +433,7 @@ impl Forwarder {
             }
         };
 
+        // A node with a log sees the outcome there. A client agent has only the response.
         let loss = LostResponse::harmless_if(self.feed.is_none());
         let response = self.while_leading(leader, loss, response).await;
         let bound = bound.into_inner();

@@ -269,6 +269,7 @@ impl Cluster {
                 LeaderResult::Done
             }
 
+            // These write to the log, but need the lock delays that only the leader remembers.
             LeaderRequest::Acquire {
                 key,
                 value,
@@ -380,6 +381,7 @@ impl Cluster {
             for op in &mut ops {
                 op.saw(seen);
             }
+            // Any other outcome is a conflict: a locked key has changed since `seen`.
             if let Outcome::Txn(outcome) = self
                 .propose(Command::Txn(ops.clone()).by(author.clone()))
                 .await?
@@ -388,6 +390,7 @@ impl Cluster {
             }
         }
 
+        // Every attempt had a conflict. Its key is not known, so all locks are reported.
         let locks = ops
             .iter()
             .enumerate()

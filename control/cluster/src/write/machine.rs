@@ -142,6 +142,7 @@ fn apply_all(
         let mut changed = ChangedTopics::default();
         let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
             for entry in entries {
+                // The comparison needs the state at exactly this entry, which a clone keeps.
                 if entry.data == log_entry::COMPARE {
                     hashes.request(entry.log_index, registry.clone());
                 }
@@ -203,6 +204,7 @@ impl Machine for RegistryMachine {
         // The order matters: note the log index, publish the state, wake its readers, and only then
         // tell the writers.
         self.outcomes.note_applied(entries);
+        // The pieces of a restore touch no topic, but their sender follows the progress.
         if !changed.is_empty()
             || self.registry.restore_progress() != self.published.load().restore_progress()
         {

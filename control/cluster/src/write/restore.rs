@@ -113,6 +113,7 @@ impl Restore {
             {
                 tokio::time::sleep(LOOK).await;
             }
+            // The pieces also vanish after a refusal, so only a new generation shows success.
             if !is_pending() && self.cluster.registry().restore_generation() > generation {
                 return Ok(());
             }

@@ -92,6 +92,7 @@ impl Files {
         mark.set(end)?;
         mark.sync()?;
 
+        // A crash may have left purged segments, or a new one that the manifest does not name.
         let live_segments = manifest.start.segment..=end.segment;
         for name in folder.list()? {
             if segment_number(&name).is_some_and(|number| !live_segments.contains(&number)) {
@@ -259,6 +260,7 @@ impl Files {
         self.mark.set(self.end)?;
         self.index.lock().add(record, start, bytes);
 
+        // One large record must not keep its memory for good.
         if self.buffer.capacity() > BUFFER_MAX {
             self.buffer = Vec::new();
         }

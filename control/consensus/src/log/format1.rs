@@ -65,7 +65,8 @@ pub(super) fn leave_note(folder: &dyn Folder) -> io::Result<()> {
     folder.sync()
 }
 
-/// Converts the database to segments.
+/// Converts the database of format 1 to segments. The database stays valid until the last step
+/// replaces it with a note, so an interrupted conversion starts again.
 pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Result<()> {
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
@@ -127,7 +128,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     Ok(())
 }
 
-/// Converts the segments to a database.
+/// Converts the segments to a database of format 1, which release 0.3.0 reads.
 pub(crate) fn downgrade(files: Files) -> io::Result<()> {
     let Files {
         folder,
@@ -151,6 +152,7 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
         .create(path)
         .map_err(failed)?;
     let write = database.begin_write().map_err(failed)?;
+    // The tables borrow the transaction, and must be closed before its commit.
     {
         let mut meta = write.open_table(META).map_err(failed)?;
         put(&mut meta, "node_id", Some(manifest.node_id))?;

@@ -44,6 +44,7 @@ impl ScannedLog {
         fresh_id: u64,
         segment_bytes: u64,
     ) -> io::Result<Self> {
+        // The file of format 1 holds a database, or a note that the log is in segments.
         let occupant = format1::occupant(&*folder)?;
         if occupant == Occupant::Database {
             format1::migrate(&folder, segment_bytes)?;
@@ -112,6 +113,7 @@ impl ScannedLog {
         // Skipping has moved the end of the intact records, and more damage may follow there.
         let path = folder.join(segment_name(self.scan.end.segment));
         let offset = self.scan.end.offset;
+        // The last entry that is still known, for the messages below.
         let intact = self
             .scan
             .last

@@ -44,10 +44,13 @@ impl Registry {
 
     /// Keeps the releases in effect after a command that may have changed instances or entries.
     pub(crate) fn keep_steering(&mut self, before: &SteeringInputs, change: &mut Change<'_>) {
+        // The rules of a release are derived from the stored config entries.
         if !before.config.ptr_eq(&self.config.rows) {
             self.update_release_rules(change);
         }
 
+        // Holds depend on which instances exist and are usable. Comparing the tables finds every
+        // such change, whichever command has made it.
         let mut changed = self.instances_with_other_health(before);
         let mut moved = Vec::new();
         for item in before.instances.diff(&self.instances) {
@@ -115,12 +118,14 @@ impl Registry {
             .into_iter()
             .partition(|member| member.is_proxy);
         for members in [instances, proxies] {
+            // The lowest rank gets the calls. If no member is usable, none is held back.
             let best = members
                 .iter()
                 .filter(|member| member.is_usable && member.is_in_scope)
                 .map(|member| rank(member.side, release.percent))
                 .min();
             for member in &members {
+                // Outside of the service's default subset, only the new version is held back.
                 let is_steered = member.is_in_scope || member.side == Side::New;
                 let is_outranked =
                     best.is_some_and(|best| rank(member.side, release.percent) > best);
@@ -189,6 +194,7 @@ fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
         notes: text.clone(),
         output: text,
         instance: member.instance.id.clone(),
+        // `write_check` fills in the service, its tags and the indexes.
         service: ServiceName::none(),
         service_tags: Default::default(),
         kind: "maintenance".into(),

@@ -43,10 +43,12 @@ impl Registry {
     /// The instances and proxies of the service of a release. An invalid filter matches none.
     #[must_use]
     pub fn release_members(&self, release: &Release) -> Vec<ReleaseMember> {
+        // `scope` is the default subset that the service had when the release began.
         let [new, old, scope] = [&release.plan.selector(), &release.old, &release.scope]
             .map(|text| Filter::<ServiceEntry>::parse(text).unwrap_or_else(|_| Filter::none()));
         let service = release.service.folded();
         let is_proxy = |instance: &Instance| instance.service.folded() != service;
+        // The mesh also lists native instances of the service, which must not count twice.
         let proxies = self
             .mesh_service(&service)
             .filter(|(_, instance)| is_proxy(instance));
@@ -64,6 +66,7 @@ impl Registry {
             } else if old.matches(&entry) {
                 Side::Old
             } else {
+                // An earlier release has left it without calls.
                 Side::Retired
             };
             members.push(ReleaseMember {

@@ -91,7 +91,8 @@ fn with(stored: &ConfigTable, rows: &Rows) -> ConfigTable {
     table
 }
 
-/// The entries that give the new version of a release this share.
+/// The config entries that give the new version of a release this share of the calls. They are the
+/// user's stored entries, with a subset for each version.
 fn entries(stored: &ConfigTable, release: &Release, percent: u8) -> Result<Rows, InvalidEntry> {
     let service = release.service.as_str();
     let (mut defaults, own, mut splitter) = stored_entries(stored, service);
@@ -101,6 +102,7 @@ fn entries(stored: &ConfigTable, release: &Release, percent: u8) -> Result<Rows,
         ));
     }
 
+    // Without a split, the default subset alone decides which version gets the calls.
     let selector = release.plan.selector();
     let mut resolver = own.clone();
     let [old, new] = add_versions(&mut resolver, &own, "", &selector);
@@ -170,7 +172,8 @@ fn stored_entries(
 }
 
 /// Divides a subset of the user's resolver `own` into one of the old instances and one of the new,
-/// and returns their names. The empty name stands for the default subset.
+/// adds both to `resolver`, and returns their names. `selector` is the filter of the new version.
+/// The empty name stands for the default subset.
 fn add_versions(
     resolver: &mut ServiceResolver,
     own: &ServiceResolver,
@@ -186,6 +189,7 @@ fn add_versions(
     let new = format!("{prefix}release-new");
 
     // Retired versions count as old here. Their checks keep callers away.
+    // Both keep the filter of the user's subset, so that no caller gets an instance outside of it.
     let whole = own.subsets.get(subset).cloned().unwrap_or_default();
     for (name, filter) in [(&old, &*format!("not ({selector})")), (&new, selector)] {
         let filter = match whole.filter.as_str() {
@@ -202,8 +206,9 @@ fn add_versions(
         );
     }
 
-    // The old version stands in for the new one, in each datacenter. The new one stands in for the
-    // old one only after all of the user's targets.
+    // Both versions keep the user's failover targets. The new one first falls back to the old one:
+    // here, and after each target that is the same service elsewhere. The old one falls back to
+    // the new one only after all of the user's targets.
     let in_subset = |name: &str, target: FailoverTarget| FailoverTarget {
         service_subset: name.to_owned(),
         ..target

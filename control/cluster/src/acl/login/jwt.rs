@@ -172,6 +172,8 @@ impl JwtMethod {
         // The cause could repeat a part of the token, which is a secret.
         let header = decode_header(proof)
             .map_err(|_malformed| refused("BearerToken is not a JSON Web Token"))?;
+
+        // The caller chooses the header, so only the settings may decide which algorithms count.
         let allowed = self.algorithms().map_err(LoginError::Settings)?;
         if !allowed.contains(&header.alg) {
             return Err(refused("the algorithm of BearerToken is not accepted"));
@@ -197,6 +199,7 @@ impl JwtMethod {
                 ErrorKind::MissingRequiredClaim(name) => {
                     return Err(refused(&format!("BearerToken has no claim {name}")));
                 }
+                // Another key may have signed it.
                 _ => {}
             }
         }

@@ -117,6 +117,7 @@ pub(super) fn bound(
 
     let mut sources = Sources::default();
     let mut roles = Vec::new();
+    // The error if nothing is granted. An invalid rule explains that better than no match.
     let mut refusal = LoginError::NoRule;
     for rule in rules {
         // An earlier release may have stored the rule, or the method may have lost a mapping since.
@@ -150,6 +151,7 @@ pub(super) fn bound(
                     .acl_policy_named(&name)
                     .map(|policy| policy.id.clone()),
             ),
+            // A templated policy. Only some templates take a name.
             _ => sources.templated.push(TemplatedRow {
                 template: rule.bind_name.clone(),
                 name: match name_template(rule) {

@@ -51,6 +51,7 @@ pub(crate) async fn answer(
         let mut subscription = cluster.hub().subscribe(&topics);
         leadership.borrow_and_update();
         let status = cluster.status();
+        // The leader 0 tells the agent that this server knows none.
         let (known, silence) = cluster.forwarder.last_contact();
         let leader = status
             .leader

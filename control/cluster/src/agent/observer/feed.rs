@@ -230,7 +230,8 @@ impl Feed {
         }
     }
 
-    /// Asks a server, which responds at once if `wait` is zero.
+    /// Asks a server for the changes of the excerpt, and applies them. The server first catches up
+    /// to `log_index`, and then waits up to `wait` for a change.
     async fn ask(
         &self,
         cluster: &Cluster,
@@ -238,6 +239,8 @@ impl Feed {
         wait: Duration,
         log_index: u64,
     ) -> Result<ServerContact, String> {
+        // The excerpt has only the tokens that the request names: those that clients have used,
+        // and the agent's own.
         let (mut tokens, tokens_version) = {
             let tokens = self.tokens.lock();
             (
@@ -281,8 +284,8 @@ impl Feed {
         })
     }
 
-    /// Applies a response, unless a newer one arrived first. `tokens` is the version of the list of
-    /// tokens that the request had.
+    /// Publishes the excerpt and the status that a server has sent. `tokens` is the version of the
+    /// list of tokens that the request had.
     fn apply_response(
         &self,
         cluster: &Cluster,
@@ -296,6 +299,8 @@ impl Feed {
             rows,
             changes,
         } = response;
+
+        // Requests overlap, so a newer response may have been applied already.
         let mut latest = self.latest.lock();
         if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
             return Ok(());
@@ -326,6 +331,9 @@ impl Feed {
             }
             (None, _) => None,
         };
+
+        // The built-in management policy shows that the cluster has access control. No topics
+        // are known for a new excerpt, so all blocked readers are woken.
         let mut guard_changed = false;
         if let Some(registry) = registry {
             let guarded = registry.acl_policy(MANAGEMENT).is_some();
@@ -338,14 +346,18 @@ impl Feed {
             return Ok(());
         }
 
+        // `silence` is the time since the server heard from the leader. A server that is cut off
+        // must not make stale reads of this agent look fresh.
         if silence < SILENCE_MAX {
             cluster.forwarder.contact.record();
         }
         let voters: Vec<Peer> = voters.iter().map(Peer::from).collect();
+        // The next start needs both before any server has responded.
         if guard_changed || voters != latest.voters {
             self.store(cluster, &voters);
         }
 
+        // The agent has no log, so its status repeats what the server has applied.
         let status = Status {
             role: Role::Learner,
             term: seen.term,
