@@ -19,7 +19,7 @@
 //!
 //! `cli/agent.rs` loads the [`config::Config`], sets up the log and binds the sockets.
 //! [`server::Server::start`] then opens the registry, builds the parts, joins the cluster, and
-//! serves clients last. Every background task is named in `server/duties.rs`.
+//! serves clients last. Most background tasks are started in `server/duties.rs`.
 //! [`server::Server::run`] waits for a signal or a failure, and stops the tasks before the log.
 //!
 //! Settings are validated as a whole before anything starts or is reloaded, so an invalid file

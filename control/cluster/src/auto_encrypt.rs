@@ -157,7 +157,7 @@ impl AutoEncrypt {
             return Ok(None);
         };
 
-        // The certificate is used first, so that a full disk does not keep the agent from working.
+        // The agent works without the stored copy, so a failure to write it is only a warning.
         let issued = Issued {
             certificate: certificate.chain.clone(),
             key: key.serialize_pem(),

@@ -10,7 +10,8 @@
 //!   no further one until the process restarts.
 //! - A checkpoint is durable under its final name before the entries that it replaces are purged.
 //! - A proposer gets its response only after the machine has published the new state.
-//! - A node that may have forgotten a promise, by a restart or a damaged log, does not vote.
+//! - A node that may have forgotten a promise does not vote: after a restart until the leader's
+//!   lease has ended, and with a damaged log until that is repaired.
 //!
 //! # The way of a proposal
 //!

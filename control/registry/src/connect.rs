@@ -124,7 +124,7 @@ impl Registry {
                 .iter()
                 .filter(|known| known.id != root.id)
                 .map(|known| {
-                    // The former root still verifies its certificates, but never signs again.
+                    // The former root still verifies its certificates, but loses its private key.
                     if known.active {
                         Arc::new(CaRoot {
                             active: false,

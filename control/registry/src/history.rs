@@ -155,7 +155,8 @@ impl Registry {
                 subjects.into_iter().map(with_row).collect()
             }
 
-            // These write no key or config entry that has a history.
+            // These record no version. A key that one of them changes, such as that of an ended
+            // session, shows as a write without an author.
             Command::Register(..)
             | Command::DeregisterNode { .. }
             | Command::DeregisterInstance { .. }

@@ -9,7 +9,7 @@
 //!
 //! - A command that changes something raises the index by one, and a restore may raise it further.
 //!   A command that changes nothing moves no index and wakes no reader.
-//! - A refused command has changed nothing: it is checked first, or runs on a copy.
+//! - A refused command has changed no row: it is checked first, or runs on a copy.
 //! - Stored logs are replayed by later releases, and members of several releases run together. So
 //!   the effect of an existing command never changes; a new effect needs a new command.
 //! - `invariants.rs` checks the rules between tables, after every checkpoint that is read.

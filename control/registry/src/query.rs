@@ -58,11 +58,12 @@ impl Registry {
             return Outcome::Done;
         }
 
-        // A query is run by its name or its id, so a name must differ from all of both.
-        let name = &definition.name;
         if !definition.session.is_empty() && !self.sessions.contains_key(&*definition.session) {
             return refuse(Refusal::InvalidSession(definition.session.as_str().into()));
         }
+
+        // A query is run by its name or its id, so a name must differ from all of both.
+        let name = &definition.name;
         if self.queries.has_name(&definition) {
             return refuse(Refusal::Query(format!(
                 "query name {name:?} aliases an existing query name"

@@ -84,7 +84,7 @@ impl AutoEncryptSettings {
             warnings,
         );
 
-        // An agent proves itself by the gossip key or by a token; without either, any host can.
+        // Only the gossip key or a token tells an agent from any other host.
         let needs_token =
             file.acl.enabled == Some(true) && file.acl.default_policy.as_deref() == Some("deny");
         if issues && !needs_token && file.encrypt.as_deref().is_none_or(str::is_empty) {

@@ -68,7 +68,7 @@ fn definition(entry: Value) -> Result<WatchDefinition, String> {
         return Err("expected an object".to_owned());
     };
 
-    // `type` is a Rust keyword and cannot be a field of the keys, so it is taken out first.
+    // `WatchKeys` has no field for `type`, so it is taken out before unknown keys are refused.
     let spelling = entry
         .keys()
         .find(|name| name.eq_ignore_ascii_case("type"))

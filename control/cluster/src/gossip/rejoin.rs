@@ -35,8 +35,8 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
                 }
                 let now = members.borrow_and_update().clone();
 
-                // A member that was listed as failed and is up again marks the end of a partition.
-                // One exchange is enough to catch up.
+                // A member that was listed as failed and is up again may mark the end of a
+                // partition. One exchange is enough to catch up.
                 let returned = now
                     .iter()
                     .filter(|member| member.is_up() && failed.contains(member.name.as_str()));

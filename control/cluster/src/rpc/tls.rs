@@ -139,7 +139,7 @@ async fn handshake(
         }
         _ => {
             let stream = start.into_stream(tls.server_config()).await?;
-            // Without verified names, every certificate of a trusted CA counts as a server's.
+            // Without verified names, every caller that passes the handshake counts as a server.
             let role = if tls.verifies_server_names() {
                 let certificates = stream.get_ref().1.peer_certificates();
                 Role::of(certificates.and_then(<[_]>::first), name)

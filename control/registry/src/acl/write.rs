@@ -71,7 +71,8 @@ impl Registry {
         at
     }
 
-    /// Creates the built-in rows that are missing. Repeating it changes nothing.
+    /// Creates the built-in rows that are missing, and updates built-in policies that differ.
+    /// Repeating it changes nothing.
     fn acl_seed(
         &mut self,
         policies: Vec<PolicyRow>,
