@@ -113,15 +113,35 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
 
 /// Whether a command may touch the whole state, so that heartbeats must not wait for it.
 fn may_take_long(command: &Command) -> bool {
-    use Command::{DeregisterNode, KeepAddresses, KvDeletePrefix, Restore, Txn};
-    matches!(
-        command.plain(),
-        DeregisterNode { .. }
-            | KvDeletePrefix { .. }
-            | Restore(_)
-            | Txn(_)
-            | KeepAddresses(MeshWrite::Txn(_))
-    )
+    match command.plain() {
+        Command::DeregisterNode { .. }
+        | Command::KvDeletePrefix { .. }
+        | Command::Restore(_)
+        | Command::Txn(_)
+        | Command::KeepAddresses(MeshWrite::Txn(_)) => true,
+        Command::Register(_)
+        | Command::DeregisterInstance { .. }
+        | Command::DeregisterCheck { .. }
+        | Command::UpdateCheck { .. }
+        | Command::KvSet { .. }
+        | Command::KvDelete { .. }
+        | Command::ConfigSet { .. }
+        | Command::ConfigDelete { .. }
+        | Command::Connect(_)
+        | Command::SessionCreate(_)
+        | Command::SessionDestroy { .. }
+        | Command::Acl(_)
+        | Command::Query(_)
+        | Command::Autopilot(_)
+        | Command::SetCoordinates(_)
+        | Command::Replicate(_)
+        | Command::Federate(_)
+        | Command::Release(_)
+        | Command::Bridge(_)
+        | Command::Decide(_)
+        | Command::KeepAddresses(MeshWrite::Register(_) | MeshWrite::Decide(_))
+        | Command::Noted(..) => false,
+    }
 }
 
 /// Applies entries in order and returns their encoded outcomes. An entry whose application panics

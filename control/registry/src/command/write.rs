@@ -245,7 +245,29 @@ impl Command {
             Command::Noted(command, note) => {
                 return command.keeping_addresses().with_note(Some(note));
             }
-            other => return other,
+            // No wildcard: a command that may move an address needs a `MeshWrite`.
+            other @ (Command::DeregisterNode { .. }
+            | Command::DeregisterInstance { .. }
+            | Command::DeregisterCheck { .. }
+            | Command::UpdateCheck { .. }
+            | Command::KvSet { .. }
+            | Command::KvDelete { .. }
+            | Command::KvDeletePrefix { .. }
+            | Command::ConfigSet { .. }
+            | Command::ConfigDelete { .. }
+            | Command::Connect(_)
+            | Command::SessionCreate(_)
+            | Command::SessionDestroy { .. }
+            | Command::Acl(_)
+            | Command::Query(_)
+            | Command::Restore(_)
+            | Command::Autopilot(_)
+            | Command::SetCoordinates(_)
+            | Command::KeepAddresses(_)
+            | Command::Replicate(_)
+            | Command::Federate(_)
+            | Command::Release(_)
+            | Command::Bridge(_)) => return other,
         })
     }
 }
