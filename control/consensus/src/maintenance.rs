@@ -189,7 +189,7 @@ impl Maintenance {
                 let metrics = metrics.borrow_and_update();
                 (Status::read(&metrics), leads_others(&metrics))
             };
-            // The engine still reports a leader that has lost its quorum, so that is corrected here.
+            // The engine still reports a leader that has lost its quorum; the status must not.
             if quorum.is_lost(leads, Instant::now()) && status.role == Role::Leader {
                 status = status.without_quorum();
             }
