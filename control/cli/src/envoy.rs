@@ -213,9 +213,10 @@ async fn print_notes(api: &Api, registration: &Registration) -> Result<(), Failu
 /// The ID of the proxy's registration, and the registration.
 async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, Registration), Failure> {
     let target = Target::new("/v1/agent/services");
-    let mut found: BTreeMap<String, Registration> = api
+    let found: Option<BTreeMap<String, Registration>> = api
         .json("Error listing the agent's services", target)
         .await?;
+    let mut found = found.unwrap_or_default();
     found.retain(|id, registration| {
         registration.kind == "connect-proxy" && envoy.selects(id, registration)
     });

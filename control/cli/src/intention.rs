@@ -317,8 +317,9 @@ async fn matching(about: Match) -> CommandResult {
         .parameter("by", by)
         .parameter("name", &about.service);
     let api = about.client.api()?;
-    let found: BTreeMap<String, Option<Vec<IntentionRow>>> =
+    let found: Option<BTreeMap<String, Option<Vec<IntentionRow>>>> =
         api.json("Error matching the connection", target).await?;
+    let found = found.unwrap_or_default();
     for row in found.values().flatten().flatten() {
         print_line(row.line())?;
     }

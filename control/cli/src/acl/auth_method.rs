@@ -377,12 +377,12 @@ pub(crate) async fn templates(templates: Templates) -> CommandResult {
     match templates.command {
         TemplateCommand::List(flags) => {
             let target = Target::new("/v1/acl/templated-policies");
-            let found: BTreeMap<String, Value> = flags
+            let found: Option<BTreeMap<String, Value>> = flags
                 .client
                 .api()?
                 .json("Error listing templated policies", target)
                 .await?;
-            let found = Vec::from_iter(found.into_values());
+            let found = Vec::from_iter(found.unwrap_or_default().into_values());
             listed(&found, &flags.shape, template)?;
         }
 

@@ -36,7 +36,8 @@ pub(super) struct Definition {
     pub(super) id: String,
     pub(super) service: String,
     pub(super) address: String,
-    pub(super) port: u64,
+    /// Signed, as in Consul, whose catalog may hold a negative one.
+    pub(super) port: i64,
     pub(super) socket_path: String,
     #[serde(deserialize_with = "or_default")]
     pub(super) weights: Weights,

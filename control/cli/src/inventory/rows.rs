@@ -110,7 +110,7 @@ pub(super) fn instance(
     };
     let address = match instance.port {
         _ if !instance.socket_path.is_empty() => format!("unix://{}", instance.socket_path),
-        0 => host.to_owned(),
+        ..=0 => host.to_owned(),
         port if host.contains(':') => format!("[{host}]:{port}"),
         port => format!("{host}:{port}"),
     };
