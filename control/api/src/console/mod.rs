@@ -97,6 +97,7 @@ fn asset(version: &str, name: &str) -> Response<Bytes> {
         "no-cache"
     };
 
+    // Vendored scripts end with `.mjs`, and are served unchanged.
     let is_own_script = Path::new(name).extension().is_some_and(|kind| kind == "js");
     let content = if is_own_script {
         without_comments(&String::from_utf8_lossy(&content)).into()

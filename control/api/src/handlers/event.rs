@@ -33,6 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 
+/// Sends a user event, and responds with it and its new id. The filters travel with the event.
 async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
     let name = call.argument("Missing name")?.to_owned();
     call.permit(Resource::Event, &name, Level::Write)?;

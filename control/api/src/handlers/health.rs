@@ -258,6 +258,7 @@ impl CheckList {
 
 /// The query for a list of checks.
 fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
+    // Changes of nodes matter only to a selection by their metadata.
     let topics = if options.node_meta.is_empty() {
         vec![Topic::Checks]
     } else {

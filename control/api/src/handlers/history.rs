@@ -373,6 +373,7 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
         .all("version")
         .map(|text| index("version", text))
         .collect::<Result<Vec<_>, _>>()?;
+    // Every named version is checked first, so that a wrong one purges nothing.
     if !versions.is_empty() {
         let known = view(call, Consistency::Leader, None)
             .await?

@@ -272,6 +272,7 @@ pub(super) fn exclusive(call: &Call<'_>, names: &[&str]) -> Result<(), Failure> 
     Ok(())
 }
 
+/// Writes a key. The response is `false` if a condition fails: `?cas`, `?acquire` or `?release`.
 async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     bounded(call)?;
     exclusive(call, &["cas", "acquire", "release"])?;

@@ -86,6 +86,7 @@ fn agents(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(respond(call, &access, &groups.collect::<Vec<_>>()))
 }
 
+/// Lists the instances that have all tags of `?tag=`, as targets for Prometheus to discover.
 /// `target` returns the address to scrape for an instance and its host, if there is one.
 async fn instances(
     call: &Call<'_>,

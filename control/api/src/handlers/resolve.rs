@@ -55,6 +55,7 @@ pub(crate) const ROUTES: &[Route] = &[get(
 .returns(schema_of::<Explanation>())
 .marked(Mark::Extension)];
 
+/// Explains where a call to a service would go: by which rules, and to which instances.
 async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let service = service_name(call.argument("Missing service name")?)?;

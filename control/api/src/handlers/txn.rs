@@ -42,6 +42,7 @@ pub(crate) const ROUTES: &[Route] =
         .marked(Mark::Transaction),
     ];
 
+/// Runs the operations of a transaction: all of them, or none.
 async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let requests = decode_requests(call).await?;
@@ -72,6 +73,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
         }
     }
 
+    // If any operation is invalid or not permitted, none runs, and all such faults are reported.
     let outcome = if faults.is_empty() {
         let mut outcome = match &view {
             Some(view) => view.registry.transact(&ops),
@@ -273,6 +275,7 @@ fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failur
     Ok(op)
 }
 
+/// Converts Consul's verb for a key, with the fields of the request that this verb uses.
 fn key_verb(request: &TxnKvRequest, value_max: usize) -> Result<KvVerb, Failure> {
     let value = &request.value.0;
     if value.len() > value_max {
@@ -295,6 +298,7 @@ fn key_verb(request: &TxnKvRequest, value_max: usize) -> Result<KvVerb, Failure>
         "cas" => set(KvCondition::Cas(index)),
         "lock" => set(KvCondition::Acquire {
             session,
+            // The leader sets this when it has checked the lock delays.
             seen: Index::ZERO,
         }),
         "unlock" => set(KvCondition::Release(session)),

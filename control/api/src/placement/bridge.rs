@@ -16,7 +16,8 @@ pub(crate) type RunHere =
 
 /// Whether a move can change the response to a request.
 pub(crate) fn concerns(call: &Call<'_>, route: &Route) -> bool {
-    // Only its argument shows that a request comes from an outdated bridge.
+    // A bridge of an earlier release asks for the key `STATE`, and may have to be refused even
+    // while no move is under way; see `move_in_keys::refuse_outdated`.
     if call.rest == STATE {
         return true;
     }
@@ -30,6 +31,9 @@ fn is_moving(call: &Call<'_>, route: &Route) -> bool {
 }
 
 /// Has Consul respond to a request, refuses it, or runs it `here`.
+///
+/// What the move means for a read that runs here is left in `call`, so that the code of reads need
+/// not know the bridge.
 pub(crate) async fn run(
     call: &mut Call<'_>,
     of_path: &[Route],
@@ -40,6 +44,7 @@ pub(crate) async fn run(
     let api = call.api;
     move_in_keys::refuse_outdated(call, route)?;
 
+    // One pass for each state of the move: a read begins again when that state changes.
     while is_moving(call, route)
         && let Some(link) = moving::settled(call, route).await?
     {

@@ -92,6 +92,7 @@ pub(crate) async fn read(
         cached,
         ..
     } = read.options;
+    // Only the origin's leader can vouch that a response is current.
     if consistency == Consistency::Consistent {
         return to_datacenter(call, route, datacenter, target).await;
     }
@@ -277,6 +278,7 @@ impl Read {
                 .filter_map(|(view, _)| view.access.fingerprint());
             let rights: String = rights.collect();
             let has_other_rights = *had_rights.get_or_insert_with(|| rights.clone()) != rights;
+            // A copy that only lags must not lower the caller's index.
             if is_over || has_link_changed || has_other_rights {
                 return Ok((parts, if has_gone_back { index } else { seen }));
             }

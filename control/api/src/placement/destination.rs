@@ -75,8 +75,11 @@ pub(crate) fn destination(
     let here_if = |can: bool| if can { here } else { upstream };
 
     match scope {
+        // A request that came over a link is not passed over another, which rules out loops. The
+        // exception is a global write, which may still go on to the primary.
         _ if route.place == Place::Local && link.is_some() => Destination::Nowhere,
         RequestScope::OtherDatacenter if link.is_some() => Destination::Nowhere,
+        // Only servers have links and copies.
         RequestScope::OtherDatacenter if !is_server => upstream,
         RequestScope::OtherDatacenter if route.is(Mark::Copied) => Destination::Copy,
         RequestScope::OtherDatacenter => Destination::Datacenter,

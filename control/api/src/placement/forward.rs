@@ -47,6 +47,7 @@ const ELECTION: Duration = Duration::from_secs(2);
 
 /// The head of a request that is passed on. `target` is its path and query.
 pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Request<()>, Failure> {
+    // The token is resolved here, so that this node's default token applies, not the receiver's.
     let mut head = Request::builder()
         .method(route.method)
         .uri(target)
@@ -72,6 +73,7 @@ pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Reque
     if let Some(asked) = &call.cache_control {
         head = head.header(CACHE_CONTROL, asked.clone());
     }
+    // A read can depend on the client's address, as a prepared query sorted by distance does.
     if let Some(from) = call.from.filter(|_| !route.writes()) {
         head = head.header("x-forwarded-for", from.to_string());
     }
@@ -121,6 +123,7 @@ pub(crate) async fn to_primary(
     check_replication(api, route, &primary).await?;
 
     // The caller's `?cas` is an index of this datacenter, so the primary's is looked up.
+    // The look-up has the headers of the request, and so its token.
     let mut lookup = head(call, route, target)?;
     let read = |path: String| async {
         *lookup.method_mut() = Method::GET;
@@ -316,6 +319,7 @@ async fn send_archive(
         .map(transfer::forwarded))
 }
 
+/// Awaits an exchange over a link, until this node stops. A busy link becomes status 429.
 async fn over_link<B>(
     api: &Api,
     exchange: impl Future<Output = Result<http::Response<B>, LinkError>>,

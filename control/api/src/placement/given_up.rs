@@ -16,7 +16,7 @@ use crate::route::{Bridged, Mark, Route};
 
 /// The end of the key that lists the holders of a semaphore.
 const HOLDERS: &str = "/.lock";
-/// How long a read of keys waits while the bridge's rows are removed.
+/// The limit that `longest_wait` sets.
 const WAIT: Duration = Duration::from_secs(1);
 
 /// Whether the last move was given up, and its state meets a further condition.
@@ -31,8 +31,11 @@ pub(super) fn applies(api: &Api) -> bool {
     is_given_up(api, |_| true)
 }
 
-/// The time after which a blocking query responds, if an abort shortens it. The index of a holder
-/// is one of Consul, with which it might wait here for minutes.
+/// The limit on the wait of a blocking read of keys, while an abort is under way: from the moment
+/// the move is given up until the bridge's rows are removed. `None` for other reads and times.
+///
+/// A host that holds a lock watches its key, and must learn quickly that the lock is lost. But it
+/// waits with an index from Consul, which may keep its read blocked here for minutes.
 pub(crate) fn longest_wait(call: &Call<'_>) -> Option<Duration> {
     let is_shortened =
         call.route.starts_with("/v1/kv/") && is_given_up(call.api, |state| state.consul.is_some());

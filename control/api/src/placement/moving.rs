@@ -119,6 +119,8 @@ pub(crate) async fn intercept(
         return consul::forward(call, route, target, link).await.map(Some);
     }
 
+    // `homes` are the sides that own what the request concerns: the side of each node that it
+    // names, and the leading side for shared rows such as keys.
     let subject = subject(call, route, link).await?;
     let mut homes = subject.has_node;
     homes[link.state.phase.leader().unwrap_or(Side::Callboard)] |= subject.is_shared;
@@ -266,7 +268,8 @@ async fn write(
     Ok(response)
 }
 
-/// Has the keys blocked in Consul. Returns the response if one of them is locked there.
+/// Has the bridge claim keys in Consul before they are locked here, so that a lock never has a
+/// holder on each side. Returns the response if one of them is locked there.
 async fn claim(
     call: &Call<'_>,
     route: &Route,

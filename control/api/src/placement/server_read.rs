@@ -47,6 +47,9 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~');
 
 /// Forwards a read to a server. `target` is the path and the query as received.
+///
+/// While no server responds, the read is repeated: for its whole wait if it blocks. After that,
+/// a read that accepts old data gets the last response of a server, and any other one fails.
 pub(crate) async fn read(
     call: &Call<'_>,
     route: &Route,
@@ -118,6 +121,7 @@ pub(crate) async fn read(
             }
         }
 
+        // The next server gets only what is left of the wait.
         if blocks {
             target = with_wait(&target, wait.saturating_sub(begun.elapsed()));
         }

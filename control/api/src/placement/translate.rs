@@ -46,6 +46,8 @@ fn rows(value: &mut Value, own: &str) {
         return;
     }
 
+    // The instances are in the row itself (catalog), in `Service` (health), or in `Services` (one
+    // node).
     replace(node, "Address", "/TaggedAddresses/wan");
     replace(
         value,

@@ -158,6 +158,7 @@ impl Feed {
             return (lines, changes.end());
         }
 
+        // The reader is new, or its lines have been dropped: it gets the whole response.
         let whole = long_work.run_if(is_large, || {
             let body = encoded.or_else(|| changes.last.clone());
             let body = body.unwrap_or_else(|| whole_answer(query, &registry, access));
@@ -195,8 +196,11 @@ impl Changes {
         Some(self.lines.range(read as usize..).cloned().collect())
     }
 
-    /// Adds the line that leads to a state. Returns the whole response if all its rows had to be
-    /// encoded.
+    /// Brings the feed to the state `age`: compares the rows of the response with those of the
+    /// last state, and queues the difference as one line for all streams.
+    ///
+    /// If there is no last state to compare with, readers need the whole response. It is returned
+    /// if its rows were encoded here, so that they are not encoded twice.
     fn advance(
         &mut self,
         age: StateVersion,
@@ -226,6 +230,7 @@ impl Changes {
             let has_rows = query.rows(registry, access, None, &mut |id, version, encode| {
                 difference.compare(id, version, encode, Visit::All);
             });
+            // The query cannot list its rows, so responses are compared as a whole.
             if !has_rows {
                 self.advance_whole(age, follows, whole_answer(query, registry, access), access);
                 return None;
@@ -324,6 +329,7 @@ impl<'a> Difference<'a> {
         self.identity.clear();
         serde_json::to_writer(&mut self.identity, identity).expect("texts always encode");
         let identity = std::str::from_utf8(&self.identity).expect("JSON is text");
+        // An unchanged row is only marked as seen, which saves encoding it.
         if let Some(row) = self.rows.get_mut(identity)
             && row.version == version
         {

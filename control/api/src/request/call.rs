@@ -450,6 +450,7 @@ impl<'a> Call<'a> {
 
         let name = NodeName::parse(name)
             .map_err(|error| InvalidRequest(format!("Invalid node: {error}")))?;
+        // If the request names this node, the application keeps the entry, not the agent.
         if name.folded() == identity.node_name.folded() {
             return Ok(Scope {
                 node: identity.node(),

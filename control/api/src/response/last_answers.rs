@@ -139,6 +139,8 @@ impl LastResponses {
             return;
         }
 
+        // Reads of the same rows share their latest index, whatever their token and form. A kept
+        // response with another index is outdated, and `get` does not return it.
         let rows = self.hasher.hash_one(&key.rows);
         match facts.indexes.get(&rows) {
             // Concurrent requests overtook each other. For a later request, a lower index means a

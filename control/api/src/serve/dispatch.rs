@@ -217,6 +217,7 @@ async fn answer(
     };
 
     let result = run(&mut call, entry.routes, route, &target).await;
+    // `handle` must know what is left unread, to decide whether the connection can be reused.
     *body = call.body.take();
     if let Some(audited) = audited {
         audited.name_from(&call.received);

@@ -44,6 +44,7 @@ impl AccessControl for Api {
         permitted.map_err(|failure| failure.to_string())
     }
 
+    /// Responds to a request that another node of this datacenter has forwarded.
     fn answer(&self, agent: Agent, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
             let (mut head, body) = request.into_parts();

@@ -19,6 +19,7 @@ impl LinkHandler for Api {
         "/v1/"
     }
 
+    /// Responds to a request that a server of another datacenter has forwarded over a link.
     fn answer_link(&self, _: String, mut request: Request<Incoming>) -> AgentResponse<'_> {
         let node = request
             .headers()

@@ -207,6 +207,7 @@ async fn accept(
         // Each poll of a token takes its lock, so connections do not share one.
         let api = api.clone();
         let stop = stop.child_token();
+        // The descriptor counts against the limit of the process until the task ends.
         let release = |()| drop(descriptor);
         match arrived {
             AcceptedStream::Tcp(stream) => {

@@ -46,6 +46,7 @@ pub(super) fn report(call: &Call<'_>, route: &Route, response: &mut Response) {
     let value = HeaderValue::from_str(&escaped).expect("an escaped text is printable");
     response.headers_mut().insert(HEADER, value);
 
+    // Every response has the header, but the log gets each mistake only once.
     for warning in warnings {
         let mistake = (name.clone(), warning);
         if LOGGED.get(&mistake).is_none() {

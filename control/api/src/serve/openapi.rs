@@ -101,6 +101,7 @@ pub(crate) fn describe(routes: impl Iterator<Item = &'static Route>) -> Value {
     })
 }
 
+/// The OpenAPI operation of a route. The schemas that it refers to are collected in `generator`.
 fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let mut parameters: Vec<Value> = Vec::new();
     if let Some((_, argument)) = route.template.split_once('{') {

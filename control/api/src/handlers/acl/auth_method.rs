@@ -250,6 +250,7 @@ async fn put_method(
         .propose(Command::Acl(AclCommand::AuthMethodPut { method, write }))
         .await?;
 
+    // Read back for the indexes, which the state machine sets.
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_auth_method(&name)

@@ -90,6 +90,7 @@ fn time_text(time: Option<SystemTime>) -> Text {
     }
 }
 
+/// Tells for each permission in the body whether a token has it, by setting its `Allow`.
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut questions: Vec<Authorization> = call.acl_body("Authorization").await?;
     if questions.len() > QUESTIONS_MAX {

@@ -84,6 +84,7 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     let registry = call.api.cluster.registry();
     let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
     let token = shown(&registry, row, secret.reveal());
+    // Unlike other responses with a token, this one repeats the secret as `ID`.
     Ok(json(
         &Token {
             id: secret.reveal().to_string(),

@@ -146,6 +146,7 @@ async fn put_role(
     let name = name("Role", &request.name, NAME_MAX)?;
     let description = description(&request.description)?;
     let sources = sources(&registry, &given)?;
+    // The change must not take `global-management` from the last token that has it.
     check_role(&registry, &id, &sources)?;
 
     let role = Box::new(RoleRow {

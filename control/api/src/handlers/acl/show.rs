@@ -147,8 +147,10 @@ pub(crate) fn synthetic_policy(template: Template, name: &str, description: Stri
     }
 }
 
-/// The policies that identities and templates stand for.
+/// The policies that identities and templates stand for. They are not stored: they are made only
+/// to be shown in an expanded token.
 fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
+    // Limits a policy to some datacenters. An empty list means all of them.
     let within = |policy: Policy, datacenters: &[Text]| Policy {
         datacenters: (!datacenters.is_empty()).then(|| Some(texts(datacenters))),
         ..policy

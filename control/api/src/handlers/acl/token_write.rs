@@ -113,6 +113,8 @@ fn split(request: &TokenRequest) -> PolicySources {
     }
 }
 
+/// Creates a token. An import (`?import`) copies a token of another cluster, so it may keep that
+/// token's auth method, and a secret that is no UUID.
 pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: TokenRequest = call.acl_body("Token").await?;
     let registry = call.api.cluster.registry();
@@ -195,6 +197,7 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
 
     let registry = call.api.cluster.registry();
+    // In a secondary, the request goes to the primary unless the token is known to be local.
     call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     let known = registry
         .acl_token(&accessor)
@@ -207,6 +210,7 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         roles: roles(&registry, &request.roles)?,
         ..(**known).clone()
     };
+    // The change must not take `global-management` from the last token that has it.
     check_token_update(&registry, &token)?;
     let command = AclCommand::TokenPut {
         token: Box::new(seed::digested(token)),

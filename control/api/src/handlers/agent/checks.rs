@@ -213,8 +213,8 @@ async fn deliver(
         return Ok(reply::empty());
     }
 
-    // A success or a final error is the response. Other errors, and an attempt without a result,
-    // fall through.
+    // With a leader, its success or final error is the response. Without one, or after an error
+    // that may pass, the agent keeps the status itself.
     let checks = call.api.checks.clone();
     let sent = beat.clone();
     let delivered = async move |answer: Answer| {

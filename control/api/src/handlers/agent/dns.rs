@@ -24,6 +24,7 @@ pub(crate) const ROUTES: &[Route] = &[get(
 
 const LABEL_LENGTH: usize = 63;
 
+/// Asks this node's own DNS server for a service, and responds with its reply.
 async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
     let identity = &call.api.identity;
     let service = call.argument("Missing service name")?;

@@ -230,6 +230,7 @@ fn lan_members(api: &Api) -> Vec<(String, Value)> {
         .collect()
 }
 
+/// Lists the members of this datacenter, or with `?wan` the servers of all datacenters.
 fn members(call: &Call<'_>) -> Result<Response, Failure> {
     if let Some(segment) = call
         .params

@@ -53,6 +53,7 @@ pub(crate) fn named(call: &Call<'_>) -> Result<Option<PresenceId>, Failure> {
         .transpose()
 }
 
+/// Begins a presence: a response without an end, whose every line names its id.
 fn open(call: &Call<'_>) -> Result<Response, Failure> {
     call.access()?;
     if !call.accept_changes {
@@ -87,6 +88,7 @@ fn open(call: &Call<'_>) -> Result<Response, Failure> {
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     response.headers_mut().insert(HEADER, HeaderValue::from(id));
+    // It occupies its connection for good, so it must not use up the client's ordinary ones.
     response.extensions_mut().insert(CountedApart);
     Ok(response)
 }

@@ -31,6 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[get(
 .of_agent()
 .needs(Right::Agent(Level::Read))];
 
+/// Describes this node in the form of Consul's `/v1/agent/self`.
 fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     let api = call.api;
     let identity = &api.identity;

@@ -144,6 +144,7 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
             .unwrap_or(instance);
         let mut service = AgentService::of(instance, call.api.datacenter());
         let hash = content_hash(&service);
+        // A change of any service wakes the reader, so the hash is compared again each time.
         if seen == Some(&hash) && wait.until(subscription.changed()).await {
             continue;
         }

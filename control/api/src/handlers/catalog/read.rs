@@ -90,6 +90,7 @@ fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
+/// The query for the list of nodes.
 fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter(&options)?;
     let datacenter = call.api.datacenter().clone();

@@ -124,6 +124,7 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
 
     let instance = match request.service {
         None => None,
+        // An empty `Service` object counts as none.
         Some(service) if service.service.is_empty() && service.id.is_empty() => None,
         Some(service) if service.service.is_empty() => {
             return Err(refused("Must provide service name with ID"));
@@ -234,6 +235,7 @@ pub(crate) fn new_check(
             .map_err(|error| InvalidRequest(format!("Invalid ServiceID: {error}")))?,
     };
 
+    // Without a `Type`, the kind is that of the probe in the definition.
     let (definition, stated_kind, shown_definition) = definition(request.definition)?;
     let kind = if request.kind.is_empty() {
         stated_kind

@@ -122,6 +122,7 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
             return Ok(response);
         }
         over = !wait.until(changed.changed()).await;
+        // The token may have changed during the wait.
         access = call.access()?;
     }
 }

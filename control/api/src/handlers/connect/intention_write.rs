@@ -55,6 +55,7 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         };
         call.api.heavy(check).await.map_err(Failure::BadRequest)?;
 
+        // Index 0 requires that there is still no entry. An entry goes with its last source.
         let cas = Some(row.map_or(Index::ZERO, |row| row.modified));
         let command = if !entry.sources.is_empty() {
             Command::ConfigSet {

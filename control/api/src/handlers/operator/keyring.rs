@@ -74,6 +74,7 @@ fn check_relay(call: &Call<'_>) -> Result<(), Failure> {
     }
 }
 
+/// Asks the members which gossip keys they have, or with `?local-only` only this node.
 async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
     check_relay(call)?;
     let only_here = call
