@@ -145,6 +145,7 @@ impl NodeRow {
     }
 }
 
+/// Lists all nodes, or with `-service` those that have an instance of it.
 async fn nodes(flags: Nodes) -> Result<(), Failure> {
     let target = match &flags.service {
         Some(service) => Target::of("/v1/catalog/service/", service),

@@ -156,6 +156,7 @@ pub(crate) fn run(
 ) -> CommandResult {
     let Cli { command } =
         Cli::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))?;
+    // Called as `consul`, the binary does not ask here, because Consul's commands do not.
     if exit_codes == ExitCodes::Own {
         confirm::ask_on_terminal(matches)?;
     }

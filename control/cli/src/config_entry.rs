@@ -252,6 +252,7 @@ async fn names(list: List) -> CommandResult {
     Ok(0)
 }
 
+/// Deletes the entry that the flags name, or that a file describes.
 async fn remove(delete: Delete) -> CommandResult {
     let (kind, name) = match (&delete.filename, &delete.kind, &delete.name) {
         (Some(path), None, None) => entry(path).map(|(_, kind, name)| (kind, name))?,

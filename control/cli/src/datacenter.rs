@@ -161,6 +161,7 @@ fn promotion_warnings(datacenters: &[DatacenterReport], force: bool) -> Vec<Stri
             .is_some_and(|link| link.state == LinkState::Up)
     };
     let primary = datacenters.iter().find(|row| row.primary);
+    // This datacenter is the primary already, so nothing changes for the others.
     if primary.is_some_and(|primary| primary.local) {
         return Vec::new();
     }

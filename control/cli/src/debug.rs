@@ -84,7 +84,8 @@ struct Archive {
     missing: Map<String, Value>,
 }
 
-/// Runs `debug`.
+/// Runs `debug`: collects what a node reports into an archive. A part that cannot be read is named
+/// in the archive's index; only an unreachable node ends the capture.
 pub(crate) async fn run(debug: Debug) -> CommandResult {
     let duration = time("-duration", &debug.duration)?;
     let interval = time("-interval", &debug.interval)?;

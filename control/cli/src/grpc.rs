@@ -58,7 +58,7 @@ struct Bootstrap {
     client: ClientFlags,
 }
 
-/// Runs a subcommand of `grpc`.
+/// Runs `grpc bootstrap`: prints the file that tells a gRPC client its xDS servers and who it is.
 pub(crate) async fn run(grpc: Grpc) -> CommandResult {
     let GrpcCommand::Bootstrap(flags) = grpc.command;
     let api = flags.client.api()?;

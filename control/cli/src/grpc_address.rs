@@ -149,6 +149,7 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         port,
         tls,
     };
+    // The port without TLS is preferred if the agent has both.
     let plain = ports.plain.map(|port| found(port, false));
     plain
         .or_else(|| ports.tls.map(|port| found(port, true)))

@@ -200,7 +200,7 @@ impl History {
                  its -version.",
             );
         }
-        // A server that knows no purges of single versions would ignore them.
+        // A server of an earlier release ignores `?version=`, and would purge all old versions.
         if !versions.is_empty() && self.purges().await?.is_none() {
             return Err(Failure::new(
                 Kind::Failed,

@@ -130,6 +130,7 @@ fn report(
             .trim_end(),
     );
 
+    // Consul tells an unknown command from wrong arguments by its exit code.
     let names_command = arguments
         .get(1)
         .is_some_and(|word| definition.find_subcommand(word).is_some());

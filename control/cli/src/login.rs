@@ -39,7 +39,7 @@ pub(crate) struct Logout {
     client: ClientFlags,
 }
 
-/// Runs `login`.
+/// Runs `login`: exchanges a bearer token for an ACL token, and writes its secret to a file.
 pub(crate) async fn login(login: Login) -> CommandResult {
     let bearer = file_text(&login.bearer_token_file)?.trim().to_owned();
     if bearer.is_empty() {

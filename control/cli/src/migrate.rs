@@ -49,7 +49,7 @@ pub(crate) struct Export {
     file: Option<PathBuf>,
 }
 
-/// Runs `import`.
+/// Runs `import`: copies a running Consul, or a document of `export`, into this cluster.
 pub(crate) async fn import(import: Import) -> CommandResult {
     let target = import.client.api()?.current().remote();
     let source = match (import.source.as_str(), &import.from.from) {

@@ -172,6 +172,7 @@ pub(crate) async fn run(operator: Operator) -> CommandResult {
     }
 }
 
+/// Lists the Raft servers, each with the number of commits by which it trails the leader.
 async fn list_peers(flags: Peers) -> CommandResult {
     let api = flags.client.api()?;
     let target = Target::new("/v1/operator/raft/configuration");

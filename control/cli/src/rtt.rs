@@ -22,7 +22,8 @@ pub(crate) struct Rtt {
     to: Option<String>,
 }
 
-/// Runs `rtt`.
+/// Runs `rtt`: estimates the round trip between two nodes from their network coordinates. Nothing
+/// is measured.
 pub(crate) async fn run(rtt: Rtt) -> CommandResult {
     let api = rtt.client.api()?;
     let to = match (&rtt.to, rtt.wan) {

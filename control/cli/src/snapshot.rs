@@ -124,6 +124,7 @@ fn verified(path: &Path) -> Result<Verified, Failure> {
     Ok(Verified { meta, file, length })
 }
 
+/// Downloads a snapshot piece by piece into a private file, and verifies it.
 async fn save(flags: Saved) -> CommandResult {
     let api = flags.client.api()?;
     let target = api.full(Target::new("/v1/snapshot"), true);

@@ -66,7 +66,7 @@ async fn follow(watch: Watch) -> CommandResult {
     let mut progress = Progress::new(watch.query.kind);
     let mut failures = 0;
     loop {
-        // Rounds keep a least distance, so that a stream of changes does not become a busy loop.
+        // A round takes at least this long, so that frequent changes do not cause a busy loop.
         let next = Instant::now() + ROUND_MIN;
         match poll(&api, watch.query.kind, &target, progress.index()).await {
             Ok(found) => {

@@ -18,7 +18,7 @@ pub(super) struct Position<'a> {
 }
 
 impl<'a> Position<'a> {
-    /// Parses the line; `None` if it ends inside quotes.
+    /// Finds which argument of which command is being typed; `None` if the line ends inside quotes.
     pub(super) fn at_end(root: &'a Command, line: &str) -> Option<Self> {
         // Append a letter, so that splitting keeps an empty last word.
         let mut words = shlex::split(&format!("{line}x"))?;
@@ -37,6 +37,7 @@ impl<'a> Position<'a> {
         // The complete words after the binary's name lead to the subcommand and its flags.
         let mut positionals = 0;
         for word in words.iter().skip(1).skip_while(|word| *word == "consul") {
+            // Within this loop, `argument` is a flag that still waits for its value.
             if let Some(flag) = at.argument.take() {
                 at.flags
                     .extend(flag.get_long().map(|name| (name, word.clone())));

@@ -36,6 +36,7 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
         cluster: None,
         service: None,
     };
+    // Invalid settings and silent addresses are findings, not errors of the command.
     let api = match flags.api() {
         Ok(api) => api,
         Err(failure) => {

@@ -194,7 +194,8 @@ impl RemoteJob<'_> {
         }
     }
 
-    /// Writes the job, fires the event, and follows the results until the nodes are silent.
+    /// Writes the job, fires the event, and follows the results until the nodes are silent for
+    /// `wait`. `replication` is the pause between the write and the event.
     async fn ask(
         &self,
         exec: &Exec,
@@ -202,13 +203,16 @@ impl RemoteJob<'_> {
         wait: Duration,
         replication: Duration,
     ) -> CommandResult {
-        // The job is written as a lock of the session, so that it is deleted with the session.
         let json = |error| Failure::caused_by(Kind::Failed, "writing JSON", &error);
+
+        // The job is written as a lock of the session, so that it is deleted with the session.
         let how = KvPut {
             acquire: Some(self.call.session.clone()),
             ..KvPut::default()
         };
         let job = serde_json::to_vec(job).map_err(json)?;
+        // The event has a digest of the job, so that a client that may only write keys cannot
+        // replace it.
         let call = serde_json::to_vec(&self.call.clone().with_digest(&job)).map_err(json)?;
         if !self
             .api

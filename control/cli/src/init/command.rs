@@ -187,7 +187,8 @@ fn absolute(text: &str) -> Result<String, String> {
     }
 }
 
-/// Runs `init`.
+/// Runs `init` in one of its three forms: it changes a running cluster, adds servers to one, or
+/// creates the directory of a new one.
 pub(crate) async fn run(mut init: Init) -> CommandResult {
     // Where no service needs a command, `--` only ends the flags.
     let has_port = |(_, port): &(String, Option<u16>)| port.is_some();

@@ -73,6 +73,7 @@ fn check_against(primary: &Directory, datacenter: &str, servers: &[Node]) -> Res
     Ok(())
 }
 
+/// The text that is printed for a new cluster: what its directory holds, and the next steps.
 fn summary(folder: &Path, servers: &[Node]) -> String {
     let part = |server: &Node| {
         cells([

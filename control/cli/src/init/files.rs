@@ -86,6 +86,8 @@ impl Cluster {
         Ok(files)
     }
 
+    /// A primary gets the management token in its configuration. A secondary gets a link to the
+    /// primary and a replication token, which `finish.sh` creates there.
     fn role_parts(&self, management_token: &str) -> RoleParts {
         let Some(Directory {
             datacenter,

@@ -116,6 +116,8 @@ Copy the directory to {address}, and run there:
         files.make(&cluster.ca, self.days)
     }
 
+    /// The names and contents of the sidecar's files. Its token is only noted in `addition`, which
+    /// creates it later.
     fn sidecar_files(
         &self,
         service: &Service,

@@ -53,7 +53,8 @@ pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> Command
     Err(Failure::new(Kind::Failed, format!("not renewed: {}", failed.join(", "))).hint(hint))
 }
 
-/// Signs the key of one node again, stores the certificate in its part, and sends it to the node.
+/// Makes a new certificate for the present key of one node, stores it in the node's subdirectory,
+/// and sends it to the node.
 async fn renew(
     cluster: &Directory,
     node: &Node,

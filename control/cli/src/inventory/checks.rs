@@ -147,7 +147,7 @@ impl Report {
     }
 }
 
-/// Several nodes can have a check with the id.
+/// Prints the details and the output of the check with this id, once for each node that has one.
 async fn get(id: &str, selection: &Selection) -> CommandResult {
     let (found, others): (Vec<_>, Vec<_>) = selection
         .read()

@@ -238,7 +238,8 @@ impl Which {
         })
     }
 
-    /// Returns the index of the node, and the instance.
+    /// Finds the instance by its id, and by `-node` if that is given. Returns the index of its node
+    /// in `nodes`, and the instance.
     fn select(&self, nodes: &[Node]) -> Result<(usize, WithJson<Definition>), Failure> {
         let id = &self.instance;
         let mut found: Vec<_> = instances(nodes)

@@ -93,6 +93,8 @@ pub(crate) async fn run(kv: Kv) -> CommandResult {
     }
 }
 
+/// Runs `kv get`: prints the names below a prefix (`-keys`), the keys below it with their values
+/// (`-recurse`), or one value.
 async fn read(get: Get) -> CommandResult {
     let api = get.client.api()?;
     let key = without_leading_slash(get.key.as_deref().unwrap_or_default());
@@ -181,6 +183,7 @@ fn details(row: &KvShown, base64: bool) -> Result<String, Failure> {
         .collect())
 }
 
+/// Runs `kv delete`. Only with `-recurse` may the key be empty, which deletes all keys.
 async fn remove(delete: Delete) -> CommandResult {
     let key = without_leading_slash(delete.key.as_deref().unwrap_or_default());
     match (delete.recurse, delete.cas, delete.modify_index) {

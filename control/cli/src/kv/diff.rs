@@ -32,7 +32,8 @@ pub(super) struct Diff {
 /// Values, and flags where they are known, by the part of the key after the prefix.
 type Side = BTreeMap<String, Compared>;
 
-/// Runs `kv diff`.
+/// Runs `kv diff`: compares a key with another key or a file, or else two of its own versions. The
+/// exit code tells whether they differ.
 pub(super) async fn run(diff: Diff) -> CommandResult {
     let api = diff.client.api()?;
     let key = without_leading_slash(&diff.key);

@@ -20,7 +20,7 @@ pub(super) struct Edit {
     key: String,
 }
 
-/// Runs `kv edit`.
+/// Runs `kv edit`: opens the value in the user's editor, and writes it back if it has changed.
 pub(super) async fn run(edit: Edit) -> CommandResult {
     let api = edit.client.api()?;
     let key = without_leading_slash(&edit.key);

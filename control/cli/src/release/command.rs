@@ -247,6 +247,7 @@ async fn clear(OfRelease { only, of }: OfRelease) -> CommandResult {
     Ok(0)
 }
 
+/// Starts a release, and follows it to its end unless `-detach` is set.
 async fn start(flags: Start) -> CommandResult {
     let Start {
         new,

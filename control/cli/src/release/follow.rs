@@ -41,6 +41,7 @@ pub(super) async fn follow(
     Ok(code)
 }
 
+/// Polls a release and shows its progress until it ends. Only a promotion has exit code 0.
 async fn until_end(
     api: &Api,
     mut report: ReleaseReport,
@@ -55,6 +56,7 @@ async fn until_end(
         }
         match report.current.state {
             ReleaseState::Promoted => return Ok(0),
+            // The leader has stopped comparing the versions, without a promotion.
             state if !state.is_guarded() => return Ok(PROBLEMS_FOUND),
             _ if timeout.is_some_and(|timeout| began.elapsed() >= timeout) => {
                 let text = "the release has not ended in time, and goes on";

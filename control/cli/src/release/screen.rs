@@ -86,6 +86,7 @@ fn headline(
     format!("{service} {} is {}{share}", current.label, current.state)
 }
 
+/// Prints the state of a release, the figures of its two versions, and its decisions so far.
 pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
     let id = report.current.release;
     print_line(format!("{} (id {id})", headline(report)))?;

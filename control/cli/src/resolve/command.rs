@@ -78,7 +78,8 @@ async fn ignored(api: &Api, service: &str) -> Result<Vec<String>, Failure> {
     Ok(ignored_by_grpc(&answer.chain))
 }
 
-/// Prints the instances.
+/// Prints the instances that a call would go to, with their shares. The exit code tells whether
+/// there is any.
 pub(crate) async fn run(resolve: Resolve) -> CommandResult {
     if !resolve.path.starts_with('/') {
         let text = format!("-path {:?} is invalid; it begins with /", resolve.path);
@@ -96,8 +97,9 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
         source: None,
     };
 
-    // If the token sees no instance, "none can be called" would be a false diagnosis.
     let (facts, hidden) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
+
+    // If the token sees no instance, "none can be called" would be a false diagnosis.
     let hidden_instances = hidden.instances.map(|(service, permission)| {
         format!("access control hides instances of {service}: the token lacks {permission}")
     });

@@ -189,6 +189,8 @@ fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
     out
 }
 
+/// The table of services, with a row for each of their callers if the view asks for that. It has
+/// columns about connections only if some row has any.
 fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
     let figures = if view.by_caller {
         &report.edges

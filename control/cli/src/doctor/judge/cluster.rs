@@ -10,6 +10,8 @@ use crate::doctor::server::ServerFacts;
 
 const SERVICE_PROBLEMS_MAX: usize = 12;
 
+/// Turns the cluster's report of problems into findings, and compares the members that the
+/// contacted `servers` see.
 pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerFacts]) {
     note_what_works(findings, report);
 
@@ -20,6 +22,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
             // The connection has a finding for the certificate that it meets.
             Area::Tls if problem.node.is_empty() && problem.service.is_empty() => {}
             Area::Tls | Area::Mesh => add(findings, Part::Tls, problem),
+            // Those of services follow below, and calls have a part of their own.
             Area::Services | Area::Calls => {}
         }
     }

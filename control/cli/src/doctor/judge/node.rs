@@ -68,6 +68,7 @@ fn services(findings: &mut Findings, node: &NodeFacts) {
     }
 }
 
+/// Judges how much disk space and memory the node's host has left.
 fn host(findings: &mut Findings, host: &ReadResult<Host>) {
     let Some(host) = host.value() else {
         return findings.skipped(

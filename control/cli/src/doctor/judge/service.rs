@@ -15,6 +15,7 @@ use crate::doctor::finding::{Findings, Outcome, Part};
 use crate::doctor::server::reason;
 use crate::doctor::service::{Instance, ServiceFacts, is_remote};
 
+/// Judges whether the named service can be called: its rules, its instances, and its name in DNS.
 pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts, now: i64) {
     let name = &service.name;
     let instances = match &service.instances {
@@ -183,6 +184,8 @@ fn instance(findings: &mut Findings, instance: &Instance, state: InstanceState, 
     }
 }
 
+/// Reports a port that cannot be reached, or else each critical check. `label` names the instance
+/// in the findings, and `fault` is their outcome.
 fn port_and_checks(findings: &mut Findings, instance: &Instance, label: &str, fault: Outcome) {
     let entry = &instance.entry;
     match &instance.connected {
