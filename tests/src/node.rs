@@ -303,6 +303,7 @@ struct Server {
 }
 
 impl Server {
+    /// Starts a server with the flags of the test, apart from their ports.
     fn start(data_dir: Option<&Path>, flags: &[String]) -> Self {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let mut command = Node::command(data_dir, &[]);

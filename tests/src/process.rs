@@ -55,6 +55,7 @@ impl Process {
         (process, input)
     }
 
+    /// Starts the command, with a thread for each output stream that keeps its newest bytes.
     fn spawn(command: &mut Command) -> Self {
         let name = Path::new(command.get_program())
             .file_name()

@@ -37,6 +37,7 @@ pub(crate) fn all() -> Outcome {
     needs::find("c++").ok_or_else(|| {
         missing("libFuzzer needs a C++ compiler, and `c++` is missing".to_owned())
     })?;
+
     let sources = workspace().join("tests/fuzz");
     let target = workspace().join("target/fuzz");
     let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?.stdout;
@@ -54,6 +55,7 @@ pub(crate) fn all() -> Outcome {
         .env("RUSTFLAGS", FLAGS)
         .env("CARGO_TARGET_DIR", &target))?;
     let built = target.join(&*host).join(built);
+
     let files = std::fs::read_dir(sources.join("fuzz_targets"))
         .map_err(|error| format!("listing the fuzz targets: {error}"))?;
     let names: Vec<OsString> = files
@@ -70,6 +72,7 @@ pub(crate) fn all() -> Outcome {
             .current_dir(&target)
             .args(limits))
     };
+
     // One target uses one core.
     for group in
         names.chunks(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))

@@ -78,6 +78,7 @@ pub(crate) fn tool(tool: &Tool) -> Result<(), String> {
     fs::write(tool.completion_mark(), "").map_err(failed)
 }
 
+/// Installs a tool into an empty directory, with the package manager of its source.
 fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
     let go = |project: &str, packages: &str| {
         let mut go = Command::new("go");
@@ -91,6 +92,7 @@ fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
             .current_dir(workspace().join(project))
             .args(["-q", "-B", goal, &output]))
     };
+
     match tool.source {
         Source::Conda(version) => run(Command::new("micromamba")
             .args([
@@ -177,6 +179,7 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
         .current_dir(&sources)
         .arg("-xmf")
         .arg(&archive))?;
+
     let packages = [
         "--package",
         "callboard-control",
@@ -187,6 +190,7 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
         .args(packages)
         .arg("--manifest-path")
         .arg(sources.path().join("Cargo.toml")))?;
+
     let built = workspace().join(TARGET).join("debug");
     let installed = directory.join("bin");
     let copy = |program| fs::copy(built.join(program), installed.join(program)).map(drop);

@@ -30,6 +30,7 @@ type Report<'a> = (&'a str, Outcome, Duration);
 /// Long steps that scripts may also name without `long`.
 const ALIASES: [&str; 3] = ["features", "fuzz-targets", "semver"];
 
+/// Runs the named steps, or all steps. Without `long`, a name that is no step selects tests.
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
     let is_long = arguments.next_if_eq("long").is_some();
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
         ("cargo verify", steps::STEPS)
     };
     let names: Vec<String> = arguments.collect();
+
     if names
         .iter()
         .any(|name| ["--list", "--help", "-h"].contains(&name.as_str()))
@@ -55,6 +57,8 @@ fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
+
+    // The names become steps to run, and `suites`: the names of test binaries or modules.
     let is_named = |step: &Step| names.iter().any(|name| name == step.name);
     let aliased = long::STEPS
         .iter()
@@ -71,6 +75,7 @@ fn main() -> ExitCode {
         println!("unknown step {unknown:?}; `{command} --list` lists the steps");
         return ExitCode::from(2);
     }
+
     let start = Instant::now();
     let reports: Vec<Report<'_>> = std::thread::scope(|scope| {
         // The installation mostly waits for downloads, so a full run starts it beside the lints. It

@@ -54,6 +54,7 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
             "release"
         }
     };
+
     let mut command = cargo_by(&install::cargo_tool(
         "cargo-nextest",
         &[Source::Conda(VERSION), Source::Crate(VERSION)],
@@ -69,6 +70,8 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
     command
         .args(["--message-format", "libtest-json", "--color", "never"])
         .env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1");
+
+    // The tests take the binaries that were built above, instead of building them each.
     let own = std::env::current_exe().expect("the path of this binary is known");
     command.env(
         BIN_DIR_VARIABLE,
@@ -85,6 +88,7 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
     let output = step::output(command)?;
     let log = String::from_utf8_lossy(&output.stderr);
     let tally = Tally::of(&String::from_utf8_lossy(&output.stdout), needs::strict());
+
     log.lines()
         .map(str::trim)
         .filter(|line| line.starts_with("figure:"))
@@ -106,9 +110,12 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
         tally.passed,
         tally.failed.len()
     );
+
     if !tally.failed.is_empty() {
         return Err(Stop::Failed(tally.failed.join("\n")));
     }
+
+    // For nextest, a test with an unmet need has failed. Any other failure of it is an error.
     let is_explained =
         output.status.success() || (output.status.code() == Some(TESTS_FAILED) && ignored > 0);
     if !is_explained {
@@ -147,10 +154,12 @@ impl Tally {
                 continue;
             };
             let text = |field: &str| event[field].as_str().unwrap_or_default();
+            // A test that lacks something on this machine fails, and names that need in its output.
             let unmet = text("stdout").lines().find_map(|line| {
                 line.strip_prefix(UNAVAILABLE)
                     .or_else(|| line.strip_prefix(MISSING).filter(|_| !is_strict))
             });
+
             if let ("test", Some(seconds)) = (text("type"), event["exec_time"].as_f64()) {
                 tally.slowest.push((seconds, text("name").to_owned()));
             }
@@ -174,6 +183,7 @@ impl Tally {
                 _ => {}
             }
         }
+
         tally.slowest.sort_by(|a, b| b.0.total_cmp(&a.0));
         tally.slowest.truncate(SLOWEST);
         tally
