@@ -69,6 +69,7 @@ pub(crate) enum Rights {
 }
 
 /// Asks for the rights of the client's token.
+/// They are complete only if it has `global-management`, and none but built-in policies.
 pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
     let answer = remote
         .ask(Method::GET, Target::new("/v1/acl/token/self"), "")
@@ -79,6 +80,7 @@ pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
         _ => decode(DOING, &answer.success(DOING)?)?,
     };
 
+    // The policies of its roles count too. A token that may not read a role is limited.
     let mut policies = rows(token["Policies"].clone());
     for role in rows(token["Roles"].clone()) {
         match remote
@@ -338,6 +340,7 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
         return;
     }
 
+    // Of the anonymous token, only the links to its rights are copied.
     let fields = if id == ANONYMOUS {
         &["AccessorID"][..]
     } else {
@@ -365,6 +368,7 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
         row["ExpirationTime"] = json!(time);
     }
 
+    // The placeholder for a hidden secret must not be copied as the secret.
     if row["SecretID"] == HIDDEN {
         contents.lose(unreadable(&id));
         row = without(row, &["SecretID"]);

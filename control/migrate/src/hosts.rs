@@ -80,6 +80,7 @@ impl Host {
         // Only an agent gives its node both an id and this check.
         let has_id = !text(&found, "ID").is_empty();
         let has_agent = has_id && checks.iter().any(|check| check["CheckID"] == SERF_HEALTH);
+        // Mirrored rows on a node with an agent are left from before the agent arrived.
         let leftovers = if has_agent {
             take_mirrored(&mut services, &mut checks)
         } else {
@@ -230,6 +231,7 @@ pub(super) async fn write(
     node: &str,
     changes: &[&(Change, Row)],
 ) -> Result<(), Error> {
+    // Unless the node itself is among the changes, its row stays as it is.
     let mut body = json!({"Node": node, "SkipNodeUpdate": true});
     let mut checks = Vec::new();
     let mut removals = Vec::new();

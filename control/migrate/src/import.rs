@@ -140,6 +140,7 @@ impl<'a> Import<'a> {
         let (source, source_keys) = source.read(prefix, remote).await?;
         let mut access = AccessReader::new(remote);
         let target = read_target(remote, &mut access, &source).await?;
+        // An agent in the target keeps the row of its node, so the source's row is left out.
         let source = source.without_nodes(&target.agents);
 
         // An import deletes nothing, except the check that says that a living host is dead.
@@ -324,6 +325,7 @@ impl<'a> Import<'a> {
             Err(error) => return Err(error),
         };
 
+        // Each part has its own ledger. The rows are entered as if a bridge had copied them.
         for part in [Part::Access, Part::Rules] {
             let mut ledger = Ledger::load(self.remote, part, form).await?;
             for row in granting

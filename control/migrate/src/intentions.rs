@@ -66,6 +66,7 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         if pruned(&source["LegacyMeta"]).is_some() {
             contents.lose(format!("{intention}: copied without its metadata"));
         }
+        // The row will lack something of this source, so it must not be written over the entry.
         if reach(&source) != Reach::Named {
             contents.abridged.insert(row.clone());
         }
@@ -173,6 +174,7 @@ pub(super) async fn write_legacy(
         ));
     }
 
+    // That API has one object for each pair of caller and destination, which is updated by its id.
     let known = list(remote)
         .await?
         .into_iter()

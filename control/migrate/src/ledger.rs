@@ -53,6 +53,7 @@ fn id(row: &RowId) -> u64 {
 impl Ledger {
     const FORMER_PREFIX: &str = "callboard-bridge/rows/";
 
+    /// Reads the pages of one part. `form` says where Callboard stores them.
     pub(crate) async fn load(remote: &Remote, part: Part, form: Form) -> Result<Self, Error> {
         let prefix = format!("{part:?}/").to_lowercase();
         let all = form.ledger(remote).await?;
@@ -61,6 +62,7 @@ impl Ledger {
             .filter_map(|(name, page)| Some((name.strip_prefix(&prefix)?.to_owned(), page)))
             .collect();
 
+        // These two indexes let a change find its page, or one with room, without a search.
         let places = pages
             .iter()
             .flat_map(|(name, page)| page.keys().map(|id| (*id, name.clone())))

@@ -119,6 +119,7 @@ impl<'a> Writer<'a> {
     /// Config entries depend on each other, so refused objects are tried again as long as others
     /// succeed.
     async fn objects(&mut self, mut pending: Vec<&Difference>) -> Result<(), Error> {
+        // The target's entry has sources that its row lacks, and a write would delete them.
         for (_, row) in pending.extract_if(.., |(_, row)| self.target.abridged.contains(&row.name))
         {
             self.refused.insert(
@@ -216,6 +217,7 @@ impl<'a> Writer<'a> {
         // The others are updated by the id that they have in the target.
         let own_id = text(&value, field);
         let id = match self.target.get(row.noun, &row.name) {
+            // An update cannot change the secret or the expiry of a token.
             Some(known) if row.noun == RowKind::Token && needs_new_token(&value, &known) => {
                 self.delete(&Row {
                     value: known.into(),
@@ -230,6 +232,7 @@ impl<'a> Writer<'a> {
                 ));
             }
             Some(known) => text(&known, field),
+            // The anonymous token always exists, even if it is no row because it has no rights.
             None if own_id == ANONYMOUS => own_id,
             // The target has this id under another name, so the object was renamed.
             None if self.ids.contains(&own_id) => {

@@ -77,6 +77,7 @@ fn known_addresses(state: &Move, side: Side) -> &[String] {
 /// [`PAIRING`], so that a later bridge cannot connect one of them to another cluster.
 pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     let own = &remotes[Side::Callboard];
+    // Only a move that an earlier release began has this key. A new one begins with Consul leading.
     let former: Option<Side> = store::load(own, FORMER_LEADER).await?;
     let leader = former.unwrap_or(Side::Consul);
 

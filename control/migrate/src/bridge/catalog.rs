@@ -397,6 +397,7 @@ impl<'a> Mirrors<'a> {
         self.rewritten = rewritten;
         round.wrote(side, changes.len(), &refused);
 
+        // A node whose write was refused exists only if it did before.
         let exists = |name: &String| {
             present.get(RowKind::Node, name).is_some()
                 || !refused.contains_key(&RowId {
@@ -469,6 +470,9 @@ fn is_proxy(service: &Value) -> bool {
 
 /// A host as the other side gets it: marked, outside the mesh, and with checks that are not run
 /// there.
+///
+/// The mark is the metadata key `BRIDGE` with the `origin` of the host. On a check, it is the end
+/// of the notes. A later round tells the bridge's rows from those of users and agents by it.
 fn mirror(mut host: Host, origin: &str) -> Host {
     host.node["Meta"][BRIDGE] = json!(origin.to_lowercase());
     if !host.has_agent {

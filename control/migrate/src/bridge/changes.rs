@@ -54,6 +54,7 @@ pub(super) async fn watch(context: &Context<'_>, side: Side) -> Infallible {
         let lists = lists
             .iter()
             .map(|(part, target)| follow(context, side, *part, |_| target.clone()));
+        // A change may be missed after a failure, so a round is due.
         if let Err((part, error)) = tokio::try_join!(
             futures_util::future::try_join_all(lists),
             keys(context, side)
@@ -103,6 +104,7 @@ async fn follow(
         WAIT
     };
 
+    // The first response always differs from index 0, so each new watch begins with a round.
     let mut seen = 0;
     loop {
         let response = context.remotes[side]

@@ -248,6 +248,8 @@ impl<'a> Copier<'a> {
         let follower = leader.other();
         let mut round = Round::default();
 
+        // The *mark* of a row is the digest of its contents. The plan compares the marks of both
+        // sides with those of their last agreement, which the ledger has.
         let mut contents = Default::default();
         self.read_sides(&[follower, leader], &mut contents).await?;
         let plan = self.plan_objects(&contents, leader, scope);
@@ -267,6 +269,7 @@ impl<'a> Copier<'a> {
                 .await?;
             round.written += plan.writes.len() - refused.len();
 
+            // The follower may store a row in another form, so the ledger gets what is read back.
             self.read_sides(&[follower], &mut contents).await?;
             for (row, then, entry) in plan.before {
                 let now = contents.each_ref().map(|side| side.mark(&row));

@@ -131,6 +131,7 @@ async fn complete(
     }
     drop(paused);
 
+    // The carried sessions live on in Callboard, so their originals in Consul end.
     if !carried.is_empty() {
         // Renewals that are under way still go to Consul.
         sleep(DRAIN).await;

@@ -48,6 +48,9 @@ pub(super) enum Step {
 }
 
 /// Compares a row on both sides with the ledger, which tells on which side it has changed.
+///
+/// A *mark* is the digest of the row on one side, or `ABSENT`. The leader's changes are copied. A
+/// change on the following side is a conflict, unless one of the exceptions below holds.
 pub(super) fn decide(row: &RowId, case: Case) -> Step {
     let Case {
         leader,
@@ -69,6 +72,7 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
         // Deleting the key would end the block.
         (Lock::Blocked, _) if now[leader] == ABSENT => return Step::Record,
         (Lock::Held, _) => return Step::Conflict,
+        // The follower's state is the bridge's own work: a block, or an unconfirmed write.
         (Lock::Blocked, _) | (_, Some(Entry::Writing)) => return Step::Write,
         _ if is_own && overwrites && leader == Side::Callboard && !is_token => return Step::Write,
         _ if is_own => return Step::Own,

@@ -28,6 +28,8 @@ pub(super) fn outcome(phase: Phase) -> &'static str {
 }
 
 /// Fails if the move cannot end in this way.
+/// `phase` is the end that is asked for: after `Finished` only Callboard stays, and after an abort
+/// only Consul.
 pub(super) async fn check(
     consul: WayToConsul<'_>,
     own: &Remote,
@@ -188,6 +190,7 @@ pub async fn end(
     // Whatever it has left undone, or everything if none runs, is done here through a server.
     let (mut state, _) = current(&own).await?;
     let mut left = Vec::new();
+    // A move without a leading side has ended. It cannot end a second time in the other way.
     if state.phase.leader().is_none() && state.phase != phase {
         return Err(Error::Conflict(outcome(state.phase).to_owned()));
     }

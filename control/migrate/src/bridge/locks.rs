@@ -214,6 +214,7 @@ pub(super) async fn carry_over(
         let id = &session.id;
         let node = nodes.get(&session.node.as_str().to_lowercase());
         let has_agent = node.is_some_and(|host| host.has_agent);
+        // An interrupted cutover may have created the session already.
         let exists = present.iter().any(|old| old.id == *id);
         let request = (!exists).then(|| unmirrored(&session, has_agent));
 

@@ -109,6 +109,7 @@ impl Bridge<'_> {
         let own = &self.remotes[Side::Callboard].clone();
         let mut board = begin::stored(own).await?;
         row::require_own(&board)?;
+        // Remembered across attempts, to tell a loss of data from a move that has not begun.
         self.has_seen_move |= board.state.is_some();
 
         // A standby checks its settings before it waits, so that a mistake shows at its start.

@@ -105,6 +105,8 @@ pub(super) async fn arm(
     alive: &Lease,
     round: &mut Round,
 ) -> Result<(), Error> {
+    // A transaction is *armed* by a key with its id, without which it fails. So the key of a new
+    // one is written before the agents get it.
     let transactions = cover.transactions();
     let armed: BTreeMap<String, bool> = store::load_all(remote, ARMED).await?;
     for id in transactions.keys().filter(|id| !armed.contains_key(*id)) {
@@ -138,6 +140,7 @@ pub(super) async fn arm(
         );
     }
 
+    // With one address, a single failed agent would take the only watchdog with it.
     if results.len() == 1 && servers::peers(remote).await?.len() > 1 {
         let flag = ["-from", "-http-addr"][side];
         round.add(

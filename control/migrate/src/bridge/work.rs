@@ -180,6 +180,7 @@ impl Work<'_> {
 
     /// Brings the watchdogs up to date, and reports what a failure would find unprepared.
     async fn arm_watchdogs(&self) -> Result<(), Error> {
+        // Two calls must not interleave: each disarms the transactions that it does not know.
         let _arming = self.arming.lock().await;
         let context = self.context;
 
