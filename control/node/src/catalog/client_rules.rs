@@ -121,6 +121,7 @@ pub fn remove_unusable(chain: &mut Chain) -> Vec<String> {
     removed
 }
 
+/// Checks that clients accept the condition of a route. An error names the first faulty field.
 fn condition(route: &Route) -> Checked {
     let Some(http) = route
         .matches

@@ -159,6 +159,7 @@ pub fn explain(
     }
     let mut settings = BalancerSettings::default();
     settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
+    // An application that passes a key is taken to choose its instance by that key.
     if key.is_some() {
         settings.policy = Policy::DxHash;
     }
@@ -280,6 +281,7 @@ impl<'a> Trace<'a> {
         cut_off: &[String],
     ) {
         let targets = resolved.rules().targets();
+        // The failovers are noted first, to explain the instances of those that get no call.
         for (target, _) in chosen.action.shares() {
             let failovers = targets[target].failover.iter();
             self.standby

@@ -87,6 +87,7 @@ impl Difference {
             });
         }
 
+        // A service has no row in the registry: it exists as long as it has an instance.
         for service in services {
             let is_in = |registry: &Registry| registry.service(&service).next().is_some();
             let action = match (is_in(before), is_in(after)) {
@@ -121,6 +122,7 @@ impl Difference {
                 }
             };
 
+            // The *subjects* tell clients what to read again, whether or not the change gets a row.
             if check.service.is_none() {
                 self.touch_node(after, &check.node);
             } else {

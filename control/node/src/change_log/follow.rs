@@ -100,6 +100,7 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
     let mut leader = None;
 
     loop {
+        // Read before the wait: the batch that makes the registry current has old changes too.
         let records_rows = is_current;
         let mut has_members = false;
         let mut has_events = false;
@@ -169,6 +170,7 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             log.shared.journal.lock().check_removed(node, check);
         }
 
+        // The changes during this pause are compared in one step.
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(BATCH_DELAY) => {}

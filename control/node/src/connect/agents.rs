@@ -98,6 +98,7 @@ impl AgentIssuer {
             .push(DnType::CommonName, "client agent");
         params.subject_alt_names = names;
 
+        // The time of renewal has a random part, so that agents do not all renew at once.
         let validity = Certificate {
             not_before: params.not_before.unix_timestamp(),
             not_after: params.not_after.unix_timestamp(),

@@ -243,6 +243,7 @@ pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
         rotation_period: duration("RotationPeriod", config.rotation_period, ROTATION_PERIOD)?,
     })?;
 
+    // For a key without a certificate, a root is created later.
     let own = match (config.private_key.is_empty(), config.root_cert.is_empty()) {
         (true, true) => None,
         (true, false) => return invalid("RootCert needs its PrivateKey, PKCS #8 in PEM"),

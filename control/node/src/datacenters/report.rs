@@ -141,6 +141,7 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
         });
     }
 
+    // The primary follows no other. This datacenter's replication is shown in the primary's row.
     for row in &mut all {
         row.primary = *row.name == *primary;
         row.following.take_if(|_| row.primary);
@@ -150,6 +151,7 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
     all
 }
 
+/// The row of another datacenter: the state of the link to it, and of the copies of its services.
 fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
     let state = match status.connected {
         Some(_) if status.leaderless.is_some() => LinkState::Leaderless,

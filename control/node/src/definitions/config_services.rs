@@ -192,9 +192,11 @@ impl ConfigServices {
     }
 
     /// Makes the definitions of this node equal to `rows`.
+    /// `owned` has the ids that were registered from files: only those may be deregistered.
     async fn replace(&self, rows: Vec<Definition>, wait: Wait) -> Result<(), DefinitionError> {
         let mut owned = self.owned.lock().await;
         let rows = self.with_sidecars(rows)?;
+        // Before they are registered: the scripts of these checks run even where others may not.
         self.checks.set_own(
             rows.iter()
                 .flat_map(|row| &row.checks)

@@ -143,6 +143,7 @@ impl ConsulData {
                 .map_err(io::Error::other)?;
         }
 
+        // What an earlier adoption registered, and Consul has since dropped, goes here too.
         for command in removals(&before, &adopted, node) {
             local
                 .keep(Writer::Node, command)

@@ -343,6 +343,7 @@ impl Search<'_> {
 
         let mut rows = InstanceCache::new(view, *only_passing);
         let mut healthy = instead.unwrap_or_else(|| rows.healthy(lookup));
+        // A client in another datacenter may need the WAN addresses.
         let translates = self.translates_addresses && datacenter != self.home;
         if translates {
             healthy = healthy.iter().map(HealthyInstance::for_wan).collect();

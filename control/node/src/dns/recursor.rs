@@ -81,6 +81,7 @@ pub(super) async fn finish(
             }
         }
         Step::Resolve(mut reply) => {
+            // The reply names hosts instead of addresses. The limits bound the work for one query.
             let hosts: Vec<Text> = reply.hosts().iter().take(HOSTS_MAX).cloned().collect();
             let records_max = if request.edns.is_none() {
                 PLAIN_RECORDS_MAX
@@ -171,6 +172,7 @@ async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> 
         return Vec::new();
     };
 
+    // Only addresses of the requested family are passed on, with the aliases that lead to them.
     let usable = |record: hickory_proto::rr::Record| {
         let data = match record.data {
             RData::A(address) if asked == RecordType::A => RecordData::A(Ipv4Addr::from(address)),

@@ -97,6 +97,7 @@ impl Remote {
             return (rows.place != FoundIn::Unreachable).then(|| Arc::new(rows));
         }
 
+        // A client agent asks a server, and keeps the response for a time when none responds.
         let question = postcard::to_allocvec(&(question, foreign)).ok()?;
         let lookup = &(lookup, there);
 

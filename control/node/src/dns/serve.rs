@@ -86,6 +86,7 @@ pub(super) async fn serve_from(
         }
     }
 
+    // All listeners share one limit of connections.
     let slots = Arc::new(Semaphore::new(shared.options.connections_max));
     for listener in tcp {
         let shared = shared.clone();

@@ -74,6 +74,7 @@ impl Exec {
             call,
             stop.clone(),
         );
+        // A job that is announced again while it runs must not start a second time.
         let Some(running) = RunningJob::start(&self.running, store.keys().job()) else {
             debug!(
                 session = store.session(),

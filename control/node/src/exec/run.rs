@@ -63,6 +63,7 @@ pub(super) async fn run(
     job: Job,
     stop: &CancellationToken,
 ) -> Result<i32, JobStoreError> {
+    // The caller gives up on a node that is silent for `wait`, so an empty piece is due by then.
     let wait = Duration::from_nanos(job.wait.max(0).unsigned_abs());
     let silence = wait.clamp(SILENCE_SHORTEST, SILENCE_LONGEST);
     let mut results = ResultWriter {
@@ -117,6 +118,8 @@ fn code(status: ExitStatus) -> i32 {
 }
 
 /// Writes the output until the program exits.
+/// It is stored in pieces. One that is not full waits briefly for more, and an empty one is written
+/// after `silence` without output.
 async fn write_output(
     program: &mut ChildProcess,
     output: &mut ProcessOutput,
@@ -264,6 +267,7 @@ fn without_tokens(mut command: Command) -> Command {
 
 /// Starts the program of a job. The file of a script is returned too, and must outlive it.
 async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>), ProgramError> {
+    // A job has arguments, a script or a command for the shell. They count in this order.
     if !job.args.is_empty() || job.script.is_empty() {
         let by_shell = job.args.is_empty();
         let words = if by_shell {

@@ -186,6 +186,7 @@ impl Sessions {
     }
 
     /// Deletes expired sessions.
+    /// Only a server that `leads` does so. On any other, the timers just start again.
     async fn delete_expired(&self, leads: bool) {
         let due = self.shared.timers.lock().due(Instant::now());
         let cluster = &self.shared.cluster;

@@ -73,6 +73,7 @@ impl Files {
                 .map_or(0, |last| last as u64 + 1)
         };
 
+        // Only a graceful stop leaves its time behind, so none means a kill.
         let stopped = take_stopped(&folder);
         for entry in contents.entries.values_mut() {
             entry.restart(stopped);
@@ -113,6 +114,8 @@ impl Files {
 
 /// Converts the files of version 1, if there are any, to a journal. They stay valid until their
 /// mark is removed, so the next start repeats an interrupted conversion.
+///
+/// A *mark* is a file whose presence says that no entry is missing. Each version has its own.
 fn convert_version_1(folder: &Path) -> io::Result<()> {
     #[derive(Deserialize)]
     struct EntryFile {

@@ -309,6 +309,8 @@ impl LocalState {
 
     /// Returns `None` if the client got a response meanwhile. Takes `begun` if its end is stored
     /// with the result.
+    /// `begun` is the stored attempt of this write, and `answer` the right to respond to its
+    /// client. The result is recorded in the entries only with that right.
     async fn write_to_registry(
         &self,
         writer: &Writer,

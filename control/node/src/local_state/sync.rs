@@ -62,6 +62,7 @@ pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()>
                 pause = pause.min(STORE_RETRY);
             }
 
+            // Changes of the registry are collected for a while, since a round may compare all.
             let collect =
                 COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
             tokio::select! {
@@ -140,6 +141,7 @@ impl Sync {
             return self.pause();
         }
 
+        // Without a leader, taking the lock below would only block the writes of clients.
         let stale = cluster.query(Consistency::Stale).await;
         if !stale.is_ok_and(|view| view.known_leader) {
             return RETRY_PAUSE;
@@ -389,6 +391,7 @@ impl Sync {
     /// Forgets services that the leader deregistered because they stayed critical. They would be
     /// registered again otherwise.
     async fn forget_reaped(&mut self, registry: &Registry) {
+        // This node's timers start a little after the leader's, so they are read ahead.
         let late = Instant::now() + REAP_DELAY;
         let mut reaped = Vec::new();
         {

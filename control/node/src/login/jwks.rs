@@ -93,6 +93,7 @@ impl KeySet {
 
     /// Returns the result of a fetch that is not older than the arrival of a login.
     async fn refresh(&self, source: &JwksUrl, arrived: Instant) -> Arc<Fetched> {
+        // The lock is held during the fetch. The logins that wait for it then share its result.
         let mut next = self.next_fetch.lock().await;
         let last = self.last();
         if let Some(last) = last.as_ref().filter(|last| last.as_of >= arrived) {
@@ -113,6 +114,7 @@ impl KeySet {
                 as_of: begun,
             },
             Err(reason) => {
+                // Any client can cause a fetch, so the same failure is logged only once.
                 if last.as_ref().and_then(|last| last.error.as_ref()) != Some(&reason) {
                     warn!(
                         url = source.url,

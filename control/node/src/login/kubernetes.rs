@@ -150,6 +150,8 @@ impl Kubernetes {
         Self::connect(&settings).map(drop)
     }
 
+    /// Builds the client for the API server of an auth method. It uses only HTTPS, because its
+    /// requests carry tokens.
     fn connect(settings: &Settings) -> Result<Self, Error> {
         let uri = settings
             .host

@@ -5,6 +5,7 @@ use super::read_result::ReadResult;
 use super::report::Report;
 use crate::api_shared::bridge::BridgeReport;
 
+/// Adds a problem if a move from Consul needs an operator. Only the first that applies is shown.
 pub(super) fn judge(report: &mut Report, result: &ReadResult<BridgeReport>) {
     // A denial is not mentioned: the report already names the missing permission for the servers,
     // and few clusters have a move.

@@ -220,6 +220,7 @@ async fn fetch_suspects<S: Source>(
     checks: &[ReadResult<Vec<HealthCheck>>],
     all: Option<&Vec<String>>,
 ) -> Result<BTreeSet<String>, S::Error> {
+    // A check of a node concerns every service on that node, which takes a request to find out.
     let mut names = BTreeSet::new();
     let mut nodes = BTreeSet::new();
     for check in checks.iter().filter_map(ReadResult::value).flatten() {

@@ -14,6 +14,8 @@ const RENEW: &str = "renew it in the edge's --cert-dir, or remove it there; the 
                      restart";
 const CORRECT: &str = "correct it; until then the edge serves what it had before";
 
+/// Adds a problem for each fault that an edge proxy reports, and for each of its certificates that
+/// expires soon or is not valid.
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
     let traffic = facts.traffic.as_ref().and_then(ReadResult::value);
     for edge in traffic.iter().flat_map(|traffic| &traffic.edge_proxies) {

@@ -146,6 +146,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     let leader = leader_after_election(api).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
 
+    // The three groups are read at once.
     let of_node = async {
         tokio::try_join!(
             api.look(Target::new("/v1/agent/self")),

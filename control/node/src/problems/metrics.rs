@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 
 use super::problem::{Kind, Problem, Severity};
 
+/// The metrics of the problems, and of the expiry of this node's certificates.
+///
 /// `problems` is none on a node that does not judge, and `expiry` on one without a certificate.
 #[must_use]
 pub fn series(problems: Option<&[Problem]>, expiry: Option<i64>) -> Series {

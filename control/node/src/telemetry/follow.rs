@@ -35,6 +35,7 @@ pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: Cancellat
                 }
             }
             _ = ticks.tick() => {
+                // Only the leader knows the health of the servers. On others, the gauges vanish.
                 let health = if cluster.is_leader() { cluster.health().await.ok() } else { None };
                 let silences = health
                     .iter()

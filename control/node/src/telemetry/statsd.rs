@@ -81,6 +81,7 @@ impl Telemetry {
         for series in samples {
             let values = &series.reading.values;
             let count = series.reading.last.count;
+            // Only some values of an interval may be kept. The sample rate tells the receiver so.
             let kind = rated(values.len(), count);
             let path = series.path.map(label);
             lines.extend(values.iter().map(|value| {

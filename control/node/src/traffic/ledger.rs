@@ -102,6 +102,9 @@ struct Listener {
 impl Ledger {
     /// Enters the claims of a summary, and takes its served rows. Returns false if they are lost
     /// for lack of memory.
+    ///
+    /// A *served row* counts calls as their server saw them. A *claim* counts calls as their caller
+    /// saw them, and is later subtracted from the served rows, so that no call counts twice.
     pub(super) fn enter(
         &mut self,
         summary: &mut TrafficSummary,
@@ -444,6 +447,7 @@ fn keep_only(calls: &mut ServiceCalls, served: Credit, left: Credit) {
     let of_failed = |count: &mut u64| *count = scaled(*count, left.failed, served.failed);
 
     calls.calls = left.calls;
+    // The errors take the rest, so that rounding does not change the number of failures.
     of_failed(&mut calls.unanswered);
     calls.errors = left.failed.saturating_sub(calls.unanswered);
     for count in &mut calls.durations {

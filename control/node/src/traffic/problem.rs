@@ -154,6 +154,7 @@ pub(super) fn judge(
     instances: &[InstanceCalls<'_>],
     may_read_node: impl Fn(&str) -> bool,
 ) -> Option<CallProblem> {
+    // Failures that are spread *alike* over the instances point to something that they share.
     let is_failing = reaches(calls, WARNING);
     let called: Vec<Counts> = instances
         .iter()
@@ -171,6 +172,7 @@ pub(super) fn judge(
         .iter()
         .filter(|at| stands_out(at) || (any_failure_counts && at.counts.failed > 0))
         .collect();
+    // The list is cut below, so the worst come first: ejected ones, then by their failures.
     failing.sort_by_key(|at| (at.ejections.is_empty(), Reverse(at.counts.failed)));
 
     let text = if alike {
@@ -264,6 +266,7 @@ fn unanswered(counts: Counts) -> String {
     }
 }
 
+/// Says in words how many calls to an instance failed, and which callers have ejected it.
 fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
     let counts = instance.counts;
     let mut parts = Vec::new();

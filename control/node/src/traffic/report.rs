@@ -366,6 +366,7 @@ fn add_services(
         problems.extend(problem.map(|problem| problem.with_causes(service.causes())));
     }
 
+    // Critical problems come first, so that the limit cuts warnings.
     problems.sort_by_key(|problem| !problem.critical);
     report.incomplete |= problems.len() > PROBLEMS_MAX;
     problems.truncate(PROBLEMS_MAX);

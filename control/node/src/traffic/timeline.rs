@@ -174,6 +174,8 @@ impl Timelines {
         })
     }
 
+    /// Adds one row of a summary to the timeline of its service. `shares` has each step of time
+    /// that the summary covers, with its share of the calls.
     fn add_calls(&mut self, caller: &str, calls: &ServiceCalls, shares: &[(u32, f32)]) {
         let name = calls.service.to_ascii_lowercase();
         let mut timeline = self.services.remove(&name).unwrap_or_else(|| {
@@ -181,6 +183,7 @@ impl Timelines {
             self.empty()
         });
 
+        // A report may still hold the timeline. It then keeps the old one, and this is a copy.
         let series = &mut Arc::make_mut(&mut timeline).series;
         for (source, sample) in samples(caller, calls) {
             let points = series.entry(source).or_insert_with_key(|source| {

@@ -82,6 +82,7 @@ impl TimelineReport {
         let mut total = Vec::new();
         let mut instances = BTreeMap::<_, (Sample, Vec<_>)>::new();
         for (source, points) in &window.timeline.series {
+            // The points are sorted by step, and may reach beyond the window.
             let position = |step| points.partition_point(|(at, _)| *at < step);
             let points = &points[position(window.steps.start)..position(window.steps.end)];
             if points.is_empty() || !may_read_caller(&source.caller, &may_read) {
@@ -118,6 +119,7 @@ impl TimelineReport {
                 lines: Lines::sum(series, &window.steps),
             });
 
+        // Less than an hour is shown if steps were dropped for memory, or if this leader is new.
         let cause = if window.lacks_memory {
             ShortenedBy::Memory
         } else {

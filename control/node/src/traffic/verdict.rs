@@ -156,6 +156,9 @@ impl Verdicts {
 
 /// Begins, extends and ends the verdicts on the instances of one service. `verdicts` has the time
 /// at which each ends.
+///
+/// A *verdict* tells all callers to avoid an instance. Each calling process has one vote on it,
+/// which accuses or defends it. Its *peers* are the instances that it is compared with.
 fn judge(
     verdicts: &mut BTreeMap<InstanceKey, Instant>,
     mut votes: Vec<(InstanceKey, Votes)>,
@@ -199,6 +202,7 @@ fn judge(
         if holds {
             verdicts.insert(instance, now + VERDICT_DURATION);
         } else if own.defending >= VOTES_MIN && evidence < 0.0 {
+            // It ends early if enough callers show that the instance works again.
             verdicts.remove(&instance);
         }
     }

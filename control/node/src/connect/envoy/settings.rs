@@ -212,6 +212,7 @@ impl ProxySettings {
 
         let mut own = Fields::of(&upstream.config);
         let mut merged = Fields::of(merged);
+        // These replace a whole resource, and a generated one may lack what they enforce.
         for name in ["envoy_listener_json", "envoy_cluster_json"] {
             if is_set(&own.take(name)) || is_set(&merged.take(name)) {
                 return Err(format!("Config.{name} is not supported"));

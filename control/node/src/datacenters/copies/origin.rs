@@ -179,6 +179,7 @@ impl Feed {
             let changed = rows
                 .iter()
                 .filter(|(key, row)| self.sent.get(key) != Some(row));
+            // How a check is run stays here, because it may contain credentials.
             update.changed = changed.map(|(_, row)| row.without_probes()).collect();
             update.removed = self
                 .sent

@@ -98,6 +98,7 @@ impl Replication {
 
     /// Proposes one write. It fails if the row of the primary is not the one that it has seen.
     pub(super) async fn write(&self, write: Replicate) -> Result<(), String> {
+        // A server of an earlier release could not apply the command.
         if !self
             .cluster
             .all_read(REPLICATION_COMMANDS, CATCH_UP_TIMEOUT)

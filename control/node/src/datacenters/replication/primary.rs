@@ -110,6 +110,7 @@ impl Replication {
 
             let registry = self.cluster.registry();
             row.replicated = registry.global_index();
+            // A secondary with a server of an earlier release could not read the rows of releases.
             let rows = if reads_releases {
                 registry.global_rows()
             } else {

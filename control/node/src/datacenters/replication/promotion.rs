@@ -49,6 +49,7 @@ impl Replication {
             .await?;
         }
 
+        // The command succeeds only once the link is up, so that the operator learns if it is not.
         let mut changes = self.links.subscribe();
         let linked = async {
             while self

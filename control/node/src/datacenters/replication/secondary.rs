@@ -223,6 +223,9 @@ impl Replication {
     }
 
     /// Exchanges facts with the primary, and compares the entries. Only facts are written.
+    ///
+    /// *Facts* record the members of the federation and what was revoked. The request is repeated
+    /// until the primary has all facts of this datacenter.
     pub(super) async fn plan(&self, mut purpose: Purpose, own: OwnEntries) -> Result<Plan, String> {
         // The facts that the primary's last response lacked.
         let mut offered = Vec::new();
@@ -253,6 +256,7 @@ impl Replication {
             if !must_offer_facts {
                 return comparison.into_plan(own);
             }
+            // The next request must not wait for a change.
             purpose = Purpose::Compare;
         }
         Err("the primary does not take over what was revoked here".to_owned())
@@ -285,6 +289,7 @@ impl Replication {
         // The primary may take long, and this version of the registry need not live that long.
         drop(registry);
 
+        // The primary holds the request for up to `WAIT`, so the limit is well above that.
         let response = timeout(3 * WAIT, self.ask(&ask, facts))
             .await
             .map_err(|_elapsed| "the primary does not respond")?;

@@ -86,6 +86,7 @@ pub(super) fn alias_status(
             });
         }
 
+        // An instance is only as healthy as its node, so the checks of both count.
         let of_node = registry.checks_of(node, &InstanceId::none());
         let of_instance = (!instance.is_none()).then(|| registry.checks_of(node, instance));
         let checks = of_instance.into_iter().flatten().chain(of_node);

@@ -34,6 +34,7 @@ pub(super) fn remaining(ttl: Duration, silence: Duration) -> Duration {
 pub(super) async fn keep(file: PathBuf, cluster: &Cluster, heartbeat: &Notify) {
     let mut status = cluster.subscribe();
     let mut has_failed = false;
+    // Whether this server is the only voter. Otherwise the time in the file would say nothing.
     let mut is_alone = true;
     loop {
         tokio::select! {
@@ -60,6 +61,7 @@ pub(super) async fn keep(file: PathBuf, cluster: &Cluster, heartbeat: &Notify) {
             );
         }
         has_failed = updated.is_err();
+        // The heartbeats during this pause share the next update.
         tokio::time::sleep(INTERVAL).await;
     }
 }

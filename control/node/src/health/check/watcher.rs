@@ -163,6 +163,7 @@ impl Watcher {
             match change {
                 CheckChange::Added(check) => self.start_check(check, stop),
                 CheckChange::Updated { before, after } => {
+                    // Only a new definition restarts a check; a new status does not.
                     if before.definition != after.definition {
                         self.end(before);
                         self.start_check(after, stop);
@@ -447,6 +448,7 @@ impl Watcher {
             .collect();
 
         for (node, id) in due {
+            // The timers are by check, but what goes is the whole instance.
             let Some(instance) = self
                 .seen
                 .check(&node, id.as_str())

@@ -85,11 +85,15 @@ impl Table {
 
     /// Ends the grace periods that are over. `host_of` returns the address of a dependent's
     /// process.
+    ///
+    /// A *presence* is an open request of a process, and its *dependents* are the checks and
+    /// sessions that end with it. A lost one has a grace period for the next heartbeat.
     pub(crate) fn due(
         &mut self,
         now: Instant,
         host_of: impl Fn(&Dependent) -> Option<Text>,
     ) -> Loss {
+        // Heartbeats may still wait in the sockets of a leader that looks this late.
         // After a stall of this leader, the grace period begins again.
         for end in self.lost.values_mut().filter(|end| **end + STALL < now) {
             *end = now + GRACE;
@@ -120,6 +124,8 @@ impl Table {
             .filter_map(host)
             .collect::<HashSet<_>>()
             .len();
+        // So many processes hardly end together: the way to the registry has failed. The presences
+        // are forgotten, and the TTLs decide.
         if hosts >= MANY_HOSTS {
             for presence in std::mem::take(&mut self.lost).into_keys() {
                 self.remove(presence);
