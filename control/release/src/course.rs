@@ -111,6 +111,7 @@ impl Course<'_> {
             return self.advance_alone(doubt);
         }
 
+        // At 0 % there are no calls to wait for, only usable instances.
         if *percent == 0 {
             let reason = format!("usable instances: {} new, {} old", new.usable, old.usable);
             return self.step_to(plan.step_after(0), reason);

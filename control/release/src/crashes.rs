@@ -149,6 +149,8 @@ impl Crashes {
             refused: None,
         });
 
+        // A new index of registration reveals a restart between two looks. An instance that was
+        // deregistered while it served, and is back, was restarted too.
         let has_crashed = match instance.life {
             Life::Serving => status.health == Health::Failing || status.created != instance.created,
             Life::Deregistered => true,
@@ -160,6 +162,7 @@ impl Crashes {
             self.record(&status.key, now);
         }
 
+        // An instance that has not served yet is still starting, and has not crashed.
         let life = match (status.health, instance.life) {
             (Health::Usable, _) => Life::Serving,
             (Health::Excused, _) | (Health::Failing, Life::Idle) => Life::Idle,

@@ -6,6 +6,7 @@ use callboard_registry::Registry;
 use crate::fleet::Fleet;
 use crate::release::{Release, ReleaseState};
 
+/// What an operator should know about the effects of a release, as sentences for its report.
 /// Returns none for a release without effect.
 pub(crate) fn notes(registry: &Registry, release: &Release, fleet: &Fleet) -> Vec<String> {
     let service = release.service.as_str();

@@ -25,6 +25,9 @@ pub(crate) enum Pace {
 }
 
 /// Says whether a step is over, or what it still lacks. Nothing speaks against the new version.
+///
+/// A step needs calls to both versions, and a minimum of time. The first thing that it lacks is the
+/// one that the operator is told.
 pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pace {
     let step = &evidence.step;
     let Step { percent, calls, .. } = *step;
@@ -65,6 +68,7 @@ pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pac
         return Pace::Wait(seconds_more(left));
     }
 
+    // No step follows 100 %: an advance from there is the promotion.
     if percent == 100 {
         return Pace::Advance(100, format!("passed 100 % (new: {})", calls.new));
     }

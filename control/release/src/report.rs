@@ -99,6 +99,7 @@ pub struct VersionFigures {
 }
 
 impl ReleaseReport {
+    /// Describes a release as it stands, with what it waits for.
     /// `watched` is what the leader has seen of the last release of the service.
     pub(crate) fn new(
         registry: &Registry,

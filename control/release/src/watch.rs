@@ -213,6 +213,7 @@ impl ReleaseWatch {
             };
 
             side.add(summary::side(row));
+            // Callers soon avoid a broken instance, so it is also followed by itself.
             failing.note(&key, row, now);
             if summary::was_refused(row) {
                 crashes.refused_at(&key, now);

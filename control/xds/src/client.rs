@@ -29,6 +29,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Identifies a client by the `node` of its first request, and by the headers of its stream.
+    ///
     /// The token is the field `token` of the node's metadata, or the header of Consul's clients.
     pub(crate) fn of(node: Node, headers: &MetadataMap) -> Client {
         let agent = node.user_agent_name;

@@ -407,6 +407,7 @@ impl Feed {
         target: &Target,
         source: &FeedSource<'_>,
     ) -> Result<TargetInstances, String> {
+        // A copy brings its own registry, and the permissions that apply to it.
         let (registry, access) = copy.map_or((registry, source.access), |copy| {
             (&copy.registry, &copy.access)
         });

@@ -116,6 +116,7 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
     let mut wanted = Wanted::default();
     let id = |name: &str| service_uri(registry.trust_domain(), ANY_DATACENTER, name);
     for (upstream, built) in own.upstreams.iter().zip(&built) {
+        // An upstream whose rules cannot be sent is left out, and the others still work.
         let Some(built) = built else { continue };
         add_upstream(
             &mut wanted,

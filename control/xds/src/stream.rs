@@ -234,6 +234,7 @@ impl ClientStream {
     /// Handles a request, which subscribes to resources and also answers the last response.
     async fn handle_request(&mut self, request: DiscoveryRequest) -> Result<(), Status> {
         let is_first = self.client.is_none();
+        // Clients need to identify themselves only in the first request of a stream.
         if is_first {
             let client = Client::of(request.node.unwrap_or_default(), &self.headers);
             debug!(client = client.id, kind = ?client.kind, "an xDS client connected");
@@ -360,6 +361,8 @@ impl ClientStream {
     fn due(&mut self) -> Option<DiscoveryResponse> {
         let client = self.client.as_ref()?;
         let is_envoy = client.kind == ClientKind::Envoy;
+        // A gRPC client asks for what the earlier types name. Envoy must have a cluster before a
+        // route names it.
         let order = if is_envoy {
             [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes]
         } else {
@@ -434,6 +437,7 @@ impl ClientStream {
     fn due_of(&self, kind: Kind) -> ByName {
         let interest = &self.interests[kind as usize];
         let wanted = &self.wanted.0[kind as usize];
+        // Envoy keeps a replaced cluster for a while, for the requests that have chosen it.
         let retired = |name: &String| {
             let one = self.retiring.get(name)?;
             match kind {

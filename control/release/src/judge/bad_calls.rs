@@ -122,6 +122,8 @@ impl Comparison<'_> {
 
     /// The stretch with the highest score, among those that begin at window `first` and reach back
     /// in time.
+    /// A *stretch* is a run of consecutive windows. Trying every length keeps a good past from
+    /// hiding a version that has turned bad.
     fn worst_stretch(&self, first: usize) -> (f64, Stretch) {
         let mut worst = (0.0, Stretch::default());
         let mut stretch = Stretch::default();
@@ -180,6 +182,7 @@ impl Comparison<'_> {
     /// logarithm of a likelihood ratio, and 0 within its limit.
     fn score(&self, stretch: &Stretch) -> f64 {
         let Stretch { new, old, .. } = *stretch;
+        // The limit is the old version's rate with a margin, plus what the plan tolerates.
         let tolerated = new.all * self.tolerance;
         let allowed = COMMON_MARGIN * stretch.expected + tolerated;
         let is_stray = self.scope.route.is_some() && new.bad < SUSPECTED_ROUTE_CALLS;

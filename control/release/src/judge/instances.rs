@@ -17,6 +17,7 @@ const BROKEN_AFTER: Duration = Duration::from_secs(30);
 const COMMON_FAILURES: f64 = 0.05;
 
 /// Judges the new instance with the longest series of failures.
+/// Callers avoid such an instance, so its failures hardly show in the share of bad calls.
 pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Judgment {
     let failing = evidence.new_failing.instances();
     let Some(((node, id), worst)) = failing.max_by_key(|(_, streak)| streak.failures) else {
@@ -30,6 +31,8 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         .all_windows()
         .filter(|window| window.began + WINDOW >= worst.began);
     let old = BothVersions::of(meanwhile).old;
+    // The version is not at fault if the old one has its share of such instances too, or fails so
+    // many calls that chance explains the series.
     if of_new <= COMMON_MARGIN * of_old + plan.max_errors / 100.0
         || old.failed > COMMON_FAILURES * old.all
     {

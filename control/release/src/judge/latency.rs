@@ -62,6 +62,7 @@ pub(super) fn finding(
     let mut stretch = Slowdown::default();
     for slowdown in slowdowns {
         stretch.add(slowdown);
+        // A brief slowdown may be a pause. It can make a step wait, but fails no release.
         let has_lasted = stretch.slow_windows >= SLOW_WINDOWS && stretch.new.count >= SLOW_CALLS;
         let limit = if has_lasted { f64::MAX } else { SUSPICIOUS };
         let score = stretch.score().min(limit);

@@ -51,6 +51,9 @@ struct Bad {
 
 /// The scopes worth a test, each with the counts of all windows. Failures come before doubtful
 /// calls, and all routes before a single one.
+///
+/// A *scope* says which bad calls one test counts: those of one route or of all, and with or
+/// without the doubtful ones, such as status 404.
 pub(super) fn scopes<'a>(
     evidence: &Evidence,
     windows: &[&'a Window],

@@ -38,6 +38,7 @@ pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
     let of_old = old.count(Duration::ZERO..FORGOTTEN, now);
     let of_new = new.count(Duration::ZERO..FORGOTTEN, now);
     let explained = COMMON_MARGIN * (of_old * new.started()) as f64 / old.started().max(1) as f64;
+    // The newest crashes do not count yet: if a dependency fails, the old version notices it soon.
     if new.count(CONFIRMED..FORGOTTEN, now) as f64 >= explained + CRASHES {
         return worse(format!(
             "crashes or fails its checks (new: {of_new} times, last {last}; old: {of_old} times)"
@@ -58,6 +59,7 @@ pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
         };
     }
 
+    // Fewer crashes fail no release, but the step waits to see whether more follow.
     if of_new as f64 > explained && new.count(Duration::ZERO..QUIET, now) > 0 {
         return Judgment::Doubt(format!(
             "{} s without another crash or failed check, after that of {last}",

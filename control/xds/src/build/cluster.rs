@@ -59,6 +59,7 @@ pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
         .clone()
         .or_else(|| (!input.client.is_grpc()).then(Default::default));
     let has_failover = end.resolver.failover.is_some();
+    // Calls reach a failover only as instances are ejected, so nearly all may be.
     let ejected_share = if has_failover {
         EJECTED_SHARE_WITH_FAILOVER
     } else {
@@ -188,6 +189,7 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
         .ring_hash_config
         .as_ref()
         .map(|ring| RingHashLbConfig {
+            // Clients reject a maximum below their default minimum, so that is lowered too.
             minimum_ring_size: given(ring.minimum_ring_size)
                 .or(given(ring.maximum_ring_size).filter(|size| *size < RING_SIZE)),
             maximum_ring_size: given(ring.maximum_ring_size),

@@ -29,6 +29,9 @@ enum Grouping {
 }
 
 /// The endpoints of the cluster of one resolver, in priorities.
+///
+/// A client calls a later priority only as the earlier ones fail. A *level* is the localities of
+/// one priority.
 pub(super) fn assignment(input: &Input<'_>, end: &ChainEnd<'_>) -> ClusterLoadAssignment {
     let is_ring = end
         .policy
@@ -85,6 +88,7 @@ pub(super) fn assignment(input: &Input<'_>, end: &ChainEnd<'_>) -> ClusterLoadAs
         later.extend(levels);
     }
 
+    // Priorities must be numbered without a gap, so an empty first one is left out.
     let levels = std::iter::once(first)
         .filter(|level| !level.is_empty())
         .chain(later);

@@ -36,6 +36,8 @@ pub(crate) struct Resources {
 }
 
 /// Builds all resources.
+/// They are those for calls to one service. Each *end* of its chain, which is a resolver, becomes a
+/// cluster with its endpoints.
 pub(crate) fn build(input: &Input<'_>) -> Resources {
     let clusters = input
         .ends()

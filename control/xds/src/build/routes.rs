@@ -83,6 +83,7 @@ fn any_request() -> RouteMatch {
     }
 }
 
+/// Translates the condition of a route for one kind of client.
 fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
     // A route needs one condition on the path. The prefix `/` matches all.
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
@@ -345,6 +346,8 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
     })
 }
 
+/// Says from which part of a request the client takes its hash. A source without a field hashes
+/// the connection.
 fn hash_policy(source: &HashSource) -> HashPolicy {
     let name = source.field_value.clone();
     let mut policy = HashPolicy {
