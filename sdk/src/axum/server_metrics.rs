@@ -40,6 +40,7 @@ impl ServerMetrics {
     pub(super) fn begin(self: &Arc<Self>, request: &Request) -> MeasuredRequest {
         let method = request.method();
         let route = request.extensions().get::<MatchedPath>().map(|pattern| {
+            // The path of a gRPC call is its method, which a pattern would hide.
             if is_grpc(request.headers()) {
                 format!("{method} {}", request.uri().path())
             } else {
@@ -55,6 +56,7 @@ impl ServerMetrics {
         }
     }
 
+    /// Returns the shared label of a route. Routes beyond the limit all get one label.
     fn label(&self, route: &str) -> Arc<str> {
         if let Some(label) = self.routes.read().get(route) {
             return Arc::clone(label);
@@ -85,6 +87,7 @@ impl MeasuredRequest {
         let status = counted_status(response.status(), headers).unwrap_or(StatusCode::OK);
         self.response = Some((status, self.begun.elapsed()));
 
+        // A client can invent methods, which must not use up the labels.
         let lacks_method = headers
             .get("grpc-status")
             .is_some_and(|code| code == UNIMPLEMENTED);

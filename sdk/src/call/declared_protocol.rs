@@ -77,6 +77,7 @@ impl DeclaredProtocol {
         inputs
     }
 
+    /// Returns the protocol on which all instances of the active targets agree, or else HTTP/1.1.
     fn of_targets(&self, targets: &[TargetView]) -> Declared {
         let mut agreed = None;
         for target in targets.iter().filter(|target| target.is_active) {

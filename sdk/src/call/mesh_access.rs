@@ -87,6 +87,7 @@ impl MeshAccess {
 }
 
 impl PlaintextCall {
+    /// Returns the text for the error of a failed call, and for the hint in the log.
     fn reason_and_remedy(self) -> &'static str {
         match self {
             Self::NoFeature => {

@@ -149,6 +149,8 @@ impl<T, S> ValueLoop<T, S> {
         update.await
     }
 
+    /// Saves and publishes what an update has changed. The first response always counts as a
+    /// change, even if it equals the cached values.
     fn apply(&mut self, update: Update<Vec<RawValue>>) {
         let has_changed = match update {
             Update::Changed(values) => self.replace(values) || !self.has_responded,

@@ -32,6 +32,7 @@ where
 {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
+        // Taken before the accept, so that further connections wait in the listen queue.
         let permit = Arc::clone(&permits)
             .acquire_owned()
             .await

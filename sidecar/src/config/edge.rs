@@ -191,6 +191,7 @@ impl EdgeLayer {
 
         let has_tls = self.cert_dir.is_some();
         let listen = http_port(self.listen, &routes, has_tls)?;
+        // By default, only HTTPS on its standard port gets a port that redirects to it.
         let listen_http = match self.listen_http {
             Some(RedirectPort(address)) => address.map(tcp_address).transpose()?,
             None => listen
@@ -208,7 +209,8 @@ impl EdgeLayer {
             ));
         }
 
-        let share = u32::try_from(connections_max.div_ceil(10)).unwrap_or(u32::MAX);
+        // By default, one client may take at most a tenth of all connections.
+        let tenth_of_all = u32::try_from(connections_max.div_ceil(10)).unwrap_or(u32::MAX);
         let client_connections_max = self.client_connections_max;
         let client_requests_max = self.client_requests_max;
         if client_connections_max == Some(0) || client_requests_max == Some(0) {
@@ -227,7 +229,7 @@ impl EdgeLayer {
             trusted_proxies: networks(self.trusted_proxies),
             proxy_protocol_from: networks(self.proxy_protocol_from),
             client_connections_max: client_connections_max
-                .unwrap_or(CLIENT_CONNECTIONS_MAX.min(share)),
+                .unwrap_or(CLIENT_CONNECTIONS_MAX.min(tenth_of_all)),
             client_requests_max: client_requests_max.unwrap_or(CLIENT_REQUESTS_MAX),
         })
     }

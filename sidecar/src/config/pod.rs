@@ -63,6 +63,7 @@ pub(super) fn complete(layer: &mut Layer) -> Result<PodConfig, Error> {
     layer.drain_hooks = true;
 
     let service = &mut layer.service;
+    // The name of the service account is provisional then: the login may grant another service.
     let is_named_by_login = service.name.is_none() && layer.auth_method.is_some();
     let node = format!("{}_{}", identity.pod.name, identity.namespace);
     service.name.get_or_insert(identity.serviceaccount.name);
@@ -73,18 +74,19 @@ pub(super) fn complete(layer: &mut Layer) -> Result<PodConfig, Error> {
     };
 
     // Callers and the kubelet connect to the pod's address.
-    let all = match address.parse() {
+    let all_addresses = match address.parse() {
         Ok(IpAddr::V6(_)) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
         _ => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
     };
     service.address = Some(address);
     if service.port.is_some() {
-        let inbound = InboundAddress::Given(SocketAddr::new(all, INBOUND_PORT).into());
+        let inbound = InboundAddress::Given(SocketAddr::new(all_addresses, INBOUND_PORT).into());
         layer.inbound.listen.get_or_insert(inbound);
     }
-    let admin = Listen(SocketAddr::new(all, ADMIN_PORT).into());
+    let admin = Listen(SocketAddr::new(all_addresses, ADMIN_PORT).into());
     layer.admin.get_or_insert(admin);
 
+    // A CA that the user names in a variable takes precedence over the mounted one.
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     Ok(PodConfig {
         is_named_by_login,

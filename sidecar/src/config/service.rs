@@ -177,6 +177,8 @@ impl ServiceLayer {
             .map(|instance| Role::Instance(Box::new(instance)))
     }
 
+    /// Validates the settings of an instance, and fills in their defaults. `port` is 0 if the
+    /// sidecar chooses it.
     fn into_instance(self, name: String, port: u16) -> Result<ServiceConfig, Error> {
         for (key, path) in [
             ("check_http", &self.check_http),

@@ -59,6 +59,7 @@ impl EdgePort {
         client: IpAddr,
     ) -> Result<(Arc<WorkerUpstream>, Admitted), Refusal> {
         let rules = self.rules();
+        // The connection of a trusted proxy has no slot, so each request counts for its own client.
         let usage = match &connection.slot {
             Some(slot) => Arc::clone(slot.usage()),
             None => self.clients.usage_of(client),
@@ -83,6 +84,7 @@ impl EdgePort {
             }
         }
 
+        // Plain HTTP is redirected, except for an ACME challenge: it may precede any certificate.
         let query = request.uri().query();
         if let Some(https_port) = route.https_port
             && !forwarded::is_secure(connection, request.headers())
@@ -92,6 +94,7 @@ impl EdgePort {
             return Err(host.redirect(connection, https_port, &target));
         }
 
+        // The service gets the normalized path, so that it sees what the route was chosen by.
         let forwarded_path = match &route.stripped {
             Some(prefix) => path::after(prefix, &path.text).filter(|rest| !rest.is_empty()),
             None => Some(&*path.text),
@@ -112,6 +115,7 @@ impl EdgePort {
     }
 }
 
+/// Removes the headers that a client may not set, and adds those of the edge and of the route.
 fn rewrite_headers(
     headers: &mut HeaderMap,
     connection: &OutsideConnection,

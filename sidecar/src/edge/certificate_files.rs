@@ -148,6 +148,7 @@ impl Listing {
             contents.add_fault(path, reason);
         }
 
+        // A key may be in another file than its certificate, so all files are read first.
         let mut chains = Vec::new();
         let mut keys = Vec::new();
         for (path, _) in &self.files {

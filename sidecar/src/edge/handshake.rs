@@ -39,6 +39,8 @@ impl EdgePort {
         let ends = client_addresses(&mut socket, &rules).await?;
         let peer = ends.source.ip().to_canonical();
 
+        // A trusted proxy stands for many clients, so its connections have no limit of their own.
+        // Other peers are counted before the handshake, which is the expensive step.
         let slot = if rules.trusted_proxies.contains(peer) {
             None
         } else {
@@ -52,6 +54,7 @@ impl EdgePort {
 
         let stream = match (&rules.tls, socket) {
             (Some(config), Socket::Tcp(socket)) => {
+                // Plain HTTP can be redirected. A TCP port has no way to do that.
                 let allows_plain = rules.tcp.is_none();
                 let accepting = accept_tls(socket, config, slot.as_ref(), allows_plain);
                 let accepted = tokio::time::timeout(HANDSHAKE_MAX, accepting).await;

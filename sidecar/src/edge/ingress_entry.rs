@@ -262,6 +262,7 @@ fn first_set<'a>(own: &'a str, general: &'a str) -> &'a str {
 }
 
 impl Service {
+    /// Returns how this service is called. `at` is its place in the entry, for errors.
     fn upstream(
         &self,
         protocol: Protocol,
@@ -302,6 +303,7 @@ impl Service {
         Ok(UpstreamConfig {
             protocol,
             calls,
+            // One service without instances must not take the edge away from all others.
             start_empty: true,
             ..UpstreamConfig::new(&self.name, ListenAddress::AUTO)
         })
@@ -329,6 +331,7 @@ impl Service {
             return Ok(routes);
         }
 
+        // Listed hosts replace the default one, and keep the rest of its route.
         let default = routes.remove(0);
         for host in &self.hosts {
             // Envoy compares the port too, so entries name it. The edge does not.
@@ -350,6 +353,8 @@ impl Service {
     }
 }
 
+/// Converts the header changes of a service. Refuses Envoy's variables, and changes of the headers
+/// that address or frame a message.
 fn header_changes(changes: Option<&HeaderModifiers>) -> Result<HeaderChanges, String> {
     for changes in changes.iter() {
         let mut values = changes.add.values().chain(changes.set.values());

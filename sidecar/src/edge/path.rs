@@ -20,6 +20,7 @@ pub(super) struct NormalPath<'a> {
     pub(super) lenient: Option<String>,
 }
 
+/// Normalizes a path. Fails if some server would find a dot segment or a zero byte in the result.
 pub(super) fn normalize(path: &str) -> Result<NormalPath<'_>, AmbiguousPath> {
     let merges_slashes = true;
     let text = normal_path(path, merges_slashes);
@@ -34,6 +35,7 @@ pub(super) fn normalize(path: &str) -> Result<NormalPath<'_>, AmbiguousPath> {
         return Err(AmbiguousPath);
     }
 
+    // The path as the most lenient server would read it.
     let mut decoded = text.to_string();
     for slash in ["%2F", "%2f", "%5C", "%5c"] {
         decoded = decoded.replace(slash, "/");

@@ -66,6 +66,7 @@ impl PortPlan {
 pub(crate) fn of_settings(config: &EdgeConfig) -> Vec<PortPlan> {
     let mut ports = Vec::new();
     let mut routes = Vec::new();
+    // All HTTP routes share one port, and each TCP route has its own.
     for route in &config.routes {
         match &route.from {
             RouteMatch::Http { host, path } => routes.push(RoutePlan {

@@ -180,6 +180,7 @@ impl Check {
         (status, output)
     }
 
+    /// Logs the result of a run, unless the log has said the same last.
     fn log_change(&self, status: CheckStatus, output: &str) {
         // The body of a response may differ in every run, and would fill the log.
         let reason = reason(output);
@@ -198,11 +199,11 @@ impl Check {
             _ => {}
         }
 
-        let now = match status {
+        let latest = match status {
             CheckStatus::Passing => Logged::Passing,
             CheckStatus::Warning | CheckStatus::Critical => Logged::Failing(reason.to_owned()),
         };
-        if *logged == now {
+        if *logged == latest {
             return;
         }
         match status {
@@ -221,6 +222,6 @@ impl Check {
             }
             CheckStatus::Warning => tracing::warn!(check, reason, "check warns"),
         }
-        *logged = now;
+        *logged = latest;
     }
 }

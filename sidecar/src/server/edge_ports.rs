@@ -215,6 +215,7 @@ impl EdgePorts {
         for port in earlier {
             tracing::info!(name = port.plan.name, "closing a port of the edge");
             port.closed.cancel();
+            // Its connections outlast it, and must not reach its services any more.
             port.set_rules(&Arc::new(PortRules::closed(config)));
         }
 

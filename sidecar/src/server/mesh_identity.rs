@@ -65,6 +65,7 @@ pub(super) async fn wait_for(
                     "waiting for the certificate; no call is accepted or made until then"
                 );
             }
+            // Otherwise systemd would end a start that takes this long.
             if let Err(error) =
                 sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)])
             {

@@ -37,6 +37,7 @@ pub(super) fn winner(
             leader = Some(arrival);
         }
 
+        // Later arrivals have no earlier time and no higher weight than this one.
         let strongest_to_come = Arrival {
             weight: highest_weight,
             ..arrival

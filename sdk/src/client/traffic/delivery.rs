@@ -76,6 +76,7 @@ impl Delivery {
         self.marks_requests.store(self.refusal.is_none(), Relaxed);
     }
 
+    /// Logs a failure. After a refusal, requests lose their mark, so that servers report them.
     fn failed(&mut self, error: &Error, caller: &str) {
         let status = error.status();
         let is_new = self.refusal != status;

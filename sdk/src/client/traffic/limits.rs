@@ -18,6 +18,7 @@ pub(super) fn limit_size(summary: &mut TrafficSummary) {
         limit_edge(edge);
     }
 
+    // Called and served rows have one limit together. Neither kind may crowd out the other.
     summary.services.sort_by_key(|calls| Reverse(calls.calls));
     summary.served.sort_by_key(|row| Reverse(row.calls.calls));
     let rows = summary.services.len() + summary.served.len();
@@ -38,6 +39,7 @@ pub(super) fn limit_size(summary: &mut TrafficSummary) {
     let endpoints = all.iter_mut().flat_map(|calls| &mut calls.endpoints);
     truncate_all(endpoints.map(|row| &mut row.bad_calls), BAD_CALL_ROWS_MAX);
 
+    // Routes are folded instead of cut, so that they still add up to all calls.
     let wanted: Vec<_> = all
         .iter()
         .map(|calls| calls.routes.len().min(ROUTES_MAX))

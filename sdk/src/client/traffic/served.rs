@@ -44,6 +44,7 @@ pub(super) async fn add_served(
     }
 }
 
+/// Puts a period into the form of a caller's row, with the server `itself` as its only endpoint.
 fn service_calls(service: &str, mut itself: EndpointCalls, mut period: Period) -> ServiceCalls {
     // As for callers, a refusal is a failure of the service, and no call to the instance.
     itself.calls = period.begun.saturating_sub(period.refused);

@@ -115,9 +115,11 @@ impl RouteTree {
 }
 
 impl Prefix {
+    /// Counts a call with the name `hash` after this prefix. `is_found` is false after status 404.
     fn count(&mut self, hash: u32, is_found: bool) {
         let calls = u32::from(is_found);
         self.calls += calls;
+        // Old calls fade, so that the counts follow the traffic.
         if self.calls == HALVE_AT_CALLS {
             self.calls /= 2;
             for name in &mut self.names {
@@ -133,6 +135,8 @@ impl Prefix {
             return;
         }
 
+        // All slots are in use. A name that the server did not find displaces none, or a scanner
+        // would turn real routes into values.
         self.variety = self.variety.max(Variety::ManyMissing);
         if !is_found {
             return;
@@ -142,12 +146,15 @@ impl Prefix {
             return;
         }
 
+        // The step of Misra and Gries: a name without a slot costs every other name one call, so
+        // only frequent ones keep theirs. No count is zero here.
         self.variety = Variety::Many;
         for name in &mut self.names {
             name.calls -= 1;
         }
     }
 
+    /// Returns whether a segment after this prefix is part of the route, and not a value.
     fn is_name(&self, hash: u32) -> bool {
         let calls_min = match self.variety {
             Variety::Few => return true,

@@ -73,10 +73,12 @@ pub(crate) struct Period {
 }
 
 impl Tally {
+    /// Counts a call by its route and its cause, and offers it as a sample.
     pub(super) fn add(&mut self, mut call: EndedCall) {
         if !call.record.route.is_empty() {
             let is_found = call.failure.and_then(Failure::class) != Some(Class::NotFound);
             call.record.route = self.tree.learn(&call.record.route, is_found);
+            // Joining rows makes room, and is worth its cost only when the table is full.
             if self.routes.len() >= ROUTE_ROWS_MAX && self.tree.take_change() {
                 self.revise();
             }
@@ -138,6 +140,7 @@ impl Tally {
             }
         }
 
+        // A sample may be older than the discovery that a part of its route is a value.
         for call in self.samples.take() {
             let route = self.tree.revise(&call.record.route);
             period
@@ -162,6 +165,7 @@ impl Tally {
         }
     }
 
+    /// Finds or adds the row of a route. In a full table, a new route gets the row without one.
     fn route_row(&mut self, mut route: CallRoute) -> &mut RouteCalls {
         let mut position = self.routes.iter().position(|(known, _)| *known == route);
         if position.is_none() && self.routes.len() >= ROUTE_ROWS_MAX {
@@ -176,6 +180,7 @@ impl Tally {
         &mut self.routes[position].1
     }
 
+    /// Adds to the row of a cause. As the table fills, new rows lose details but no calls.
     fn add_cause(&mut self, mut new: CauseRow) {
         let mut position = self.cause_position(&new);
         if position.is_none() && self.causes.len() >= CAUSE_ROWS_MAX {
@@ -221,6 +226,7 @@ impl GoodTimes {
     }
 }
 
+/// Adds a call to a row. Of one that was logged before, only the failure is new.
 fn count(row: &mut RouteCalls, call: &EndedCall) {
     match call.cause() {
         Some(cause) if cause.is_unanswered() => row.unanswered += 1,
