@@ -4,14 +4,13 @@
 //! gRPC responses have their status in the trailers, or in the headers when there is no body.
 
 use callboard_proto::api::traffic::CallRoute;
-use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 
 use crate::balance::PickGuard;
 use crate::endpoint::{Class, Failure, Outcome};
 use crate::error::{Reason, Rejection};
 use crate::load::Undelivered;
-use crate::net::find_header;
+use crate::net::is_grpc;
 
 /// The header or trailer with the status of a gRPC call.
 const GRPC_STATUS: &str = "grpc-status";
@@ -154,18 +153,6 @@ pub(super) fn record_failure(picked: &mut PickGuard, outcome: Outcome, reason: R
     }
 }
 
-/// Reports whether a message has gRPC's content type. gRPC-Web does not count: its status is inside
-/// the body.
-#[doc(hidden)]
-#[must_use]
-pub fn is_grpc(headers: &HeaderMap) -> bool {
-    let Some(content_type) = find_header(headers, &CONTENT_TYPE) else {
-        return false;
-    };
-    let suffix = content_type.as_bytes().strip_prefix(b"application/grpc");
-    suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';' | b' ')))
-}
-
 /// Returns the route of a request.
 #[inline]
 pub(super) fn route_of(method: &Method, uri: &Uri, headers: &HeaderMap) -> CallRoute {
@@ -275,7 +262,7 @@ mod tests {
             let mut response = response(200, Some("14"));
             response
                 .headers_mut()
-                .insert(CONTENT_TYPE, kind.parse().unwrap());
+                .insert(http::header::CONTENT_TYPE, kind.parse().unwrap());
             assert_eq!(
                 ResponseClassifier::Http.head(&response) == Some(Outcome::Failed),
                 is_grpc,

@@ -86,6 +86,7 @@ impl Deadline {
 
     /// Writes the remaining time into the headers of a request.
     pub(super) fn write(left: Duration, headers: &mut HeaderMap) {
+        // gRPC-Web has this header too, so it counts here.
         let is_grpc = headers
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));

@@ -59,8 +59,10 @@ mod trace_context;
 mod transport;
 mod upstream;
 
+#[doc(hidden)]
+pub use crate::net::is_grpc;
 pub(crate) use caller_identity::CallerIdentity;
-pub use classify::{ResponseClassifier, awaits_grpc_status, counted_status, is_grpc};
+pub use classify::{ResponseClassifier, awaits_grpc_status, counted_status};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
 #[doc(hidden)]
 pub use declared_protocol::{Declared, DeclaredProtocol};

@@ -9,13 +9,14 @@ use callboard_proto::api::traffic::{CallRoute, SERVICES_MAX};
 use http::{HeaderMap, Request, Response};
 use parking_lot::RwLock;
 
-use super::classify::{awaits_grpc_status, grpc_end, head_failure, is_grpc, route_of};
+use super::classify::{awaits_grpc_status, grpc_end, head_failure, route_of};
 use super::health_paths::{HealthPaths, is_from_checker};
 use super::reported;
 use super::trace_context::trace_id;
 use crate::endpoint::{
     CallLog, CallRecord, Class, Clock, EndedCall, Failure, OpenConnection, Period,
 };
+use crate::net::is_grpc;
 use crate::registration::{OwnInstance, Registered};
 
 /// The number under which the logs of a server know its only endpoint.

@@ -9,11 +9,12 @@ use http::{HeaderMap, StatusCode, Uri};
 use tracing::field::Empty;
 use tracing::{Span, info_span};
 
-use super::classify::{counted_grpc_status, grpc_status, is_grpc};
+use super::classify::{counted_grpc_status, grpc_status};
 use super::trace_context::TraceContext;
 use crate::balance::Balancer;
 use crate::endpoint::{Endpoint, Failure};
 use crate::error::Reason;
+use crate::net::is_grpc;
 
 /// The span of a call, of an attempt, or of a served request.
 #[derive(Clone, Debug)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use http::request::Parts;
 use tokio::time::Instant;
 
-use super::classify::is_grpc;
 use super::deadline::{Deadline, envoy_response_timeout};
 use super::settings::{HttpSettings, RESPONSE_TIMEOUT};
+use crate::net::is_grpc;
 
 /// In the extensions of a request: the response timeout is a default of the program, which its user
 /// did not choose.

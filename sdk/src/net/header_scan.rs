@@ -1,9 +1,22 @@
 //! Looks for headers that most messages do not have.
 
+use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Up to this many headers, comparing all names costs less than hashing one.
 const SCAN_MAX: usize = 12;
+
+/// Reports whether a message has gRPC's content type. gRPC-Web does not count: its status is inside
+/// the body.
+#[doc(hidden)]
+#[must_use]
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    let Some(content_type) = find_header(headers, &CONTENT_TYPE) else {
+        return false;
+    };
+    let suffix = content_type.as_bytes().strip_prefix(b"application/grpc");
+    suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';' | b' ')))
+}
 
 /// As [`HeaderMap::contains_key`].
 #[inline]

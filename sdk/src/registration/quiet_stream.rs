@@ -38,7 +38,7 @@ impl QuietStream {
     #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap, draining: &CancellationToken) -> Option<Self> {
         let kind = crate::net::find_header(headers, &CONTENT_TYPE)?.as_bytes();
-        let is_grpc = kind.starts_with(b"application/grpc");
+        let is_grpc = crate::net::is_grpc(headers);
         // Events that respond to a POST are its result, and their client does not ask again.
         let is_events = method == Method::GET && kind.starts_with(b"text/event-stream");
         if !(is_grpc || is_events) || headers.contains_key(CONTENT_LENGTH) {
@@ -134,5 +134,7 @@ mod tests {
         assert!(watch(&Method::GET, "text/event-stream", &draining).is_some());
         assert!(watch(&Method::POST, "text/event-stream", &draining).is_none());
         assert!(watch(&Method::GET, "text/csv", &draining).is_none());
+        // Its status belongs in the body, so trailers cannot end it.
+        assert!(watch(&Method::POST, "application/grpc-web", &draining).is_none());
     }
 }
