@@ -194,7 +194,8 @@ impl History {
         };
 
         // Also fails for a mistyped name, which must not pass for a purged secret.
-        if !is_tree && self.versions().await?[0].current && versions.is_empty() {
+        let has_current = !is_tree && self.versions().await?.iter().any(|version| version.current);
+        if has_current && versions.is_empty() {
             print_note(
                 "The current value stays. If it is the secret, roll it back first, and purge only \
                  its -version.",

@@ -193,7 +193,7 @@ async fn write_config_entries(cluster: &Cluster, first: &[ConfigEntry]) {
                 kind,
                 name,
                 error = &error as &dyn std::error::Error,
-                "could not write a config entry of the configuration; retrying"
+                "could not write a config entry of the configuration; the next leader tries again"
             );
         }
     }

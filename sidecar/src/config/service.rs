@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
 use super::settings::ServiceConfig;
-use super::value::{NumberOrText, Time};
+use super::value::{NumberOrText, Time, non_empty_or};
 use crate::error::Error;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
@@ -121,11 +121,7 @@ impl ServiceLayer {
             port: self.port.or(lower.port),
             id: self.id.or(lower.id),
             address: self.address.or(lower.address),
-            tags: if self.tags.is_empty() {
-                lower.tags
-            } else {
-                self.tags
-            },
+            tags: non_empty_or(self.tags, lower.tags),
             meta: if self.meta.is_empty() {
                 lower.meta
             } else {
