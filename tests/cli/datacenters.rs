@@ -71,6 +71,9 @@ fn an_operator_at_a_client_agent_sees_an_outage_and_promotes() {
     );
     two.until_reached("dc1");
     check(&two.member, "members -wan", 0, "s1.dc1");
+    let secondary = two.member.http.get("/v1/agent/self").json();
+    assert_eq!(secondary["Config"]["PrimaryDatacenter"], "dc1");
+    assert_eq!(secondary["Stats"]["consul"]["known_datacenters"], "2");
     check(&agent, "catalog datacenters", 0, "dc2 dc1");
     assert_eq!(
         agent

@@ -45,7 +45,7 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     let body = json!({
         "Config": {
             "Datacenter": identity.datacenter,
-            "PrimaryDatacenter": identity.datacenter,
+            "PrimaryDatacenter": api.links.primary(),
             "NodeName": identity.node_name,
             "NodeID": identity.node_id,
             "Revision": "",
@@ -80,7 +80,7 @@ fn stats(api: &Api) -> Value {
         "consul": {
             "acl": if api.acl.is_enabled() { "enabled" } else { "disabled" },
             "bootstrap": identity.bootstrap.to_string(),
-            "known_datacenters": "1",
+            "known_datacenters": (1 + api.links.all().len()).to_string(),
             "leader": api.cluster.is_leader().to_string(),
             "leader_addr": api.cluster.leader_address(),
             "server": identity.server.to_string(),
