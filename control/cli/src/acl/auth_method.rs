@@ -387,7 +387,7 @@ pub(crate) async fn templates(templates: Templates) -> CommandResult {
         }
 
         TemplateCommand::Read(flags) => {
-            let target = Target::new(format!("/v1/acl/templated-policy/name/{}", flags.name));
+            let target = Target::of("/v1/acl/templated-policy/name/", &flags.name);
             let found = flags
                 .client
                 .api()?
@@ -397,7 +397,7 @@ pub(crate) async fn templates(templates: Templates) -> CommandResult {
         }
 
         TemplateCommand::Preview(flags) => {
-            let target = Target::new(format!("/v1/acl/templated-policy/preview/{}", flags.name));
+            let target = Target::of("/v1/acl/templated-policy/preview/", &flags.name);
             let body = variables(&flags.var)?.to_string();
             let doing = "Failed to generate the templated policy preview";
             let answer = flags
