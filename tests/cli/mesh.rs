@@ -52,6 +52,14 @@ fn intentions_are_created_checked_listed_and_deleted() {
     check(&node, "intention check web db", "Allowed");
     check_error(&node, "intention get web db", 3, "web");
     check_error(&node, "intention create -allow -deny a b", 2, "deny");
+
+    check(
+        &node,
+        "intention create -meta owner=shop web db",
+        "Created: web => db (allow)",
+    );
+    let described = run(&node, "intention get web db").stdout;
+    assert!(described.contains("owner=shop"), "{described}");
 }
 
 #[test]

@@ -213,16 +213,28 @@ async fn put(create: Create) -> CommandResult {
         let doing = format!("Error creating intention {:?}", row.line());
 
         // The write itself would replace an existing intention.
-        if !create.replace
+        let has_meta = body["Meta"]
+            .as_object()
+            .is_some_and(|meta| !meta.is_empty());
+        let must_look = !create.replace || has_meta;
+        let exists = must_look
             && api
                 .json_if::<Value>(&doing, target.clone())
                 .await?
-                .is_some()
-        {
+                .is_some();
+        if exists && !create.replace {
             let text = format!("{doing}: it already exists");
             return Err(Failure::new(Kind::Conflict, text).hint("use -replace to replace it"));
         }
-        api.put_json(&doing, target, body).await?;
+
+        // Only an intention with an ID has metadata of its own, and only a POST gives it an ID.
+        if has_meta && !exists {
+            let target = Target::new("/v1/connect/intentions");
+            api.send(&doing, http::Method::POST, target, body.to_string())
+                .await?;
+        } else {
+            api.put_json(&doing, target, body).await?;
+        }
         print_line(format!("Created: {}", row.line()))?;
     }
     Ok(0)
