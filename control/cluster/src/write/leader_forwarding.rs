@@ -311,7 +311,7 @@ impl Forwarder {
                 Attempt::Failed(error) => return Err(error),
                 Attempt::NotWritten => {}
                 // The entry may have been written, and repeating it could apply it twice. So the
-                // log must show its fate first.
+                // log has to tell first whether it was.
                 Attempt::Unknown {
                     term,
                     bound,
