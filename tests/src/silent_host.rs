@@ -19,7 +19,9 @@ impl SilentHost {
     #[must_use]
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-        rustix::net::listen(&listener, 0).expect("shortening the queue succeeds");
+        socket2::SockRef::from(&listener)
+            .listen(0)
+            .expect("shortening the queue succeeds");
         let address = listener
             .local_addr()
             .expect("a bound listener has an address");

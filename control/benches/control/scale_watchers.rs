@@ -4,13 +4,12 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use callboard_tests::usage::resident;
 use futures_util::future::try_join_all;
-use regex::bytes::Regex;
+use memchr::memmem;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -25,9 +24,8 @@ pub(crate) const INSTANCES: usize = 172;
 /// Watchers per service.
 const WATCHERS: usize = 10;
 
-/// How the first instance of a service shows its revision.
-static REVISION: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("revision-([0-9]+)").expect("it is valid"));
+/// The first instance of a service shows its revision as this text and a number.
+const REVISION: &str = "revision-";
 
 /// Services whose instances are spread over ten times as many hosts.
 #[derive(Clone, Copy)]
@@ -49,7 +47,7 @@ impl Catalog {
         let version = if revision == 0 {
             "1.2.3".to_owned()
         } else {
-            format!("revision-{revision}")
+            format!("{REVISION}{revision}")
         };
         let body = format!(
             r#"{{"Node": "host-{host}", "Address": "{address}",
@@ -204,8 +202,11 @@ async fn lines(stream: &mut TcpStream) -> Result<Vec<u8>> {
 
 /// Notes the present time for the revisions up to that of a response.
 fn note(answer: &[u8], first: usize, seen: &mut Vec<Instant>) -> Result<()> {
-    if let Some(found) = REVISION.captures_iter(answer).last() {
-        let revision: usize = std::str::from_utf8(&found[1])?.parse()?;
+    // Responses are long, and only the search from the front uses vector instructions.
+    if let Some(found) = memmem::find_iter(answer, REVISION).last() {
+        let rest = &answer[found + REVISION.len()..];
+        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let revision: usize = std::str::from_utf8(&rest[..digits])?.parse()?;
         seen.resize(
             seen.len().max((revision + 1).saturating_sub(first)),
             Instant::now(),
