@@ -338,10 +338,14 @@ impl<'a> Call<'a> {
             registration.set_of_application();
         }
 
-        let registration = match (owner, &command) {
-            (Owner::Elsewhere, _) => None,
-            (Owner::Application, Command::Register(registration)) => Some(&**registration),
-            _ => return Ok(self.api.local.write(self.writer(), command).await?),
+        let registration = if owner == Owner::Elsewhere {
+            None
+        } else if owner == Owner::Application
+            && let Command::Register(registration) = &command
+        {
+            Some(&**registration)
+        } else {
+            return Ok(self.api.local.write(self.writer(), command).await?);
         };
 
         // What an application registers on this node is no entry of the agent afterwards, even if

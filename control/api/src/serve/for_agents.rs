@@ -117,8 +117,26 @@ fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<
         Command::KvSet { key, .. } | Command::KvDelete { key, .. } => {
             call.permit(Resource::Key, key, Level::Write)
         }
-        // A command that is not listed above must be refused, also one that is added later.
-        _ => Err(Failure::Forbidden(
+        // A new command belongs here, unless an arm above checks its permissions.
+        Command::DeregisterNode { .. }
+        | Command::KvDeletePrefix { .. }
+        | Command::ConfigSet { .. }
+        | Command::ConfigDelete { .. }
+        | Command::Connect(_)
+        | Command::SessionCreate(_)
+        | Command::SessionDestroy { .. }
+        | Command::Acl(_)
+        | Command::Txn(_)
+        | Command::Query(_)
+        | Command::Restore(_)
+        | Command::Autopilot(_)
+        | Command::Decide(_)
+        | Command::KeepAddresses(_)
+        | Command::Replicate(_)
+        | Command::Federate(_)
+        | Command::Release(_)
+        | Command::Bridge(_)
+        | Command::Noted(..) => Err(Failure::Forbidden(
             "Permission denied: a client agent sends such writes as HTTP requests".to_owned(),
         )),
     }

@@ -146,7 +146,18 @@ impl AclCommand {
                 token,
                 write: Write::Create,
             } => NewTokens::Create(token),
-            other => return other,
+            // No wildcard: a write that creates tokens needs a variant of `NewTokens`.
+            other @ (AclCommand::TokenPut { .. }
+            | AclCommand::TokensDelete { .. }
+            | AclCommand::PolicyPut { .. }
+            | AclCommand::PolicyDelete { .. }
+            | AclCommand::RolePut { .. }
+            | AclCommand::RoleDelete { .. }
+            | AclCommand::AuthMethodPut { .. }
+            | AclCommand::AuthMethodDelete { .. }
+            | AclCommand::BindingRulePut { .. }
+            | AclCommand::BindingRuleDelete { .. }
+            | AclCommand::WithSecrets { .. }) => return other,
         };
 
         let tokens = match &write {
