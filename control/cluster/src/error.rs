@@ -6,6 +6,8 @@ use callboard_registry::Refusal;
 
 /// How the text of [`Refusal::Quota`] begins.
 pub(crate) const QUOTA_REACHED: &str = "the registry has reached its quota";
+/// How the leader's text begins when a token lacks a permission.
+const DENIED: &str = "Permission denied";
 
 /// Why a read or a write failed, and whether a write took effect.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -39,7 +41,17 @@ pub enum Error {
 }
 
 impl Error {
-    /// The error for the text with which the leader refused a request.
+    /// Whether the leader refused the request because its token lacks a permission.
+    ///
+    /// Only the text tells: `RequestError` has no variant for a denial, and nodes of earlier
+    /// releases could not decode a new one.
+    #[must_use]
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Error::Forwarded(reason) if reason.contains(DENIED))
+    }
+
+    /// The error for the text with which the leader refused a request. A reached quota is sent as
+    /// text, which every release reads, and gets its type back here.
     pub(crate) fn from_leader(reason: String) -> Error {
         if reason.starts_with(QUOTA_REACHED) {
             Refusal::Quota(reason).into()

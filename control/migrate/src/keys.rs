@@ -22,6 +22,9 @@ const OPERATIONS: usize = 64;
 pub(crate) const KEYS_PER_PIECE: usize = OPERATIONS / 2;
 /// The size of a transaction, in bytes, above which keys are written one by one.
 const PIECE_BYTES: usize = 256 << 10;
+/// How the error of an operation begins when the token lacks a permission. In Consul's response to
+/// a transaction, only the text tells that from an absent or changed key.
+const DENIED: &str = "Permission denied";
 
 /// The part of a key that is copied.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -363,7 +366,7 @@ fn names(response: ApiResponse) -> Result<(BTreeSet<String>, Option<u64>), Error
 /// The positions of the keys that are absent or have another index.
 fn failed(shown: &TxnShown) -> Result<BTreeSet<usize>, Error> {
     let errors = || shown.errors.iter().flatten();
-    match errors().find(|error| error.what.starts_with("Permission denied")) {
+    match errors().find(|error| error.what.starts_with(DENIED)) {
         Some(error) => Err(Error::Denied(format!("reading keys: {}", error.what))),
         None => Ok(errors().map(|error| error.op_index).collect()),
     }

@@ -18,6 +18,7 @@ enum CallEnd {
 }
 
 impl CallEnd {
+    /// Only the text tells the cause: SDKs and sidecars of every release report it in that form.
     fn of(row: &FailureCount) -> Self {
         let cause = row.cause.as_str();
         let number = |prefix| cause.strip_prefix(prefix)?.parse().ok();

@@ -278,7 +278,7 @@ fn health(registry: &Registry, node: &NodeName, instance: &Instance) -> Health {
             return Health::Excused;
         }
         // A sidecar also drains when its application has crashed. Only what follows tells that from
-        // a planned stop.
+        // a planned stop. A heartbeat has no field for draining, so its output says it.
         if !check.output.starts_with(DRAINING) {
             health = Health::Failing;
         }

@@ -24,6 +24,9 @@ const BYTES_MAX: usize = 16 << 20;
 /// The estimated size of a response besides its path and body, mostly headers, in bytes.
 const HEAD: usize = 1024;
 const ENTRIES_MAX: usize = BYTES_MAX / HEAD;
+/// How a server's refusal begins when the token lacks a permission. As with Consul, an unknown
+/// token gets the same status, so the text tells them apart.
+const DENIED: &[u8] = b"Permission denied";
 
 /// The cache key: everything that a response depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -126,7 +129,7 @@ impl LastResponses {
         if answer.status == StatusCode::FORBIDDEN {
             // A missing permission invalidates the token's responses for these rows. Any other
             // refusal, such as that of a deleted token, invalidates all of them.
-            let scope = if answer.body.starts_with(b"Permission denied") {
+            let scope = if answer.body.starts_with(DENIED) {
                 token_at_rows
             } else {
                 token

@@ -40,8 +40,6 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a leaving node waits for running writes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How the leader's response begins when a token lacks a permission.
-const DENIED: &str = "Permission denied";
 
 /// Where a write has been stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -659,7 +657,7 @@ pub fn is_final(error: &Error) -> bool {
             refusal,
             Refusal::UnknownInstance(_) | Refusal::UnknownCheck(_) | Refusal::NoSuchInstance(_)
         ),
-        Error::Forwarded(reason) => reason.contains(DENIED),
+        Error::Forwarded(_) => error.is_denial(),
         Error::Stopping => true,
         Error::NoLeader | Error::Propose(_) | Error::Behind | Error::Diverged => false,
     }

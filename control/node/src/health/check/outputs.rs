@@ -11,6 +11,9 @@ use callboard_proto::text::Text;
 
 use super::key::Key;
 
+/// How the first line of a probe's output ends if no process listens at the address.
+const NOT_LISTENING: &str = "connection refused";
+
 /// What an output says is wrong. An output of another kind is written without the delay.
 ///
 /// Every application refuses connections while it starts. What follows is the fault that its
@@ -24,12 +27,14 @@ pub(super) enum FailureKind {
 }
 
 impl FailureKind {
+    /// Only the text tells the kind: an output may come from a user's script, from a sidecar or
+    /// from the registry, and a check has no field for its cause.
     pub(super) fn of(output: &str) -> FailureKind {
         // Later lines are the body of a response, which can say anything.
         let first_line = output.lines().next().unwrap_or_default();
         if output.contains(LISTENS_ELSEWHERE) {
             FailureKind::ListensElsewhere
-        } else if first_line.ends_with("connection refused") {
+        } else if first_line.ends_with(NOT_LISTENING) {
             FailureKind::NotListening
         } else {
             FailureKind::Other
