@@ -697,6 +697,7 @@ fn wrong_methods(all: &mut Vec<Request>) {
         ("/v1/health/service/web", ["PUT", "POST", "DELETE", "PATCH"]),
         ("/v1/status/leader", ["PUT", "POST", "DELETE", "PATCH"]),
         ("/v1/agent/self", ["PUT", "POST", "DELETE", "PATCH"]),
+        ("/v1/query/q/execute", ["PUT", "POST", "DELETE", "PATCH"]),
     ] {
         for method in methods {
             all.push(Request {

@@ -113,9 +113,8 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 /// The id in the path, if the query exists and the caller may change it.
-fn writable_id(call: &Call<'_>) -> Result<String, Failure> {
+fn writable_id(call: &Call<'_>, method: Method) -> Result<String, Failure> {
     if verb(call.rest).1.is_some() {
-        let method = Method::PUT;
         return Err(Failure::Method {
             method,
             allowed: HeaderValue::from_static("OPTIONS,GET"),
@@ -129,7 +128,7 @@ fn writable_id(call: &Call<'_>) -> Result<String, Failure> {
 }
 
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let id = writable_id(call)?;
+    let id = writable_id(call, Method::PUT)?;
     let mut definition = definition(call).await?;
     definition.id = id;
     permit(call, &definition)?;
@@ -145,7 +144,7 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
-    let id = writable_id(call)?;
+    let id = writable_id(call, Method::DELETE)?;
     call.api
         .cluster
         .propose(Command::Query(QueryCommand::Delete(id.into())))
