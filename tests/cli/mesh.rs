@@ -60,6 +60,23 @@ fn intentions_are_created_checked_listed_and_deleted() {
     );
     let described = run(&node, "intention get web db").stdout;
     assert!(described.contains("owner=shop"), "{described}");
+
+    check(
+        &node,
+        "intention create -replace -deny -meta owner=bank web db",
+        "Created: web => db (deny)",
+    );
+    let replaced = run(&node, "intention get web db").stdout;
+    assert!(
+        replaced.contains("owner=bank") && replaced.contains("deny"),
+        "{replaced}"
+    );
+    check_error(
+        &node,
+        "intention create -replace -meta owner=bank '*' db",
+        1,
+        "has no ID",
+    );
 }
 
 #[test]

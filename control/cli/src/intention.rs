@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_proto::api::intention::IntentionCheck;
 use clap::{Args, Subcommand};
+use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -217,24 +218,32 @@ async fn put(create: Create) -> CommandResult {
             .as_object()
             .is_some_and(|meta| !meta.is_empty());
         let must_look = !create.replace || has_meta;
-        let exists = must_look
-            && api
-                .json_if::<Value>(&doing, target.clone())
-                .await?
-                .is_some();
-        if exists && !create.replace {
+        let existing: Option<IntentionRow> = if must_look {
+            api.json_if(&doing, target.clone()).await?
+        } else {
+            None
+        };
+        if existing.is_some() && !create.replace {
             let text = format!("{doing}: it already exists");
             return Err(Failure::new(Kind::Conflict, text).hint("use -replace to replace it"));
         }
 
         // Only an intention with an ID has metadata of its own, and only a POST gives it an ID.
-        if has_meta && !exists {
-            let target = Target::new("/v1/connect/intentions");
-            api.send(&doing, http::Method::POST, target, body.to_string())
-                .await?;
-        } else {
-            api.put_json(&doing, target, body).await?;
-        }
+        let (method, target) = match existing {
+            _ if !has_meta => (Method::PUT, target),
+            None => (Method::POST, Target::new("/v1/connect/intentions")),
+            // Deleting it here would change the decision until the new one is written.
+            Some(known) if known.id.is_empty() => {
+                let text = format!("{doing}: the existing one has no ID, which metadata needs");
+                let hint = "leave out the metadata, or delete the intention first";
+                return Err(Failure::new(Kind::Failed, text).hint(hint));
+            }
+            Some(known) => (
+                Method::PUT,
+                Target::of("/v1/connect/intentions/", &known.id),
+            ),
+        };
+        api.send(&doing, method, target, body.to_string()).await?;
         print_line(format!("Created: {}", row.line()))?;
     }
     Ok(0)
