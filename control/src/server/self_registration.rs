@@ -64,13 +64,14 @@ pub(super) async fn keep_registered(
         // A restored snapshot lacks the built-in rows if it is from the first moment of its cluster,
         // or from one without access control. No token would be valid then.
         let is_seeded = cluster.registry().acl_token(ANONYMOUS).is_some();
+        let mut is_acl_written = true;
         if leads && !(led && is_seeded) && acl.is_enabled() {
             // Written before the node's own row: a client that sees the node can rely on the
             // tokens.
             let management = is_primary
                 .then(|| initial.due(&cluster.registry()))
                 .flatten();
-            write_built_in_acl(&cluster, &acl, management).await;
+            is_acl_written = write_built_in_acl(&cluster, &acl, management).await;
         }
 
         if leads && !led {
@@ -93,7 +94,8 @@ pub(super) async fn keep_registered(
             None
         };
 
-        led = leads;
+        // After a failed write of the tokens, a leader repeats its first writes.
+        led = leads && is_acl_written;
         if let Some(registration) = registration
             && let Err(error) = cluster
                 .propose(Command::Register(Box::new(registration)))
@@ -123,8 +125,12 @@ pub(super) async fn keep_registered(
 }
 
 /// Creates the built-in policies and tokens that are missing, and the management token if a secret
-/// is given.
-async fn write_built_in_acl(cluster: &Cluster, acl: &Acl, management: Option<&acl::Secret>) {
+/// is given. Returns whether the write succeeded.
+async fn write_built_in_acl(
+    cluster: &Cluster,
+    acl: &Acl,
+    management: Option<&acl::Secret>,
+) -> bool {
     let seed = acl::seed::command(management, acl::now());
     let seed = acl.settings().with_secret(cluster, seed, management).await;
     if let Err(error) = cluster.propose(Command::Acl(seed)).await {
@@ -132,7 +138,9 @@ async fn write_built_in_acl(cluster: &Cluster, acl: &Acl, management: Option<&ac
             error = &error as &dyn std::error::Error,
             "could not write the built-in policies and tokens; retrying"
         );
+        return false;
     }
+    true
 }
 
 /// The registration of this node's row alone.
