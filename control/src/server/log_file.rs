@@ -46,6 +46,21 @@ impl Writer {
     pub(crate) fn json(self, json: bool) -> Writer {
         Writer { json, ..self }
     }
+
+    /// Writes a line to every destination, also if one of them fails: with a full disk, standard
+    /// error must still say what is wrong. Returns the first error.
+    fn write_line(&self, line: &str, stderr: &mut impl Write) -> io::Result<()> {
+        let to_syslog = match &self.syslog {
+            Some(syslog) => syslog.write(self.level.unwrap_or(Level::INFO), line),
+            None => Ok(()),
+        };
+        let to_file = match &self.file {
+            Some(file) => file.lock().write_all(line.as_bytes()),
+            None => Ok(()),
+        };
+        let to_stderr = stderr.write_all(line.as_bytes());
+        to_syslog.and(to_file).and(to_stderr)
+    }
 }
 
 impl MakeWriter<'_> for Writer {
@@ -72,13 +87,7 @@ impl Write for Writer {
         } else {
             line(&event)
         };
-        if let Some(syslog) = &self.syslog {
-            syslog.write(self.level.unwrap_or(Level::INFO), &line)?;
-        }
-        if let Some(file) = &self.file {
-            file.lock().write_all(line.as_bytes())?;
-        }
-        io::stderr().write_all(line.as_bytes())?;
+        self.write_line(&line, &mut io::stderr())?;
         Ok(bytes.len())
     }
 
@@ -133,6 +142,27 @@ mod tests {
             line("note=a\r\n2026 INFO forged"),
             "note=a\\r\\n2026 INFO forged\n"
         );
+    }
+
+    #[test]
+    fn standard_error_gets_a_line_that_the_file_does_not_take() {
+        let directory = tempfile::tempdir().unwrap();
+        let logs = directory.path().join("logs");
+        let settings = LogFile {
+            path: logs.join("a.log"),
+            bytes_max: None,
+            age_max: std::time::Duration::MAX,
+            kept: None,
+        };
+        let writer = Writer::also_to(&settings).unwrap();
+
+        // With a file in place of its directory, the log cannot be opened again.
+        std::fs::remove_dir_all(&logs).unwrap();
+        std::fs::write(&logs, "").unwrap();
+
+        let mut stderr = Vec::new();
+        writer.write_line("event\n", &mut stderr).unwrap_err();
+        assert_eq!(stderr, b"event\n");
     }
 
     #[test]
