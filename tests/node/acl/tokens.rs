@@ -540,3 +540,22 @@ fn the_last_management_token_and_the_own_token_cannot_be_lost() {
         "last token with the policy global-management",
     );
 }
+
+#[test]
+fn a_write_that_races_with_a_deletion_does_not_blame_the_token() {
+    let world = World::new(json!({}));
+    let http = world.node.http.with_token(MANAGEMENT);
+    let body = json!({"Name": "raced"});
+    for route in ["/v1/acl/policy", "/v1/acl/role"] {
+        // Only some rounds delete the row between the write and its response.
+        for _ in 0..50 {
+            let created = http.put_json(route, &body).json();
+            let path = format!("{route}/{}", created["ID"].as_str().unwrap());
+            let updated = std::thread::scope(|scope| {
+                scope.spawn(|| assert_eq!(http.delete(&path).status, 200));
+                http.put(&path, body.to_string())
+            });
+            assert_ne!(updated.status, 403, "{path}: {}", updated.text());
+        }
+    }
+}

@@ -143,6 +143,14 @@ impl From<WriteError> for Failure {
 }
 
 impl Failure {
+    /// A row was written, but is gone when the handler reads it back for the response. The status
+    /// is that of a write that arrives after the deletion.
+    pub(crate) fn deleted_meanwhile(kind: &str) -> Failure {
+        Failure::Refused(format!(
+            "the {kind} was written, but another request has deleted it"
+        ))
+    }
+
     /// The status code of each error.
     pub(crate) fn status(&self) -> StatusCode {
         match self {

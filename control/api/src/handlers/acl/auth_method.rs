@@ -254,7 +254,7 @@ async fn put_method(
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_auth_method(&name)
-        .ok_or(callboard_cluster::acl::UnknownToken)?;
+        .ok_or_else(|| Failure::deleted_meanwhile("auth method"))?;
     Ok(json(&shown_method(row), call.pretty()))
 }
 
@@ -347,7 +347,7 @@ async fn put_rule(
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_binding_rule(&id)
-        .ok_or(callboard_cluster::acl::UnknownToken)?;
+        .ok_or_else(|| Failure::deleted_meanwhile("binding rule"))?;
     Ok(json(&shown_rule(row), call.pretty()))
 }
 

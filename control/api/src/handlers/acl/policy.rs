@@ -216,7 +216,7 @@ async fn put_policy(
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_policy(&id)
-        .ok_or(callboard_cluster::acl::UnknownToken)?;
+        .ok_or_else(|| Failure::deleted_meanwhile("policy"))?;
     Ok(json(&shown_policy(row), call.pretty()))
 }
 

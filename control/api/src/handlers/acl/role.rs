@@ -167,7 +167,7 @@ async fn put_role(
     let registry = call.api.cluster.registry();
     let row = registry
         .acl_role(&id)
-        .ok_or(callboard_cluster::acl::UnknownToken)?;
+        .ok_or_else(|| Failure::deleted_meanwhile("role"))?;
     Ok(json(&shown_role(&registry, row), call.pretty()))
 }
 
