@@ -28,11 +28,16 @@ const HOLDER_RESPONSE_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: CancellationToken) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let accepted = tokio::select! {
-            () = stop.cancelled() => return,
-            accepted = listener.accept() => accepted,
+        // Silent connections can hold all permits for seconds, which must not delay a stop.
+        let admitted = async {
+            let accepted = listener.accept().await;
+            (accepted, permits.clone().acquire_owned().await)
         };
-        let Ok(permit) = permits.clone().acquire_owned().await else {
+        let (accepted, permit) = tokio::select! {
+            () = stop.cancelled() => return,
+            admitted = admitted => admitted,
+        };
+        let Ok(permit) = permit else {
             return;
         };
 
@@ -150,5 +155,59 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             long_work(|| keyring_operation::apply(&gossip.keyring, operation, &key))
                 .map_or_else(Response::Refused, Response::Keys)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::net::SocketAddr;
+    use std::pin::pin;
+
+    use callboard_consensus::transport::BoxFuture;
+    use callboard_proto::coordinate::Coordinate;
+    use futures_util::FutureExt as _;
+    use tokio::sync::{mpsc, watch};
+
+    use super::*;
+    use crate::gossip::keyring::{Keyring, KeyringOptions};
+    use crate::gossip::statement::Statements;
+    use crate::sockets::{Stream, TcpDialer};
+
+    /// Always has another connection.
+    struct Crowded;
+
+    impl Listener for Crowded {
+        fn port(&self) -> u16 {
+            0
+        }
+
+        fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+            let stream: Box<dyn Stream> = Box::new(tokio::io::empty());
+            let from = SocketAddr::from(([127, 0, 0, 1], 0));
+            Box::pin(std::future::ready(Ok((stream, from))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stop_does_not_wait_for_a_free_connection() {
+        let gossip = Gossip {
+            requests: mpsc::channel(1).0,
+            members: watch::channel(Arc::default()).1,
+            coordinate: watch::channel(Coordinate::default()).1,
+            keyring: Arc::new(Keyring::open(KeyringOptions::default()).unwrap()),
+            statements: Statements::new(1, 1),
+            dialer: Arc::new(TcpDialer),
+            name: "one".into(),
+            port: 0,
+        };
+        let stop = CancellationToken::new();
+        let serving = run(gossip, Box::new(Crowded), stop.clone());
+        let mut serving = pin!(tokio::task::unconstrained(serving));
+
+        // The test never yields, so the tasks of the connections keep their permits.
+        assert!(serving.as_mut().now_or_never().is_none());
+        stop.cancel();
+        assert!(serving.now_or_never().is_some());
     }
 }
