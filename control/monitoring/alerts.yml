@@ -63,12 +63,14 @@ groups:
           action: "The checks of its instances say why: callboard services, or the console."
       - alert: CallsFail
         # Only outcomes include failed gRPC calls and abandoned requests; sidecars of earlier releases have only requests.
+        # The SDK counts a call either as failed or as a response. Their labels differ, so the inner "or" keeps both.
         expr: >
           sum by (service) (rate(callboard_client_outcomes_total{outcome!="success"}[5m]))
           / sum by (service) (rate(callboard_client_outcomes_total[5m])) > 0.05
           or sum by (service) (rate(callboard_client_requests_total{class=~"5xx|error"}[5m]))
           / sum by (service) (rate(callboard_client_requests_total[5m])) > 0.05
-          or sum by (service) (rate(callboard_client_calls_failed_total[5m]))
+          or sum by (service) (rate(callboard_client_calls_failed_total[5m])
+          or rate(callboard_client_responses_total{class="5xx"}[5m]))
           / sum by (service) (rate(callboard_client_calls_total[5m])) > 0.05
         for: 5m
         labels: {severity: warning}

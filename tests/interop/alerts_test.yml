@@ -20,6 +20,10 @@ tests:
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="success"}', values: "0+40x80"}
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="failure"}', values: "0+50x80"}
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="unanswered"}', values: "0+10x80"}
+      - {series: 'callboard_client_calls_total{service="sdk", policy="p"}', values: "0+100x80"}
+      - {series: 'callboard_client_calls_failed_total{service="sdk", policy="p", reason="timeout"}', values: "0+4x80"}
+      - {series: 'callboard_client_responses_total{service="sdk", policy="p", class="2xx"}', values: "0+92x80"}
+      - {series: 'callboard_client_responses_total{service="sdk", policy="p", class="5xx"}', values: "0+4x80"}
     alert_rule_test:
       - eval_time: 4m
         alertname: CallboardProblem
@@ -76,4 +80,8 @@ tests:
           - exp_labels: {severity: warning, service: web}
             exp_annotations:
               summary: "10% of the calls to web fail."
+              action: "The label reason of callboard_client_failures_total (sidecar) or callboard_client_calls_failed_total (SDK)."
+          - exp_labels: {severity: warning, service: sdk}
+            exp_annotations:
+              summary: "8% of the calls to sdk fail."
               action: "The label reason of callboard_client_failures_total (sidecar) or callboard_client_calls_failed_total (SDK)."
