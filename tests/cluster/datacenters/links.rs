@@ -110,6 +110,10 @@ fn a_datacenter_that_hangs_fails_alone_and_can_be_removed() {
         http.get("/v1/kv/a?dc=dc2").text(),
         "Remote DC has no server currently reachable"
     );
+    wait::until_true("the count of failed servers", START_LIMIT, || {
+        http.get("/v1/agent/self").json()["Stats"]["serf_wan"]
+            == json!({"members": "3", "failed": "1", "left": "0"})
+    });
     assert_eq!(
         http.put("/v1/agent/force-leave/dc2-1.dc2?wan=1", "").status,
         200

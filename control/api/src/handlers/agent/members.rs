@@ -168,8 +168,16 @@ pub(crate) fn own(api: &Api) -> Value {
     shown(api, info, status)
 }
 
-/// The servers of all datacenters, with their node names.
+/// The servers of all datacenters as the API shows them, with their node names.
 fn wan_members(api: &Api) -> Vec<(String, Value)> {
+    wan_servers(api)
+        .into_iter()
+        .map(|(node, info, status)| (node, shown(api, &info, status)))
+        .collect()
+}
+
+/// The servers of all datacenters, with their node names. Each is alive or failed.
+pub(super) fn wan_servers(api: &Api) -> Vec<(String, MemberInfo, MemberStatus)> {
     let links = &api.links;
     let members = api.cluster.members();
     let others = links
@@ -210,7 +218,7 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
             } else {
                 MemberStatus::Failed
             };
-            rows.push((server.name, shown(api, &info, status)));
+            rows.push((server.name, info, status));
         }
     }
     rows

@@ -105,8 +105,19 @@ fn stats(api: &Api) -> Value {
             "left": members.count(MemberStatus::Left).to_string(),
             "encrypted": api.cluster.gossip().keyring().is_encrypting().to_string(),
         },
-        "serf_wan": {"members": "1", "failed": "0", "left": "0"},
+        "serf_wan": wan_stats(api),
     })
+}
+
+/// Counts the servers of all datacenters. Those that have left are not listed.
+fn wan_stats(api: &Api) -> Value {
+    let servers = members::wan_servers(api);
+    let failed = servers
+        .iter()
+        .filter(|(_, _, status)| *status == MemberStatus::Failed)
+        .count();
+
+    json!({"members": servers.len().to_string(), "failed": failed.to_string(), "left": "0"})
 }
 
 /// Counts the services on this node, and the checks that its agent owns.
