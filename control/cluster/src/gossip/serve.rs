@@ -203,7 +203,7 @@ mod tests {
         };
         let stop = CancellationToken::new();
         let serving = run(gossip, Box::new(Crowded), stop.clone());
-        let mut serving = pin!(tokio::task::unconstrained(serving));
+        let mut serving = pin!(tokio::task::coop::unconstrained(serving));
 
         // The test never yields, so the tasks of the connections keep their permits.
         assert!(serving.as_mut().now_or_never().is_none());
