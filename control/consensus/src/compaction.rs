@@ -16,7 +16,9 @@ use crate::log::LogStore;
 use crate::options::Options;
 use crate::state::State;
 
-/// Compacts the log if that is needed. `state` has applied the committed entries.
+/// Frees disk space at a start, by replacing the log with one checkpoint. It acts only if the log
+/// is too long, the disk is nearly full, or an earlier start left a checkpoint on another disk.
+/// `state` has applied the committed entries.
 pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) -> Result<(), Error> {
     let checkpoints = &state.checkpoints;
     let Some(folder) = checkpoints.folder() else {
@@ -49,7 +51,7 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
         Err(_) if is_full && options.data_dir.is_some() => spill(log, state).await,
         written => written.map(drop),
     };
-    // The log is still intact, so the node starts with it.
+    // A failed checkpoint does not stop the start, because the log is still intact.
     if let Err(error) = written {
         warn!(
             error = &error as &dyn std::error::Error,

@@ -25,16 +25,19 @@ pub(crate) struct ForkCheck {
 }
 
 impl ForkCheck {
-    /// Returns the engine for a message that names these entries of a leader, unless they
-    /// contradict the history of this node. That history is then discarded; the leader repeats
-    /// its message.
+    /// Checks a leader's message for a fork, and returns the engine that may handle the message.
+    ///
+    /// There is a fork if one of the `entries` that the message names cannot be in one log with
+    /// this node's last committed entry. The message is then refused. If the leader's history has
+    /// precedence, this node discards its own, and the leader repeats the message.
     pub(crate) fn admit(
         &self,
         leader: Vote,
         entries: impl IntoIterator<Item = LogId>,
     ) -> Result<Engine, Error> {
         let mut admitted = Err(Error::OtherHistory);
-        // The channel's lock keeps a finding about the old history from discarding the new one.
+        // The check runs under the lock of the `discarding` channel. Otherwise a fork that was
+        // found in the old history could discard the history that has just replaced it.
         self.engine.discarding.send_if_modified(|discarding| {
             if *discarding {
                 return false;
@@ -50,9 +53,11 @@ impl ForkCheck {
 
             // The engine refuses a deposed leader, whose entries prove nothing.
             let committed = committed.filter(|_| Some(leader) >= self.log.vote());
-            let Some(own) =
-                committed.filter(|own| entries.into_iter().any(|entry| contradict(*own, entry)))
-            else {
+            let Some(own_entry) = committed.filter(|own_entry| {
+                entries
+                    .into_iter()
+                    .any(|entry| contradict(*own_entry, entry))
+            }) else {
                 admitted = Ok(engine);
                 return false;
             };
@@ -60,12 +65,12 @@ impl ForkCheck {
             // Servers that a recovery has left out must not undo it, so the history yields only to
             // a leader from a later recovery, or to one of its own voters.
             let members = Arc::clone(&engine.metrics().borrow_watched().membership_config);
-            let is_from_later_era = era::next(own.leader_id.term) <= leader.leader_id.term;
+            let is_from_later_era = era::next(own_entry.leader_id.term) <= leader.leader_id.term;
             *discarding =
                 is_from_later_era || members.voter_ids().any(|id| id == leader.leader_id.node_id);
             if *discarding {
                 warn!(
-                    last_index = own.index,
+                    last_index = own_entry.index,
                     "the log has entries that the leader lacks; discarding it"
                 );
             }

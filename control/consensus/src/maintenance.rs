@@ -122,7 +122,9 @@ impl Progress {
 }
 
 impl Maintenance {
-    /// Runs until the engine stops or every handle has been dropped.
+    /// Runs a member's background work: its timers, its status, its checkpoints, and the
+    /// replacement of the engine after a fork. Returns when the engine stops or every handle has
+    /// been dropped.
     pub(crate) async fn run(mut self) {
         let mut discarding = self.engine.discarding.subscribe();
         // One turn for each engine: a discarded history ends one engine and starts the next.
@@ -139,7 +141,7 @@ impl Maintenance {
             );
             let mut timers = tokio::spawn(timers);
 
-            let discards = tokio::select! {
+            let must_discard = tokio::select! {
                 () = self.follow_engine() => false,
                 // Without timers the node would neither send heartbeats nor call an election. The
                 // end of this task closes the status channel, which its owner notices.
@@ -151,7 +153,7 @@ impl Maintenance {
             };
             // The timer task's handle would keep the engine running.
             timers.abort();
-            if !discards {
+            if !must_discard {
                 return;
             }
 
@@ -178,9 +180,9 @@ impl Maintenance {
     async fn follow_engine(&mut self) {
         let mut metrics = self.engine.get().metrics();
         let mut progress = Progress::default();
-        // The engine's lease is the longest election timeout. Responses that are late by less than
-        // one more lease are usual on a busy machine, and the lease already refuses writes
-        // and reads meanwhile.
+        // A leader's quorum counts as lost only when its lease, the longest election timeout, has
+        // been over for one more lease. Shorter delays are usual on a busy machine, and the engine
+        // already refuses writes and reads during them.
         let lease = self.options.election_max;
         let mut quorum = QuorumContact::new(lease, lease, Instant::now());
 
@@ -238,7 +240,8 @@ impl Maintenance {
     /// Purges the log and starts a checkpoint, if either is due. `first_uncovered` is the first
     /// entry after the engine's newest checkpoint.
     async fn start_due_work(&self, progress: &mut Progress, applied: u64, first_uncovered: u64) {
-        // Up to the older of two checkpoints, because the newest may turn out to be damaged.
+        // The log is purged only up to the older of two checkpoints, because the newest may turn
+        // out to be damaged.
         if let Some(upto) = self.checkpoints.purge_upto()
             && upto > progress.purged_upto
             && self.engine.get().trigger().purge_log(upto).await.is_ok()

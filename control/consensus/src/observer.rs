@@ -16,8 +16,11 @@ use crate::start::{Part, config, open, open_memory, replay, run};
 use crate::status::{Peer, Role, Status};
 
 impl Raft {
-    /// Starts a node that keeps no log. A log that it has from earlier is read into `machine` and
-    /// stays until [`Self::delete_log`]; its members are the first status.
+    /// Starts an observer: a node that keeps no log, and is told its status by members of the
+    /// cluster.
+    ///
+    /// If the data directory has a log from an earlier run, it is replayed into `machine`, and its
+    /// members are the voters of the first status. That log stays until [`Self::delete_log`].
     ///
     /// # Errors
     /// As [`Raft::start`].
@@ -28,7 +31,8 @@ impl Raft {
             ..options
         };
 
-        // The directory stays locked, but the options lose it, so that the engine runs in memory.
+        // `dir` keeps the data directory locked. Its path is taken out of the options, so that the
+        // engine runs in memory.
         let mut dir = None;
         if let Some(path) = options.data_dir.take() {
             if DataDir::has_log(&path) {

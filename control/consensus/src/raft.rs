@@ -145,7 +145,8 @@ impl Raft {
         self.propose_as(data, Some(term)).await
     }
 
-    /// Proposes as the leader of `term`, or of any term.
+    /// Proposes `data` as a log entry, and waits for the machine's response to it. With a `term`,
+    /// it succeeds only if this node leads in that term.
     async fn propose_as(&self, data: Vec<u8>, term: Option<u64>) -> Result<Proposed, Error> {
         let Shared {
             options,
@@ -194,8 +195,8 @@ impl Raft {
                 Err(error) => return Err(self.refused(error)),
             };
 
-            // A new leader refuses proposals until a quorum has acknowledged it, which takes
-            // milliseconds.
+            // Only a leader without a lease gets here. A new leader has none until a quorum has
+            // acknowledged it, which takes milliseconds, so the proposal is retried for a while.
             if Instant::now() + SETTLE_STEP > give_up {
                 return Err(error);
             }
@@ -457,8 +458,8 @@ impl Raft {
             ..
         } = &*self.shared;
 
-        // A leader of an earlier release may skip entries that it has purged, and the engine would
-        // store the rest.
+        // The entries must directly follow `prev_log_id`. A leader of an earlier Callboard release
+        // may skip entries that it has purged, and the engine would store the rest after a gap.
         let expected = request.prev_log_id.next_index();
         if let Some(first) = request
             .entries
@@ -480,8 +481,9 @@ impl Raft {
         let engine = forks.admit(request.vote, mentioned.chain(request.leader_commit))?;
         let completes_repair = abstention.is_repaired_by(&request);
 
-        // A diverged node stores entries but must not apply them, so it is not told what is
-        // committed. One that has discarded its history can apply the log from its beginning.
+        // A node whose state differs from the leader's stores entries but must not apply them, so
+        // its engine is not told what is committed. The exception is a node that has discarded its
+        // history and applied nothing since: it can apply the log from its beginning.
         if self.is_diverged() && engine.metrics().borrow_watched().last_applied.is_some() {
             request.leader_commit = None;
         }
@@ -495,7 +497,8 @@ impl Raft {
             quiet.extend(self.lease());
         }
 
-        // The end of the repair is durable, behind the fetched entries, before the node votes.
+        // A node whose log was damaged may vote again once it has the lost entries back. That is
+        // recorded on disk first, after the entries themselves.
         if completes_repair && answer.is_success() {
             log.repaired(true).await.map_err(|error| Error::Fatal {
                 reason: error.to_string(),

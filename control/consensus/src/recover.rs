@@ -48,7 +48,10 @@ impl Raft {
     }
 }
 
-/// Applies the whole log, and replaces it with a checkpoint that has the chosen voters.
+/// Gives a stopped server the voters that `choose` picks, to recover a cluster that has lost its
+/// majority. Applies the whole log, and replaces it with a checkpoint that names those voters.
+///
+/// `choose` gets this node's id and the last known members. Returns the chosen voters.
 async fn rewrite(
     opened: Storage,
     options: &Options,
@@ -94,7 +97,8 @@ async fn rewrite(
         .await
         .map_err(Error::WriteCheckpoint)?;
 
-    // A term of the next era outranks every election that this server may have missed.
+    // An era is the large range of terms between two recoveries. The first term of the next one
+    // outranks every election that this server may have missed.
     let term = log
         .vote()
         .map_or(0, |vote| vote.leader_id.term)

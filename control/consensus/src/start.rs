@@ -408,7 +408,8 @@ pub(crate) async fn open(
     })?
 }
 
-/// Opens a data directory. Blocks.
+/// Locks a data directory, opens its log, and restores `machine` from its newest checkpoint. The
+/// entries after that checkpoint are not applied yet. Blocks.
 fn open_folder(
     folder: Arc<dyn Folder>,
     options: &Options,

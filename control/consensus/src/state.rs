@@ -142,7 +142,8 @@ impl State {
             .as_deref_mut()
             .ok_or_else(|| io::Error::other("the state is being restored"))?;
         if is_discarded {
-            // The leader sends its whole log instead of a checkpoint.
+            // The machine still holds the state of a discarded history. The leader is sending its
+            // whole log instead of a checkpoint, and that log must be applied to an empty machine.
             machine.clear()?;
             self.applied.end_divergence();
         }
@@ -187,7 +188,7 @@ impl State {
 
         // The machine saw only the proposals, but the engine expects a response for every entry.
         let mut answers = answers.drain(..);
-        let all = entries
+        let responses = entries
             .iter()
             .map(|entry| match &entry.payload {
                 EntryPayload::Normal(_) => answers.next().unwrap_or_default(),
@@ -205,7 +206,7 @@ impl State {
             self.last = Some(entry.log_id());
         }
         self.applied.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(all)
+        Ok(responses)
     }
 }
 

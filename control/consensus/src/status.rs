@@ -156,11 +156,11 @@ impl Status {
         }
     }
 
-    /// Reads the engine's metrics.
+    /// Derives the status of this node from the engine's metrics.
     pub(crate) fn read(metrics: &Metrics) -> Self {
         let members = metrics.membership_config.membership();
-        // The engine's own lists of voters and learners build a set at each call, and every write
-        // comes here.
+        // This function runs for every write, so it avoids the engine's own lists of voters and
+        // learners, which build a set at each call.
         let votes = |id: &u64| {
             members
                 .get_joint_config()
@@ -189,8 +189,8 @@ impl Status {
             .filter(|fatal| !matches!(fatal, Fatal::Stopped))
             .map(ToString::to_string);
 
-        // An applied entry names the leader that proposed it. Entries apply in order: when the last
-        // one is from this leader's own term, its first one has been applied too.
+        // A leader is ready once it has applied an entry of its own term, and with it all earlier
+        // entries. An entry's id names the leader that proposed it.
         let applied_own_entry = metrics.last_applied.as_ref().is_some_and(|last| {
             let proposer = last.committed_leader_id();
             proposer.term == metrics.current_term && proposer.node_id == metrics.id
@@ -204,8 +204,9 @@ impl Status {
                 role
             },
             term: metrics.current_term,
-            // The log indexes of the leader may belong to another history than those of a
-            // recovering follower.
+            // A follower names no leader until it has applied an entry from after the last
+            // recovery. Until then the leader's log indexes may belong to another history than its
+            // own.
             leader: metrics
                 .current_leader
                 .filter(|id| *id == metrics.id || !era::is_recovering(metrics))

@@ -97,7 +97,8 @@ pub(crate) fn write(
     Ok(to.len)
 }
 
-/// Reads a checkpoint of `len` bytes from end to end and checks it.
+/// Checks the format and the checksum of a checkpoint of `len` bytes. Returns its metadata and the
+/// position of the state in it.
 pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
     let mut head = [0; HEAD_LEN];
     let mut from = from.take(len);

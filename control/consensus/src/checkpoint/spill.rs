@@ -29,9 +29,11 @@ pub(crate) fn spill_directories() -> impl Iterator<Item = PathBuf> {
 }
 
 impl CheckpointStore {
-    /// Writes a checkpoint into another directory and makes it the newest. Fails with
-    /// [`io::ErrorKind::FileTooLarge`] if it is longer than `room`, because it could not be
-    /// moved back.
+    /// Writes a checkpoint into `directory` because the disk of the data directory is full. A
+    /// symbolic link in the data directory makes it the newest checkpoint.
+    ///
+    /// `room` is the number of bytes that deleting the log and the previous checkpoint will free. A
+    /// longer checkpoint could not be moved back, and fails with [`io::ErrorKind::FileTooLarge`].
     pub(crate) fn spill(
         &self,
         meta: Meta,
@@ -41,7 +43,8 @@ impl CheckpointStore {
     ) -> io::Result<()> {
         let folder = self.folder().ok_or(io::ErrorKind::Unsupported)?;
 
-        // ext4 stores a target of up to 59 bytes in the inode.
+        // The name is short so that the link needs no block of the full disk: ext4 stores a target
+        // of up to 59 bytes in the inode.
         let path = directory.join(format!(
             "{PREFIX}{:016x}",
             uuid::Uuid::new_v4().as_u64_pair().1

@@ -67,7 +67,8 @@ pub(super) struct Disk {
 type WritingSince = Arc<Mutex<Option<Instant>>>;
 
 impl Disk {
-    /// Starts the thread, which reports durable entries to `cache`.
+    /// Starts the thread that writes the log files, and returns the handle that queues work for it.
+    /// The thread reports durable entries to `cache`.
     pub(super) fn run(files: Files, cache: Arc<Mutex<LogCache>>) -> io::Result<Self> {
         let (queue, commands) = mpsc::channel(QUEUE_MAX);
         let folder = Arc::clone(&files.folder);
@@ -83,7 +84,8 @@ impl Disk {
             writing: Arc::clone(&writing),
         };
 
-        // Only a simulated directory has a latency, and its time is that of the runtime.
+        // Only a simulated directory has a latency. It passes on the runtime's clock, so the writer
+        // of a simulation is a task instead of a thread.
         match folder.latency() {
             Some(_) => drop(tokio::spawn(writer.run_as_task())),
             None => drop(

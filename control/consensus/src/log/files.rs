@@ -65,8 +65,8 @@ impl Files {
         Ok(files)
     }
 
-    /// Continues after the records of a scan, and deletes all that follows them or is not in the
-    /// manifest.
+    /// Opens the log files for appending after the last intact record that `scan` found. Deletes
+    /// the bytes after that record, and the segments that are not part of the log.
     pub(super) fn resume(
         folder: Arc<dyn Folder>,
         manifest: Manifest,
@@ -87,7 +87,8 @@ impl Files {
         // The process may have been killed before it synced the last record.
         active.sync()?;
 
-        // The mark claims that the records before it are durable, so it follows their sync.
+        // The end mark states that all records before it are durable, so it is set after their
+        // sync.
         let mut mark = EndMark::open(&*folder, manifest.salt)?;
         mark.set(end)?;
         mark.sync()?;
@@ -243,7 +244,8 @@ impl Files {
 
         if self.end.offset > self.allocated {
             self.allocated = self.end.offset;
-            // For long records, writing everything twice costs more than the journal.
+            // Zeros written ahead spare later syncs a wait for the file system's journal. With long
+            // records, writing every byte twice would cost more than that wait.
             if bytes < AHEAD_BYTES / 8 {
                 self.allocate()?;
             }

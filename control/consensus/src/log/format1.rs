@@ -65,8 +65,9 @@ pub(super) fn leave_note(folder: &dyn Folder) -> io::Result<()> {
     folder.sync()
 }
 
-/// Converts the database of format 1 to segments. The database stays valid until the last step
-/// replaces it with a note, so an interrupted conversion starts again.
+/// Converts the log from format 1, the redb database of release 0.3.0, to segment files. The
+/// database stays valid until the last step replaces it with a note, so an interrupted conversion
+/// starts again.
 pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Result<()> {
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
@@ -92,7 +93,8 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
 
     let mut entries = Vec::new();
     let mut bytes = 0;
-    // An interrupted purge leaves earlier entries.
+    // The range begins after the purged position, because an interrupted purge leaves earlier
+    // entries in the table.
     for row in read
         .open_table(ENTRIES)
         .map_err(failed)?
@@ -114,7 +116,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     }
     files.append(entries, get(&meta, "committed")?)?;
 
-    // The note destroys the database, so the copy is read back first.
+    // Writing the note overwrites the database, so the segments are read back first.
     let written = Scan::read(&**folder, &files.manifest)?;
     if (written.rest, written.last) != (Rest::Nothing, last) {
         return Err(invalid("its converted copy cannot be read back"));

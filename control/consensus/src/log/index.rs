@@ -137,7 +137,8 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Reads the entries. A missing or damaged one is an error, never a shorter result. Blocks.
+    /// Reads the entries of this view from the segment files. A missing or damaged entry is an
+    /// error, never a shorter result. Blocks.
     pub(super) fn read(&self, folder: &dyn Folder, salt: u64) -> io::Result<Vec<Entry>> {
         let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
         let mut found = Vec::new();

@@ -38,7 +38,8 @@ pub(crate) struct ScannedLog {
 }
 
 impl ScannedLog {
-    /// Reads the log. `fresh_id` becomes the node's identity when there is no log yet. Blocks.
+    /// Reads and scans the log of a data directory, after converting one of format 1. If there is
+    /// no log yet, creates an empty one for a node with the identity `fresh_id`. Blocks.
     pub(crate) fn read(
         folder: Arc<dyn Folder>,
         fresh_id: u64,
@@ -67,7 +68,8 @@ impl ScannedLog {
         };
         manifest.mend_copies(&*folder)?;
 
-        // The note comes last, so an interrupted creation is completed here.
+        // The note keeps release 0.3.0 from starting here with an empty log. It is the last file of
+        // a new log, so this also completes an interrupted creation.
         if occupant == Occupant::None {
             format1::leave_note(&*folder)?;
         }
@@ -92,7 +94,11 @@ impl ScannedLog {
         matches!(self.scan.rest, Rest::Damaged { .. })
     }
 
-    /// Makes the log writable. `checkpoint` describes the newest intact checkpoint. Blocks.
+    /// Makes the scanned log writable, after dealing with any damage or interrupted write in it.
+    /// Blocks.
+    ///
+    /// `checkpoint` describes the newest intact checkpoint. `loss` says whether damaged entries may
+    /// be given up when no other voter can send them again; if not, such damage is an error.
     pub(crate) fn open(mut self, checkpoint: &Meta, loss: Loss) -> Result<Files, Error> {
         let folder = self.folder.path().to_owned();
         let unusable = |source| Error::DataDir {
@@ -124,7 +130,7 @@ impl ScannedLog {
         match self.scan.rest {
             Rest::Nothing => {}
 
-            // It was never acknowledged, so nothing is lost.
+            // An interrupted write was never acknowledged, so nothing is lost.
             Rest::Interrupted => {
                 warn!(
                     path = %path.display(),
@@ -145,7 +151,7 @@ impl ScannedLog {
                 self.remove_damage(Repair::Truncating).map_err(unusable)?;
             }
 
-            // No other node has them, and an operator has chosen to give them up.
+            // No other node has the lost entries, and an operator has chosen to give them up.
             Rest::Damaged { .. } if loss == Loss::Accepted => {
                 warn!(
                     path = %path.display(),

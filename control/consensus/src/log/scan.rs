@@ -77,8 +77,8 @@ impl Scan {
         })
     }
 
-    /// Reads the remaining records of the current segment, and classifies the bytes after them by
-    /// that file alone.
+    /// Scans the remaining records of the current segment. Returns what follows them: nothing, an
+    /// interrupted write or damage, as far as this one file shows.
     fn segment(&mut self, folder: &dyn Folder, salt: u64) -> io::Result<Rest> {
         let Some(file) = find(folder, &segment_name(self.end.segment))? else {
             return Ok(Rest::Damaged { resume: None });
