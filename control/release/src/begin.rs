@@ -14,7 +14,10 @@ use crate::plan::{ReleasePlan, validate};
 use crate::release::Release;
 use crate::release::ReleaseState::{self, Aborted, Held, Paused, Prepared, Promoted, Running};
 
-/// `state` is prepared or running. A request that repeats an earlier one returns the present
+/// Returns a new release of a service according to `plan`, or the reason why the service cannot
+/// have one. A release shifts calls in steps from the old instances to the new ones.
+///
+/// `state` is `Prepared` or `Running`. A request that repeats an earlier one returns the existing
 /// release.
 pub(crate) fn begin(
     registry: &Registry,
@@ -48,7 +51,8 @@ pub(crate) fn begin(
     }
 
     let mut release = Release {
-        // The index of a datacenter that has become the primary may be lower than the last id.
+        // The id must exceed the last one. The registry's index alone may not, in a datacenter that
+        // has become the primary.
         id: last.map_or(0, |last| last.id).max(registry.index().0) + 1,
         protocol: protocol(registry, &name).map_err(refuse)?,
         scope: scope(registry, service),
@@ -69,8 +73,8 @@ pub(crate) fn begin(
         release.earlier.clone_from(&prepared.earlier);
     }
 
-    // The release begins by holding its new instances back. That must not send their calls to
-    // instances that the last release has retired.
+    // A release begins by keeping calls away from its new instances. If only those get calls at
+    // present, the calls would move to instances that the last release has retired.
     let mut members = registry.release_members(&release);
     members.retain(|member| !member.is_proxy);
     // Reusing the tag of the last release is allowed: it is about to name other instances.
@@ -85,15 +89,15 @@ pub(crate) fn begin(
         )));
     }
 
-    let mut new = members;
-    new.retain(|member| member.side == Side::New);
-    if !new.is_empty() && new.iter().all(|member| !member.is_in_scope) {
+    let mut new_members = members;
+    new_members.retain(|member| member.side == Side::New);
+    if !new_members.is_empty() && new_members.iter().all(|member| !member.is_in_scope) {
         return Err(refuse(
             "the DefaultSubset of its resolver excludes the new instances; remove it first",
         ));
     }
 
-    // The first step must not be the one to find that the service cannot have a split.
+    // Config entries that forbid a split are reported here, instead of at the first step.
     registry
         .check_split(&release)
         .map_err(|error| refuse(&error.0))?;

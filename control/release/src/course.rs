@@ -29,7 +29,8 @@ struct Course<'a> {
     now: Instant,
 }
 
-/// What a release that is running or paused does now.
+/// Decides from the evidence what a running or paused release does next: wait, change its share of
+/// the calls, be promoted, or fail.
 pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: Instant) -> Next {
     let course = Course {
         release,
@@ -38,11 +39,13 @@ pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: I
         now,
     };
 
-    // A paused release can fail too. A doubt only keeps a step from ending.
+    // The judgment comes first, because a paused release can fail too. A doubt, unlike a fault,
+    // only keeps a step from ending.
     let judgment = judge(&release.plan, evidence, now);
     let may_skip = matches!(judgment, Judgment::Sound | Judgment::Suspected(_));
     let doubt = match judgment {
-        // At 100 % a fault of both versions looks the same. The release goes back once, to tell.
+        // At 100 % the old version gets no calls, so a fault that would hit both versions looks
+        // like one of the new version. The release goes back a step, once, to tell them apart.
         Judgment::WorseThanBefore(fault) if !evidence.has_retreated && fleet.old.usable > 0 => {
             return course.compare_again(&format!("at 100 %, the new version {}", fault.text));
         }
@@ -94,8 +97,11 @@ fn tally(calls: Calls, crashes: &Crashes) -> Tally {
 }
 
 impl Course<'_> {
-    /// Takes the next step if the present one is over. `doubt` is what the judge waits for, and
-    /// `may_skip` whether a step that is too small to get its calls may be left anyway.
+    /// Moves the release to its next share of the calls, or promotes it, if the present step is
+    /// over. Otherwise says what it waits for.
+    ///
+    /// `doubt` is what the judgment of the new version still waits for. `may_skip` allows leaving a
+    /// step whose share is too small to get enough calls.
     fn advance(&self, doubt: Option<String>, may_skip: bool) -> Next {
         let Release { plan, percent, .. } = self.release;
         let Fleet { old, new, .. } = self.fleet;
@@ -116,8 +122,8 @@ impl Course<'_> {
             let reason = format!("usable instances: {} new, {} old", new.usable, old.usable);
             return self.step_to(plan.step_after(0), reason);
         }
-        // A new leader has no evidence of the earlier steps, and 100 % gives it none of the old
-        // version.
+        // Evidence is only in the leader's memory. A leader elected at 100 % has seen no calls to
+        // the old version and will see none, so it goes back a step to get some.
         if *percent == 100 && !self.evidence.has_baseline() {
             return self.compare_again("this leader has seen no calls to the old version");
         }

@@ -149,8 +149,8 @@ impl Crashes {
             refused: None,
         });
 
-        // A new index of registration reveals a restart between two looks. An instance that was
-        // deregistered while it served, and is back, was restarted too.
+        // An instance that restarted between two calls of this function has a new registration
+        // index. One that was deregistered while it served, and is back, was restarted too.
         let has_crashed = match instance.life {
             Life::Serving => status.health == Health::Failing || status.created != instance.created,
             Life::Deregistered => true,
@@ -168,7 +168,8 @@ impl Crashes {
             (Health::Excused, _) | (Health::Failing, Life::Idle) => Life::Idle,
             (Health::Failing, _) => Life::Crashed,
         };
-        // Callers report the refused connections of a restart seconds after its end.
+        // Callers report the refused connections of a restart seconds after its end. Until
+        // `settling_until`, such reports therefore count as no further crash.
         if has_crashed || instance.life != Life::Serving {
             instance.settling_until = now + SAME_CRASH;
         }

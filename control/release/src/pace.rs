@@ -24,7 +24,8 @@ pub(crate) enum Pace {
     Wait(String),
 }
 
-/// Says whether a step is over, or what it still lacks. Nothing speaks against the new version.
+/// Says whether a step of a release has had enough calls and time to end, or what it still lacks.
+/// It assumes that the new version has been judged sound.
 ///
 /// A step needs calls to both versions, and a minimum of time. The first thing that it lacks is the
 /// one that the operator is told.
@@ -59,7 +60,8 @@ pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pac
             "{missing} more of {needed} good calls to the new version"
         ));
     }
-    // Callers avoid an old version that is down, and the new one may be its fix.
+    // An old version that is down need not get calls: callers avoid it, and the new version may be
+    // its fix.
     if percent < 100 && calls.old.all < CALLS_MIN && !evidence.total().old.is_down() {
         let missing = CALLS_MIN - calls.old.all;
         return Pace::Wait(format!("{missing} more calls to the old version"));
@@ -82,7 +84,8 @@ pub(crate) fn seconds_more(left: Duration) -> String {
     format!("{} s more at this step", left.as_secs_f64().ceil())
 }
 
-/// The time until the promotion, if the calls go on as they are; none without calls.
+/// Estimates the time until a release is promoted, if calls go on at their present rate. Returns
+/// `None` without calls.
 pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Option<Duration> {
     let step = &evidence.step;
     let rate = step.rate(now).filter(|rate| *rate > 0.0)?;
@@ -95,17 +98,18 @@ pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) ->
     let mut total = Duration::ZERO;
     let mut percent = step.percent.max(plan.step_after(0));
     let mut elapsed = now.saturating_duration_since(step.began);
-    let mut had = answered(evidence);
+    let mut calls_so_far = answered(evidence);
     loop {
+        // A step whose share is too small to get its calls will be skipped, and takes no time.
         if !is_too_small(plan, percent, rate) {
             // As in `pace`: a step waits for its calls only so long, but always for the minimum of
             // calls and for its time.
             let patience = CALLS_WAIT
                 .max(plan.step_time.to_std())
                 .saturating_sub(elapsed);
-            let time = time_for(needed_calls(plan, percent) - had, percent)
+            let time = time_for(needed_calls(plan, percent) - calls_so_far, percent)
                 .min(patience)
-                .max(time_for(CALLS_MIN - had, percent))
+                .max(time_for(CALLS_MIN - calls_so_far, percent))
                 .max(least_time(plan, percent).saturating_sub(elapsed));
             total = total.saturating_add(time);
         }
@@ -114,7 +118,7 @@ pub(crate) fn estimate(plan: &ReleasePlan, evidence: &Evidence, now: Instant) ->
         }
         percent = plan.step_after(percent);
         elapsed = Duration::ZERO;
-        had = 0.0;
+        calls_so_far = 0.0;
     }
 }
 

@@ -86,7 +86,8 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
         "the maximum slowdown must be above 1",
     )?;
 
-    // Callers evaluate the filter, and know fewer fields than the registry.
+    // The selector is compiled as callers will compile it, because they evaluate it, and know fewer
+    // fields than the registry.
     let subset = Subset {
         filter: plan.selector(),
         only_passing: false,

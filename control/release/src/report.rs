@@ -99,15 +99,17 @@ pub struct VersionFigures {
 }
 
 impl ReleaseReport {
-    /// Describes a release as it stands, with what it waits for.
-    /// `watched` is what the leader has seen of the last release of the service.
+    /// Describes a release for an operator: its state, what it waits for, and the calls and
+    /// instances of both versions. `watched` is the evidence that the leader has collected for the
+    /// last release of the service.
     pub(crate) fn new(
         registry: &Registry,
         release: &Release,
         watched: Option<&ReleaseWatch>,
         now: Instant,
     ) -> Self {
-        // The instances are read now. Evidence exists only for the release that the leader watches.
+        // The instances always come from the present registry. Evidence exists only for the release
+        // that the leader watches; any other release gets the empty evidence of `present`.
         let present = ReleaseWatch::new(registry, release, now);
         let seen = watched
             .filter(|it| it.release.id == release.id)

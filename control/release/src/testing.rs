@@ -174,7 +174,8 @@ impl Web {
         self.callable().iter().map(version).collect()
     }
 
-    /// For each of 100 calls of the SDK, the version of the first instance that it may reach.
+    /// Routes 100 calls as the SDK would, and returns the version that each reaches: that of the
+    /// first callable instance of its target, or else of a failover target.
     pub(crate) fn called(&self) -> Vec<Option<String>> {
         let rows = CHAIN_KINDS
             .into_iter()

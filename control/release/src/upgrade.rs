@@ -59,17 +59,19 @@ pub(crate) fn in_resolver(registry: &Registry, service: &str) -> Option<Release>
     as_row(resolver, Stored::read(resolver)?)
 }
 
-/// The commands that write the row and take the release out of the entries; none if there is no
-/// such release.
+/// Returns the commands that move a service's release out of its config entries, where the first
+/// build of 0.6.0 stored it, into a row of the registry. `None` if the entries hold no release.
 pub(crate) fn commands(registry: &Registry, service: &str) -> Option<Vec<Command>> {
     let resolver = resolver(registry, service)?;
     let stored = Stored::read(resolver)?;
 
-    // Each change of an entry is tried on a copy, which also has the changes before it.
+    // Each change of an entry is tried on a copy of the registry, which also has the changes before
+    // it. A change that the copy refuses is left out.
     let mut copy = registry.clone();
     let mut commands = Vec::new();
 
-    // A row is newer than an entry that was imported, or restored from its history.
+    // An existing row is kept: it is newer than an entry that was imported, or restored from its
+    // history.
     if registry.release(service).is_none() {
         let release = in_resolver(registry, service)?;
         commands.push(Command::Release(ReleaseCommand::Put(release.into())));
@@ -78,7 +80,8 @@ pub(crate) fn commands(registry: &Registry, service: &str) -> Option<Vec<Command
         commands.extend(tried(&mut copy, EntryKind::ServiceSplitter, service, None));
     }
 
-    // The subsets and the protocol stay if a rule of the user has come to need them.
+    // The release's subsets and protocol are removed too. If a rule of the user has come to need
+    // them, the copy refuses that, and the resolver loses only the release's metadata.
     let mut plain = resolver.clone();
     plain.meta.retain(|key, _| !key.starts_with(PREFIX));
     let candidates = [without_subsets(&plain, &stored.scope), plain];

@@ -40,7 +40,8 @@ pub(crate) struct ReleaseWatch {
 }
 
 impl Watches {
-    /// Brings the memory up to date with a release and its instances.
+    /// Updates what the leader keeps in memory about a release: its present step, its instances,
+    /// and which of them have crashed or keep failing calls.
     pub(crate) fn follow(&self, registry: &Registry, release: &Release, now: Instant) {
         let mut fresh = ReleaseWatch::new(registry, release, now);
         let key = release.service.folded().to_string();
@@ -53,7 +54,8 @@ impl Watches {
         {
             fresh.earlier_callers = last.earlier_callers;
             fresh.unmarked = last.unmarked;
-            // A release that is resumed after a failure gets a new chance.
+            // The evidence starts afresh when the release begins or ceases to be judged, so that
+            // one that is resumed after a failure gets a new chance.
             if last.release.state.is_guarded() == release.state.is_guarded() {
                 let started = std::mem::replace(&mut fresh.evidence, last.evidence).started;
                 if last.release.started_ms != release.started_ms {
@@ -77,7 +79,8 @@ impl Watches {
         ] {
             failing.retain(|key| group.keys.contains(key) && is_usable(registry, key));
         }
-        // Those of the old version stay, because it is not tried at 100 %.
+        // Failing instances that callers have stopped trying are forgotten, but only new ones: at
+        // 100 % callers try no old instance at all.
         evidence.new_failing.forget_untried(now);
         watches.insert(key, fresh);
     }
@@ -182,7 +185,8 @@ impl ReleaseWatch {
             .any(|(name, last)| now < *last + UNMARKED && caller.is_none_or(|it| it == name))
     }
 
-    /// Divides the calls of one row of a summary between the two versions.
+    /// Adds the calls that one caller or server has reported for the service to the evidence of the
+    /// release, each under the version of the instance that it reached.
     fn count(&mut self, source: Source, calls: &ServiceCalls, now: Instant) {
         // At 0 % there is nothing to compare, and a decided release needs no evidence.
         let Release { state, percent, .. } = self.release;
@@ -213,7 +217,8 @@ impl ReleaseWatch {
             };
 
             side.add(summary::side(row));
-            // Callers soon avoid a broken instance, so it is also followed by itself.
+            // Callers soon avoid a broken instance, so it hardly shows in its version's totals. The
+            // failures of each instance are therefore tracked too.
             failing.note(&key, row, now);
             if summary::was_refused(row) {
                 crashes.refused_at(&key, now);

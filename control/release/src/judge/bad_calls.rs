@@ -120,10 +120,12 @@ impl Comparison<'_> {
         })
     }
 
-    /// The stretch with the highest score, among those that begin at window `first` and reach back
-    /// in time.
-    /// A *stretch* is a run of consecutive windows. Trying every length keeps a good past from
-    /// hiding a version that has turned bad.
+    /// Finds the stretch in which the new version's bad calls look worst, and returns it with its
+    /// score.
+    ///
+    /// A *stretch* is a run of consecutive time windows that begins at window `first` and reaches
+    /// back in time. Trying every length keeps a good past from hiding a version that has turned
+    /// bad.
     fn worst_stretch(&self, first: usize) -> (f64, Stretch) {
         let mut worst = (0.0, Stretch::default());
         let mut stretch = Stretch::default();
@@ -178,8 +180,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// How strongly a stretch says that the new version has more bad calls than it may: the
-    /// logarithm of a likelihood ratio, and 0 within its limit.
+    /// Scores the evidence that the new version has more bad calls than allowed in a stretch of
+    /// time windows. The score is the logarithm of a likelihood ratio, and 0 within the limit.
     fn score(&self, stretch: &Stretch) -> f64 {
         let Stretch { new, old, .. } = *stretch;
         // The limit is the old version's rate with a margin, plus what the plan tolerates.
@@ -191,12 +193,14 @@ impl Comparison<'_> {
         }
 
         let score = if self.scope.route.is_none() {
-            // The bad calls are taken as a Poisson process: seen against allowed.
+            // This tests all routes together. The bad calls are taken as a Poisson process, seen
+            // against allowed, and the score is lower if the old version's rate rests on few calls.
             let poisson = new.bad * (new.bad / allowed).ln() - (new.bad - allowed);
             poisson / (1.0 + stretch.uncertainty / new.all)
         } else {
-            // A rare route has few calls in any stretch, so all calls of the old version serve as
-            // its baseline. Those of the same time must rule out that both have just begun to fail.
+            // This tests one route. A rare route has few calls in any stretch, so all calls of the
+            // old version serve as its baseline. The old version's calls in the stretch itself must
+            // also rule out that both versions have just begun to fail, so the lower score counts.
             let rate = stretch.expected / new.all;
             let excess = Share {
                 bad: new.bad - tolerated,
@@ -204,8 +208,8 @@ impl Comparison<'_> {
             };
             let at_same_time = split_score(excess, rate, old.all);
             let in_all = split_score(excess, rate.max(self.old_total.rate()), self.old_total.all);
-            // Suspicion needs no allowance for the many routes, because it only asks for more
-            // calls.
+            // Each of many routes is a chance for a false alarm, so `MANY_ROUTES` is subtracted.
+            // That does not lower a score below `SUSPICIOUS`, which only asks for more calls.
             let in_all = f64::max(in_all - MANY_ROUTES, in_all.min(SUSPICIOUS));
             f64::min(2.0 * at_same_time, in_all)
         };

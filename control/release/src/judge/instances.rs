@@ -16,24 +16,25 @@ const BROKEN_AFTER: Duration = Duration::from_secs(30);
 /// If the old version fails this share of its calls, chance explains failures in a row.
 const COMMON_FAILURES: f64 = 0.05;
 
-/// Judges the new instance with the longest series of failures.
-/// Callers avoid such an instance, so its failures hardly show in the share of bad calls.
+/// Judges the new version by its instance with the most failed calls in a row. Callers avoid such
+/// an instance, so its failures hardly show in the share of bad calls.
 pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Judgment {
     let failing = evidence.new_failing.instances();
     let Some(((node, id), worst)) = failing.max_by_key(|(_, streak)| streak.failures) else {
         return Judgment::Sound;
     };
 
-    // If callers did not avoid an instance, it would fail its share of the calls.
-    let of_old = share(&evidence.old_failing, &evidence.old_crashes);
-    let of_new = share(&evidence.new_failing, &evidence.new_crashes);
+    // If callers did not avoid the failing instances, their share of a version's instances would be
+    // its share of failed calls. So it is compared with the plan's limit for errors.
+    let old_failing_share = share(&evidence.old_failing, &evidence.old_crashes);
+    let new_failing_share = share(&evidence.new_failing, &evidence.new_crashes);
     let meanwhile = evidence
         .all_windows()
         .filter(|window| window.began + WINDOW >= worst.began);
     let old = BothVersions::of(meanwhile).old;
     // The version is not at fault if the old one has its share of such instances too, or fails so
     // many calls that chance explains the series.
-    if of_new <= COMMON_MARGIN * of_old + plan.max_errors / 100.0
+    if new_failing_share <= COMMON_MARGIN * old_failing_share + plan.max_errors / 100.0
         || old.failed > COMMON_FAILURES * old.all
     {
         return Judgment::Sound;
@@ -50,7 +51,8 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         text: format!("fails more often ({id} on {node} {failed}){cause}"),
     };
 
-    // Below 100 %, it fails the release only if the old version has shown meanwhile that it works.
+    // Below 100 %, a broken instance fails the release only if the old version has had enough calls
+    // meanwhile to show that it works.
     let is_broken = worst.failures >= BROKEN_CALLS && now >= worst.began + BROKEN_AFTER;
     if is_broken && evidence.step.percent == 100 {
         Judgment::WorseThanBefore(fault)

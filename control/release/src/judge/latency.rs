@@ -37,7 +37,8 @@ struct Slowdown {
     slow_windows: usize,
 }
 
-/// Tests the latencies that one `source` reports.
+/// Tests whether the new version is slower than the plan allows, by the latencies that one `source`
+/// (callers or servers) reports. Returns `None` unless there is at least a suspicion.
 pub(super) fn finding(
     plan: &ReleasePlan,
     evidence: &Evidence,
@@ -57,7 +58,8 @@ pub(super) fn finding(
         }
     };
 
-    // The stretches begin with the newest window, and reach back in time.
+    // Every run of time windows from the newest one backwards is scored, and the worst counts, so
+    // that a fast past does not hide a version that has become slow.
     let mut worst = (0.0, Slowdown::default());
     let mut stretch = Slowdown::default();
     for slowdown in slowdowns {
@@ -149,10 +151,15 @@ fn same_time<'a>(
     windows.filter_map(|window| Slowdown::new(plan, window.old.calls.times, window.new.calls.times))
 }
 
-/// The windows after the warm-up, newest first. It ends when its time has passed and the instances
-/// have had their calls, or else when its time has passed in the last step before 100 %.
+/// Compares the latencies of both versions in each time window after the new version's warm-up,
+/// newest first.
+///
+/// The warm-up ends when the plan's `warm_up` has passed since the first call and the new instances
+/// have had `WARM_CALLS` each on average. It also ends, whatever the calls, when `warm_up` has
+/// passed in the last step before 100 %.
 fn warm_slowdowns(plan: &ReleasePlan, evidence: &Evidence, source: Source) -> Vec<Slowdown> {
     let windows = evidence.windows(source);
+    // A version that is slower by more than `UNBEARABLE_MS` gets no time to warm up.
     if recent(plan, evidence, source).is_unbearable() {
         return same_time(plan, windows.iter()).collect();
     }

@@ -27,7 +27,8 @@ const LIKELY: f64 = 4.0;
 /// long after the time of the step, it is reason enough to compare again.
 const UNSETTLED: Duration = Duration::from_secs(60);
 
-/// Judges the new version. A certain fault comes before any doubt.
+/// Judges the new version of a release against the old one, by crashes, bad calls, latency and
+/// failing instances. A certain fault fails the release, whereas a doubt makes its step wait.
 pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Judgment {
     let stability = stability::judge(evidence, now);
     if matches!(stability, Judgment::Worse(_)) {
@@ -36,11 +37,13 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
 
     let doubt = match worst_finding(plan, evidence, Against::SameTime) {
         Some(Finding { score, fault }) if score >= CERTAIN => return Judgment::Worse(fault),
-        // At 100 % no further calls to the old version would settle it.
+        // At 100 % the old version gets no further calls that could settle a suspicion.
         weaker => weaker.filter(|_| evidence.step.percent < 100),
     };
 
-    // At 100 % it is compared with the earlier calls of the old version.
+    // Only at 100 % does this second test find anything: it compares the new version with the old
+    // version's calls in earlier steps. Waiting may never settle such a suspicion, so one that
+    // lasts counts as a fault, unless the release has already gone back once for one.
     let elapsed = now.saturating_duration_since(evidence.step.began);
     let is_unsettled = elapsed >= plan.step_time.to_std() + UNSETTLED;
     let doubt = match worst_finding(plan, evidence, Against::Earlier) {

@@ -49,8 +49,8 @@ struct Bad {
     doubtful: f64,
 }
 
-/// The scopes worth a test, each with the counts of all windows. Failures come before doubtful
-/// calls, and all routes before a single one.
+/// Lists the scopes in which bad calls are worth a test, each with its counts in every window.
+/// Scopes without doubtful calls come first, and all routes before a single one.
 ///
 /// A *scope* says which bad calls one test counts: those of one route or of all, and with or
 /// without the doubtful ones, such as status 404.

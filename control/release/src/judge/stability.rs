@@ -19,7 +19,8 @@ const QUIET: Duration = Duration::from_secs(60);
 /// How long half of the new instances may be dead.
 const RESTART: Duration = Duration::from_secs(30);
 
-/// Judges the crashes of the last 15 minutes, and the instances that have not come back.
+/// Judges the new version by the crashes of its instances in the last 15 minutes, compared with
+/// those of the old version, and by the instances that have not come back.
 pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
     let old = &evidence.old_crashes;
     let new = &evidence.new_crashes;
@@ -38,7 +39,8 @@ pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
     let of_old = old.count(Duration::ZERO..FORGOTTEN, now);
     let of_new = new.count(Duration::ZERO..FORGOTTEN, now);
     let explained = COMMON_MARGIN * (of_old * new.started()) as f64 / old.started().max(1) as f64;
-    // The newest crashes do not count yet: if a dependency fails, the old version notices it soon.
+    // The newest crashes do not count yet. If a shared dependency caused them, the old version will
+    // soon fail its checks too, which explains them.
     if new.count(CONFIRMED..FORGOTTEN, now) as f64 >= explained + CRASHES {
         return worse(format!(
             "crashes or fails its checks (new: {of_new} times, last {last}; old: {of_old} times)"
