@@ -268,8 +268,9 @@ impl Feed {
         }
     }
 
-    /// Builds the resources from one state of the registry. `before` are the last ones, whose
-    /// shares and removed instances carry over.
+    /// Builds the xDS resources for calls to this feed's service, from one state of the registry.
+    /// `before` is the previous result: the targets' shares of the calls continue from it, and so
+    /// do instances that clients keep after a mass removal.
     fn build(
         &self,
         source: &FeedSource<'_>,
@@ -282,7 +283,8 @@ impl Feed {
         let datacenter = datacenter.unwrap_or(source.datacenter);
         let mut chain = self.compile(registry, service, datacenter, &settings)?;
 
-        // One rule that a client would reject must not cost it all the others.
+        // Rules that a client would reject are removed, or it would reject all the others with
+        // them. `ignored` collects a note for operators about each rule that has no effect.
         let mut ignored = match self.key.client {
             ClientKind::Envoy => Vec::new(),
             _ => ignored_by_grpc(&chain),
@@ -366,7 +368,8 @@ impl Feed {
     ) -> Result<ChainInstances, String> {
         let mut all = ChainInstances::default();
         for target in chain.targets.values() {
-            // A remote target is left out until its copy has arrived.
+            // The instances of another datacenter are read from a local copy of its data. Such a
+            // target is left out until that copy has arrived.
             let mut copy = None;
             if !target.datacenter.eq_ignore_ascii_case(source.datacenter) {
                 match all
@@ -399,7 +402,9 @@ impl Feed {
         Ok(all)
     }
 
-    /// The instances of a target: from the registry or, for a remote one, from its `copy`.
+    /// Collects the instances of a target that the client may call, with the target's capacity. For
+    /// a target in another datacenter they come from `copy`, the local copy of that datacenter's
+    /// data.
     fn target_instances(
         &self,
         registry: &Arc<Registry>,
@@ -443,7 +448,8 @@ impl Feed {
                 continue;
             };
 
-            // It is listed whatever follows: an instance that is hidden or critical is not removed.
+            // The address is recorded before any filter, so that an instance that is hidden or
+            // critical is not mistaken for a deregistered one.
             found.listed.insert((address, port));
             if !self.may_read(access, &target.service, node) {
                 continue;
@@ -454,7 +460,8 @@ impl Feed {
                 continue;
             }
 
-            // One that must not be called still counts towards the capacity that the target lacks.
+            // An instance with weight 0 gets no calls, but still counts towards the target's full
+            // capacity, and so shows how much of that is missing.
             let weight = weight(registry, node, instance, target.subset.only_passing);
             found.capacity.add(weight, instance.weights.passing.into());
             if weight > 0 {
@@ -488,7 +495,12 @@ impl Feed {
         permitted.is_ok()
     }
 
-    /// The removed instances of a target that clients keep, because nearly all disappeared at once.
+    /// Returns the deregistered instances of a target that clients should go on calling.
+    ///
+    /// When nearly all instances disappear at once, the registry may be wrong. A background job
+    /// then verifies the removal: clients keep the instances until those stop accepting
+    /// connections, or a time limit passes. `before` and `now` are the callable instances, and
+    /// `listed` has the addresses of all registered ones.
     fn kept(
         &self,
         cluster: &Cluster,
@@ -521,7 +533,8 @@ impl Feed {
              connections"
         );
 
-        // Its verification ends without a change of the registry, so it wakes the streams itself.
+        // The verification ends without a change of the registry, so the job itself wakes the
+        // streams.
         let removals = self.removals.clone();
         let hub = cluster.hub().clone();
         let id = target.id.clone();
@@ -595,7 +608,7 @@ fn weight(registry: &Registry, node: &Node, instance: &Instance, only_passing: b
 /// The settings for calls from one service to another: the caller's settings, or the defaults of
 /// the called service if the caller has none.
 pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> UpstreamConfig {
-    let of = |name: &str| match registry
+    let upstream_config_of = |name: &str| match registry
         .config(EntryKind::ServiceDefaults, name)
         .map(|row| &*row.entry)
     {
@@ -603,15 +616,15 @@ pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> Upst
         _ => None,
     };
 
-    let Some(own) = of(caller).filter(|_| !caller.is_empty()) else {
-        return of(service)
+    let Some(of_caller) = upstream_config_of(caller).filter(|_| !caller.is_empty()) else {
+        return upstream_config_of(service)
             .and_then(|called| called.defaults.clone())
             .unwrap_or_default();
     };
 
     // The caller's override for this service replaces its defaults field by field.
-    let common = own.defaults.clone().unwrap_or_default();
-    let Some(special) = own
+    let common = of_caller.defaults.clone().unwrap_or_default();
+    let Some(overriding) = of_caller
         .overrides
         .iter()
         .find(|one| one.name.eq_ignore_ascii_case(service))
@@ -619,12 +632,12 @@ pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> Upst
         return common;
     };
     UpstreamConfig {
-        connect_timeout_ms: match special.connect_timeout_ms {
+        connect_timeout_ms: match overriding.connect_timeout_ms {
             0 => common.connect_timeout_ms,
             time => time,
         },
-        limits: special.limits.clone().or(common.limits),
-        passive_health_check: special
+        limits: overriding.limits.clone().or(common.limits),
+        passive_health_check: overriding
             .passive_health_check
             .clone()
             .or(common.passive_health_check),

@@ -76,7 +76,9 @@ fn inputs(
     ))
 }
 
-/// Builds the view of a proxy from `registry`. The feeds of its upstreams read the current state.
+/// Builds all resources that an Envoy sidecar should have according to `registry`, with a
+/// subscription to their changes. Those of its upstreams come from *feeds*, which streams share,
+/// and which read the current registry instead.
 async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result<View, Status> {
     let found = registration(registry, client, &xds.identity.node_name)?;
     let service = found.proxy.destination_service_name.as_str();
@@ -89,8 +91,8 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
     let leaf = xds.authority.leaf(service, None, Duration::ZERO).await;
     let leaf = leaf.map_err(|error| Status::unavailable(error.to_string()))?;
 
-    let own = proxy_settings(xds, registry, &found.proxy);
-    let notes = own
+    let settings = proxy_settings(xds, registry, &found.proxy);
+    let notes = settings
         .notes
         .iter()
         .map(|note| format!("proxy of {service}: {note}"));
@@ -98,7 +100,7 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
 
     let token = xds.acl.token_of(client.token.as_ref());
     let remote = xds.others.key(&token, client.translates_addresses);
-    let feeds = upstream_feeds(xds, registry, client, service, &own, &access, &remote)?;
+    let feeds = upstream_feeds(xds, registry, client, service, &settings, &access, &remote)?;
 
     // The feeds add the topics of the upstreams to those of the proxy itself.
     let topics = [
@@ -114,8 +116,8 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
     let (built, subscription) = read(xds, &access, &token, &feeds, topics);
 
     let mut wanted = Wanted::default();
-    let id = |name: &str| service_uri(registry.trust_domain(), ANY_DATACENTER, name);
-    for (upstream, built) in own.upstreams.iter().zip(&built) {
+    let spiffe_id = |name: &str| service_uri(registry.trust_domain(), ANY_DATACENTER, name);
+    for (upstream, built) in settings.upstreams.iter().zip(&built) {
         // An upstream whose rules cannot be sent is left out, and the others still work.
         let Some(built) = built else { continue };
         add_upstream(
@@ -123,11 +125,11 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
             &upstream.service,
             &upstream.socket,
             built,
-            &own.tls.outgoing,
+            &settings.tls.outgoing,
             registry.trust_domain(),
         );
     }
-    add_inbound(&mut wanted, xds, registry, &found, &own, &id);
+    add_inbound(&mut wanted, xds, registry, &found, &settings, &spiffe_id);
     for secret in secrets(&leaf.chain, leaf.key.reveal(), &roots(registry)) {
         wanted.add(Kind::Secret, Arc::new(secret));
     }
@@ -188,18 +190,18 @@ fn roots(registry: &Registry) -> String {
         .collect()
 }
 
-/// Finds the proxy with the ID of the client: on the node that it names, else on this one, else on
-/// any.
+/// Finds the registration of the sidecar proxy with the client's ID. It looks on the node that the
+/// client names, then on `own_node`, then on all nodes.
 fn registration(
     registry: &Registry,
     client: &Client,
-    own: &NodeName,
+    own_node: &NodeName,
 ) -> Result<Registration, Status> {
     let named = client
         .node_name
         .as_deref()
         .and_then(|name| NodeName::parse(name).ok());
-    let first = [named.as_ref(), Some(own)]
+    let first = [named.as_ref(), Some(own_node)]
         .into_iter()
         .flatten()
         .filter_map(|name| registry.node(name));
@@ -260,8 +262,9 @@ fn peers_of(target: &Target, chain: &Chain, trust_domain: &str) -> Vec<String> {
     peers
 }
 
-/// Adds the resources by which the application calls the upstream `name` at a `socket`. Those of
-/// the feed are shared, so the clusters get this proxy's TLS settings here.
+/// Adds the listener, routes, clusters and endpoints by which the application calls the upstream
+/// `name` at `socket`. Several proxies share `built`, so its clusters get this proxy's TLS settings
+/// here.
 fn add_upstream(
     wanted: &mut Wanted,
     name: &str,
@@ -315,7 +318,9 @@ fn add_upstream(
     wanted.add(Kind::Listener, Arc::new(upstream_listener(&input, address)));
 }
 
-/// The side of the proxy that other services call.
+/// Adds the resources by which other services call a sidecar proxy: its public listener, the
+/// filters that enforce intentions, the cluster of its application, and its exposed paths. `id`
+/// gives the SPIFFE id of a service.
 fn add_inbound(
     wanted: &mut Wanted,
     xds: &Xds,
@@ -354,7 +359,7 @@ fn add_inbound(
         path => Address::unix(path, 0),
     };
 
-    // The proxy cannot verify a JWT, which an intention may require.
+    // The proxy cannot verify a JWT, so whatever an intention allows only with one is denied.
     let input = Inbound {
         service,
         settings,

@@ -48,7 +48,8 @@ impl Rejected {
         }
     }
 
-    /// Records that the client rejected the last response.
+    /// Records that the client rejected the last response, so that operators see which resource it
+    /// rejects and why.
     pub(crate) fn nack(&mut self, xds: &Xds, client: &Client, kind: Kind, reason: &str) {
         let metrics = xds.telemetry.xds();
         metrics.refused.inc();
@@ -65,7 +66,8 @@ impl Rejected {
             Err(several) => return self.suspects.extend(several),
         };
 
-        // These texts come from the client, and are shown to operators.
+        // These texts come from the client and are shown to operators, so they are shortened and
+        // lose their control characters.
         let short = |text: &str| {
             text.trim()
                 .chars()

@@ -119,11 +119,13 @@ async fn accept(
             }
         };
 
-        // A client tries its next address only if the connection fails; after a failed stream it
-        // would stay.
+        // A node that has long had no leader drops the connection, so that the client tries its
+        // next address. After a mere failed stream the client would stay with this node.
         if xds.cluster.is_cut_off() {
             continue;
         }
+        // The connection is dropped too if the remaining file descriptors are reserved for more
+        // important purposes.
         let Ok(descriptor) = Descriptor::take(Purpose::Client) else {
             continue;
         };
@@ -169,8 +171,8 @@ async fn connection(
     }
 }
 
-/// Serves HTTP/2 on a connection, until the client closes it, sends no first request in time, or
-/// this node is cut off.
+/// Serves the HTTP/2 requests of a gRPC connection, until the client closes it, sends no first
+/// request in time, or this node has been without a leader for too long.
 async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     xds: Arc<Xds>,
     stream: S,
@@ -202,7 +204,7 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         .keep_alive_timeout(PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
 
-    // This one never ends once a request has arrived.
+    // `is_unused` completes only if no request arrives in time.
     let is_unused = async {
         if tokio::time::timeout(HANDSHAKE_MAX, begun.cancelled())
             .await
@@ -211,6 +213,7 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
             std::future::pending::<()>().await;
         }
     };
+    // The pause lets the streams send their final status before the connection closes.
     let is_cut_off = async {
         cluster.until_cut_off().await;
         tokio::time::sleep(LAST_STATUS).await;

@@ -17,7 +17,8 @@ use crate::feed::{Feed, FeedKey, FeedResources, FeedSource, permissions, setting
 use crate::message::{ResourceError, ResourceName, RpcStatus};
 use crate::view::{Kind, Names, View, Wanted};
 
-/// Builds the view of a gRPC client. Every service name gets resources, even if the service is not
+/// Builds all resources that a gRPC client should have for the services that it names, with a
+/// subscription to their changes. Every service name gets resources, even if the service is not
 /// registered yet. `known` collects the services that have had an instance during this stream.
 ///
 /// # Errors
@@ -83,8 +84,9 @@ pub(crate) fn view(
         }
         wanted.add_all(Kind::Cluster, &built.encoded);
 
-        // After a loss of data, the client keeps its endpoints until this registry has known an
-        // instance of the service.
+        // A client whose endpoints come from another cluster id may have outlived a loss of the
+        // registry's data. It gets no routes or endpoints, and so keeps its own, until the service
+        // has had an instance here.
         if built.is_known && !known.contains(*service) {
             known.insert((*service).to_owned());
         }
@@ -175,8 +177,8 @@ fn bare_name(service: &str) -> &str {
     name
 }
 
-/// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has
-/// `None` in its place.
+/// Returns the current resources of each feed, and a subscription to the topics that can change
+/// them, including those in `more`. A feed whose rules cannot be sent has `None` in its place.
 pub(crate) fn read(
     xds: &Xds,
     access: &Access,
@@ -205,7 +207,8 @@ pub(crate) fn read(
             .collect::<Vec<_>>()
     };
 
-    // The topics are known only from the resources, which must be read again after subscribing.
+    // Only the resources tell which topics matter, so they are read before subscribing. They are
+    // read again afterwards, so that no change in between is missed.
     let mut topics: BTreeSet<Topic> = more.into_iter().collect();
     loop {
         let before = topics.len();
@@ -215,7 +218,7 @@ pub(crate) fn read(
             .hub()
             .subscribe(&topics.iter().cloned().collect::<Vec<_>>());
 
-        // A change since the first reading may have led to other services.
+        // A change since the first reading may have added topics, which need another round.
         let built = read();
         if topics_of(&built).iter().all(|topic| topics.contains(topic)) || before == topics.len() {
             return (built, subscription);

@@ -23,8 +23,12 @@ pub(crate) struct Shares {
 }
 
 impl Shares {
-    /// Computes the shares that follow these. A cluster has one policy, so each resolver of the
-    /// chain gets that of the datacenter with the largest share.
+    /// Computes how each resolver of the chain divides its calls between its target and its
+    /// failover targets. `self` holds the previous shares, from which a recovered target rises
+    /// gradually.
+    ///
+    /// It also sets each resolver's balancing policy in `chain`. An xDS cluster has only one
+    /// policy, so that of the datacenter with the largest share is taken.
     pub(crate) fn next(
         &self,
         registry: &Registry,
@@ -39,12 +43,14 @@ impl Shares {
             let ids = std::iter::once(&end.target)
                 .chain(end.failover.iter().flat_map(|failover| &failover.targets));
             let targets: Vec<&Target> = ids.filter_map(|id| chain.targets.get(id)).collect();
-            let Some(own) = targets.first() else { continue };
+            let Some(preferred) = targets.first() else {
+                continue;
+            };
 
-            let resolver = resolver(registry, &own.service);
+            let resolver = resolver(registry, &preferred.service);
             let leaves_datacenter = targets
                 .iter()
-                .any(|target| target.datacenter != own.datacenter);
+                .any(|target| target.datacenter != preferred.datacenter);
             let spill = resolver
                 .map(|resolver| Spill::of(resolver, leaves_datacenter))
                 .unwrap_or_default();
@@ -54,12 +60,13 @@ impl Shares {
 
             // A target that has recovered gets its calls back gradually. While that holds it below
             // what it could take, it counts as returning.
-            let shares = spill.shares(&measured, self.ceiling(&own.id, &spill, now));
+            let shares = spill.shares(&measured, self.ceiling(&preferred.id, &spill, now));
             if shares[0] < spill.shares(&measured, 1.0)[0] {
-                next.returning.insert(own.id.clone(), now);
+                next.returning.insert(preferred.id.clone(), now);
             }
 
-            // Of targets with equal shares, the earlier one decides the policy.
+            // Targets in a datacenter whose link is down go last, because their instances may be
+            // gone. Of targets with equal shares, the earlier one decides the policy.
             let mut shares: Vec<(&Target, f64)> = targets.iter().copied().zip(shares).collect();
             shares.sort_by_key(|(target, _)| capacity(target).is_cut_off);
             let largest = shares.iter().rev().max_by(|a, b| a.1.total_cmp(&b.1));
@@ -71,7 +78,7 @@ impl Shares {
             }
 
             next.by_target.insert(
-                own.id.clone(),
+                preferred.id.clone(),
                 shares
                     .into_iter()
                     .map(|(target, share)| (target.id.clone(), share))

@@ -136,8 +136,9 @@ struct Retiring {
     until: Option<Instant>,
 }
 
-/// Starts a stream. It ends when this node is cut off; the client keeps its resources and tries
-/// another server.
+/// Starts the stream of responses to one xDS client's requests. It ends with an error when this
+/// node has been without a leader for too long; the client keeps its resources and tries another
+/// server.
 pub(crate) fn open(
     xds: Arc<Xds>,
     headers: tonic::metadata::MetadataMap,
@@ -183,8 +184,9 @@ impl ClientStream {
     async fn next(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
         let stop = self.xds.stop.clone();
         loop {
-            // A client that brings the resources of another registry gets no response while this
-            // one is still being filled.
+            // A client with resources from another cluster id, as after a loss of data, gets no
+            // response shortly after this node's start. It keeps what it has while instances
+            // register again.
             let held_until = self
                 .brings_foreign_resources()
                 .then(|| self.xds.started + STARTUP_HOLD);
@@ -357,7 +359,8 @@ impl ClientStream {
         });
     }
 
-    /// The next response, if one is due.
+    /// Returns the next response that the client needs, if one may be sent yet. The types of
+    /// resources are sent in the order in which this kind of client can apply them.
     fn due(&mut self) -> Option<DiscoveryResponse> {
         let client = self.client.as_ref()?;
         let is_envoy = client.kind == ClientKind::Envoy;
@@ -369,8 +372,8 @@ impl ClientStream {
             [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints]
         };
 
-        // Secrets and filters are sent out of turn: clusters and listeners wait for them, and
-        // nothing may delay a denial.
+        // Secrets and filters are sent out of turn: clusters and listeners wait for them, and they
+        // carry the intentions, whose denials nothing may delay.
         for kind in [Kind::Secret, Kind::Filter] {
             if !self.interests[kind as usize].awaits_answer
                 && let Some(response) = self.response(kind)
@@ -382,7 +385,8 @@ impl ClientStream {
         // Each type waits until the client has answered the responses of the types before it.
         for kind in order {
             if self.interests[kind as usize].awaits_answer {
-                // Envoy acknowledges a changed cluster only when it has its endpoints.
+                // Envoy acknowledges a changed cluster only when it has its endpoints, so those are
+                // sent without waiting.
                 let is_warming = is_envoy
                     && kind == Kind::Cluster
                     && !self.interests[Kind::Endpoints as usize].awaits_answer;
@@ -447,9 +451,10 @@ impl ClientStream {
             }
         };
 
-        // A cluster from an earlier stream that no rule names any longer. The client calls it until
-        // it has the new routes, and a response without the cluster would end these calls.
-        let brought = |name: &String| {
+        // A client may ask for a cluster from an earlier stream that no rule names any longer. It
+        // calls that cluster until it has the new routes, and a response without the cluster would
+        // end these calls. So it gets a placeholder with that name.
+        let placeholder = |name: &String| {
             let is_brought =
                 kind == Kind::Cluster && !interest.everything && !interest.brought.is_empty();
             is_brought.then(|| Arc::new(Resource::new(name.clone(), &plain_cluster(name))))
@@ -466,7 +471,10 @@ impl ClientStream {
                 .get(name)
                 .or_else(|| retired(name))
                 .or_else(|| interest.at_client.get(name));
-            Some((name.clone(), resource.cloned().or_else(|| brought(name))?))
+            Some((
+                name.clone(),
+                resource.cloned().or_else(|| placeholder(name))?,
+            ))
         });
         found.collect()
     }
@@ -480,7 +488,8 @@ impl ClientStream {
         let registry = self.xds.cluster.id();
         let interest = &mut self.interests[kind as usize];
 
-        // Without a change, it is the turn of a resource from a rejected response.
+        // If nothing has changed, one resource of a rejected response is sent again by itself, to
+        // find out which of them the client rejects.
         let mut changed: Vec<&Arc<Resource>> = due
             .values()
             .filter(|new| {
@@ -497,7 +506,8 @@ impl ClientStream {
             );
         }
 
-        // A response of a complete type also tells what was removed, or that there is nothing.
+        // A response with clusters or listeners is *complete*: it lists all of them. So one is also
+        // due after a removal, and as the first response even if it is empty.
         let is_first = interest.nonce == 0;
         let is_due = if kind.is_complete() {
             is_first || !changed.is_empty() || due.len() != interest.at_client.len()
@@ -544,6 +554,7 @@ impl ClientStream {
 
         if kind == Kind::Cluster {
             // Envoy waits for the endpoints of a cluster that changed, even if it had them.
+            // Forgetting that they were sent makes them due again.
             let endpoints = &mut self.interests[Kind::Endpoints as usize];
             for name in &renewed {
                 drop(endpoints.at_client.remove(name));

@@ -33,7 +33,8 @@ const CHOICES_MAX: u32 = 100;
 /// The longest duration that is sent, ten years. Clients reject or miscalculate much longer ones.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// The cluster for the target of one resolver.
+/// Builds the xDS cluster for the target of one resolver in a discovery chain. Its endpoints are
+/// sent separately, by EDS.
 pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
     let target = &end.resolver.target;
     let name = input.cluster_name(target);
@@ -42,11 +43,11 @@ pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
         0 => time(end.resolver.connect_timeout),
         milliseconds => Some(Duration::from_millis(milliseconds).min(FOREVER)),
     };
-    let source = EdsClusterConfig {
+    let eds_config = EdsClusterConfig {
         eds_config: Some(ConfigSource::same_stream()),
         service_name: name.clone(),
     };
-    let stats = input
+    let stat_name = input
         .chain
         .targets
         .get(target)
@@ -59,7 +60,8 @@ pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
         .clone()
         .or_else(|| (!input.client.is_grpc()).then(Default::default));
     let has_failover = end.resolver.failover.is_some();
-    // Calls reach a failover only as instances are ejected, so nearly all may be.
+    // Calls reach a failover target only as instances of this one are ejected, so with a failover
+    // nearly all instances may be ejected.
     let ejected_share = if has_failover {
         EJECTED_SHARE_WITH_FAILOVER
     } else {
@@ -72,10 +74,10 @@ pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
         alt_stat_name: if input.client.is_grpc() {
             String::new()
         } else {
-            stats
+            stat_name
         },
         discovery_type: Some(Cluster::EDS),
-        eds_cluster_config: Some(source),
+        eds_cluster_config: Some(eds_config),
         connect_timeout: connect_timeout.map(Into::into),
         circuit_breakers: circuit_breakers(settings.limits.as_ref(), input.client, has_failover),
         outlier_detection: check
@@ -83,7 +85,7 @@ pub(super) fn cluster(input: &Input<'_>, end: &ChainEnd<'_>) -> Cluster {
         common_lb_config: Some(CommonLbConfig {
             // Critical instances are never called, however many there are.
             healthy_panic_threshold: Some(Percent { value: 0.0 }),
-            // Envoy would go on calling an ejected instance for up to a second.
+            // Without this, Envoy would go on calling an ejected instance for up to a second.
             update_merge_window: Some(Duration::ZERO.into()),
         }),
         typed_extension_protocol_options: http_version(&input.chain.protocol),

@@ -28,7 +28,8 @@ enum Grouping {
     Together,
 }
 
-/// The endpoints of the cluster of one resolver, in priorities.
+/// Builds the endpoints of the cluster of one resolver: the instances of its target and of its
+/// failover targets, arranged in priorities.
 ///
 /// A client calls a later priority only as the earlier ones fail. A *level* is the localities of
 /// one priority.
@@ -55,6 +56,8 @@ pub(super) fn assignment(input: &Input<'_>, end: &ChainEnd<'_>) -> ClusterLoadAs
     let mut first = Vec::new();
     let mut later = Vec::new();
     for ((target, share), backends) in targets.zip(&found) {
+        // Localities must have distinct names, so those of a failover target have it as their
+        // region.
         let region = if *target == end.resolver.target {
             ""
         } else {

@@ -17,7 +17,9 @@ use crate::message::{
 /// The cluster of Envoy's admin page, which the bootstrap file defines.
 const ADMIN: &str = "self_admin";
 
-/// The listeners and their clusters. Paths are served at `bind`, from the application at `host`.
+/// Builds the listeners of a sidecar proxy that need no client certificate, and their clusters: the
+/// application's exposed paths, and Envoy's metrics. Paths are served at `bind`, from the
+/// application at `host`.
 pub(crate) fn exposed(
     settings: &ProxySettings,
     bind: IpAddr,
@@ -41,7 +43,7 @@ pub(crate) fn exposed(
         ));
     }
 
-    // Of the admin page, only the metrics are served.
+    // Of Envoy's admin interface, only the metrics are served.
     if let Some(address) = settings.prometheus {
         let cluster = Some(ADMIN.to_owned());
         let prefix_rewrite = "/stats/prometheus".to_owned();

@@ -97,7 +97,7 @@ fn by_request(permissions: &[(Action, Condition)], default: Action) -> Option<Co
         .reduce(|earlier, later| Condition::Any(vec![earlier, later]))
 }
 
-/// A condition on requests, as Envoy's RBAC filter has it.
+/// Translates an intention's condition on HTTP requests into a permission of Envoy's RBAC filter.
 fn translate(condition: &Condition) -> RbacPermission {
     let set = |conditions: &[Condition]| {
         Some(PermissionSet {

@@ -35,9 +35,8 @@ pub(crate) struct Resources {
     pub(crate) endpoints: Vec<Resource>,
 }
 
-/// Builds all resources.
-/// They are those for calls to one service. Each *end* of its chain, which is a resolver, becomes a
-/// cluster with its endpoints.
+/// Builds the xDS resources with which a client calls one service. Each *end* of the service's
+/// discovery chain, which is a resolver, becomes a cluster with its endpoints.
 pub(crate) fn build(input: &Input<'_>) -> Resources {
     let clusters = input
         .ends()
@@ -48,7 +47,7 @@ pub(crate) fn build(input: &Input<'_>) -> Resources {
         Resource::new(assignment.cluster_name.clone(), &assignment)
     });
 
-    // A TCP listener names its cluster itself.
+    // Only HTTP needs routes, because a TCP listener names its cluster itself.
     let routes = input.is_http().then(|| {
         let host = VirtualHost {
             name: input.service.to_owned(),
@@ -58,6 +57,7 @@ pub(crate) fn build(input: &Input<'_>) -> Resources {
         let routes = RouteConfiguration {
             name: input.service.to_owned(),
             virtual_hosts: vec![host],
+            // Routes may arrive before their clusters, and must not be rejected for that.
             validate_clusters: Some(false),
         };
         Resource::new(input.service, &routes)

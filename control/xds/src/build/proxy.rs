@@ -31,7 +31,8 @@ pub(super) const HTTP: &str = "envoy.filters.network.http_connection_manager";
 const REQUEST_RBAC: &str = "envoy.filters.http.rbac";
 const CONNECTION_RBAC: &str = "envoy.filters.network.rbac";
 
-/// The socket for the application's calls to an upstream.
+/// Builds the listener at `address` on which a sidecar proxy accepts its application's calls to one
+/// upstream.
 pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
     // The address is part of the name, because one upstream may have several listeners.
     let socket = address.socket_address.as_ref().map(|socket| {
@@ -166,7 +167,8 @@ pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
     filters.map(|filter| Resource::new(filter.name.clone(), &filter))
 }
 
-/// The listener for callers, and the cluster of the application.
+/// Builds the listener on which a sidecar proxy accepts other services' calls and enforces
+/// intentions, and the cluster that leads those calls to the application.
 pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
     let settings = input.settings;
     // The filter of the intentions comes before the one that reaches the application.
@@ -191,7 +193,7 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
         ]
     };
 
-    // The limit comes first of all.
+    // The connection limit is the first filter, so that it counts every connection.
     let limit = settings.connections_max.map(|most| {
         let limit = ConnectionLimit {
             stat_prefix: "public_listener".to_owned(),
@@ -300,14 +302,14 @@ fn all_requests(action: RouteAction) -> RouteConfiguration {
     }
 }
 
-/// A cluster with one socket of the application.
+/// Builds a cluster whose only endpoint is the proxy's own application at `address`.
 pub(super) fn application(
     name: &str,
     address: Address,
     protocol: &str,
     settings: &ProxySettings,
 ) -> Cluster {
-    let is_name = address
+    let is_host_name = address
         .socket_address
         .as_ref()
         .is_some_and(|socket| socket.address.parse::<IpAddr>().is_err());
@@ -326,7 +328,7 @@ pub(super) fn application(
     // The application may be registered with a host name, which Envoy then resolves.
     Cluster {
         name: name.to_owned(),
-        discovery_type: Some(if is_name {
+        discovery_type: Some(if is_host_name {
             Cluster::STRICT_DNS
         } else {
             Cluster::STATIC

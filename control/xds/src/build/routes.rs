@@ -93,7 +93,7 @@ fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
     let prefix = given(&http.path_prefix).or_else(|| (!has_path).then(|| "/".to_owned()));
 
     let mut headers: Vec<HeaderMatcher> = http.header.iter().map(header).collect();
-    // Every gRPC request is a POST, and its method cannot be matched.
+    // gRPC clients cannot match the method, and send only POST, so only Envoy gets this condition.
     if !http.methods.is_empty() && client == ClientKind::Envoy {
         let methods = http
             .methods
@@ -161,7 +161,8 @@ fn query_parameter(given: &QueryMatch) -> QueryParameterMatcher {
     }
 }
 
-/// The clusters that a node of the chain leads to.
+/// Builds the action of a route that leads to `node` of the discovery chain: one cluster for a
+/// resolver, or weighted clusters for a splitter.
 fn action(input: &Input<'_>, node: &str) -> RouteAction {
     let Some(node) = input.chain.nodes.get(node) else {
         return RouteAction::default();
@@ -184,7 +185,8 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
         .filter_map(|(split, resolver, _)| weighted(input, split, resolver))
         .collect();
 
-    // A route has one hash for all its clusters.
+    // A route has one hash policy and one set of request settings for all its clusters. They come
+    // from the first branch that hashes, and from the first branch's resolver.
     let policy = ends
         .iter()
         .filter_map(|(.., policy)| *policy)
@@ -305,7 +307,8 @@ fn apply_destination(client: ClientKind, to: &RouteDestination, action: &mut Rou
     }
 }
 
-/// The retries of a route, as far as the client knows their conditions; none without any.
+/// Builds the retry policy of a route from those of its retry conditions that this kind of client
+/// knows. Returns `None` if no condition remains.
 fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
     let given = to.retry_on.iter().map(String::as_str);
     let mut conditions: Vec<&str> = match client {
@@ -362,7 +365,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
         }
         "cookie" => {
             let settings = source.cookie_config.clone().unwrap_or_default();
-            // A cookie without a lifetime expires with the session.
+            // Envoy takes a lifetime of zero to mean a session cookie.
             let ttl = if settings.session {
                 Some(Span::default())
             } else {
