@@ -76,7 +76,8 @@ impl Clients {
         // The tick is both the time of the request and the value, which the key's flags carry.
         let new = self.history.lock().tick();
 
-        // An index from before a recovery may belong to another value in the history that is kept.
+        // A check-and-set uses only a value written since the last recovery, because an earlier
+        // index may belong to another value in the history that the recovery kept.
         let recovered = self.history.lock().recovered;
         let old = at
             .cluster

@@ -31,8 +31,9 @@ const CHANGING: &str = "changing";
 /// The servers of the two datacenters.
 type Sides = [Vec<Arc<Node>>; 2];
 
-/// Runs two linked datacenters through faults, promotions and restores, and checks that they
-/// converge without reviving a token. Returns the number of entries that both have had.
+/// Runs two linked datacenters through faults, changes of the primary and restores, and checks that
+/// they converge without reviving a revoked token. Returns the number of replicated entries that
+/// both have had.
 pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>) -> usize {
     let network = Arc::<Network>::default();
     let sides = [1, 2].map(|number| start_datacenter(number, &network, consensus));
@@ -139,8 +140,8 @@ async fn cause_events(
     shared
 }
 
-/// Waits until a new write reaches every server, and all have the same primary and entries. An
-/// operator does the repairs of the manual meanwhile.
+/// Waits until a new write reaches every server, and all have the same primary and entries.
+/// Meanwhile it repairs replication as the manual tells an operator to.
 async fn until_converged(all: &[Arc<Node>], restores: bool) {
     // Which datacenter is the primary is not known here, so every server tries the write.
     let has_last = async |at: &Process| {
@@ -244,11 +245,12 @@ async fn keep_revoking(node: Arc<Node>, revoked: Arc<Mutex<Vec<Text>>>) {
             accessors: vec![accessor.clone()],
         });
 
-        // If a restore or a new primary removes the token first, the write deletes nothing.
-        let term = |state: &Registry| (state.restore_generation(), state.primary().cloned());
+        // A restore or a new primary may remove the token first, and the write then deletes
+        // nothing. So a revocation counts only if neither happened meanwhile.
+        let generation = |state: &Registry| (state.restore_generation(), state.primary().cloned());
         if before.acl_token(&accessor).is_some()
             && write(&at, deletion).await
-            && term(&before) == term(&at.cluster.registry())
+            && generation(&before) == generation(&at.cluster.registry())
         {
             revoked.lock().push(accessor);
         }

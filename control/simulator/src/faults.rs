@@ -52,7 +52,8 @@ impl Faults {
             Pause,
         ];
         if nodes.len() > 1 {
-            // A repair needs a majority of other voters, which a removal may take away.
+            // A run never has both of these faults: repairing a damaged log needs a majority of
+            // other voters, which a removal may take away.
             let special = if fastrand::bool() {
                 RemoveServers
             } else {

@@ -70,7 +70,8 @@ impl Invariants {
                 *led = term;
             }
 
-            // The history of a server counts from its first entry after a recovery.
+            // A recovery may replace a server's history, so the server is checked only from its
+            // first entry after the recovery.
             if process.cluster.is_recovering() {
                 *last = None;
                 continue;
@@ -103,7 +104,8 @@ impl Invariants {
                 "a blocked reader of {name} was not woken"
             );
 
-            // The pieces of a restore arrive without a new index.
+            // All servers must have the same registry at the same index. A restore in progress is
+            // exempt, because its pieces arrive without a new index.
             if registry.restore_progress().is_none() {
                 let content = checkpoint(&registry);
                 let known = self

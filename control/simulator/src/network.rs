@@ -115,6 +115,8 @@ impl Interface {
 }
 
 impl Dialer for Interface {
+    /// Opens a simulated TCP connection, whose bytes are subject to the faults of the network. It
+    /// is refused if no live process listens at `to`.
     fn connect(&self, to: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
         let Interface { network, ip, dead } = self.clone();
         Box::pin(async move {

@@ -151,6 +151,7 @@ impl Node {
                 .wait_for(|off| !off)
                 .await
                 .expect("the node has the sender");
+            // Some outages make the next process die too, most likely during its start.
             self.disk.lock().dies_after = outage.again_after;
         }
     }
@@ -189,7 +190,7 @@ impl Node {
             dead.clone(),
         ));
 
-        // The datacenters have the numbers 1 and 2.
+        // The datacenters have the numbers 1 and 2, so `3 - own` is the other one.
         let replication = setup
             .datacenter
             .map(|own| self.link(&cluster, setup, 3 - own, dead));
@@ -251,7 +252,8 @@ impl Node {
         };
         let links = Links::new(cluster.clone(), options);
 
-        // Replication needs access control and a CA, which a run does not exercise.
+        // `Replication` must be given access control and a CA. A run exercises neither, so both are
+        // off.
         let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
         let datacenter = links.own().into();
         let primary = "dc1".into();

@@ -13,8 +13,8 @@ use crate::system::millis;
 /// Cuts off one leader after the other under load, so that logs end differently, and then stops all
 /// servers.
 ///
-/// Returns the servers that the file may list. As the manual says, these are the voters that every
-/// server knows.
+/// Returns the servers that the recovery's `peers.json` may list. As the manual says, these are the
+/// voters that every server knows.
 pub(crate) async fn lose_cluster(nodes: &[Arc<Node>], faults: &Faults) -> Vec<Arc<Node>> {
     let mut nodes = nodes.to_vec();
     for _ in 0..fastrand::usize(1..3) {

@@ -26,7 +26,8 @@ const FAULTS: usize = 10;
 /// The real time after which a run counts as an endless loop.
 const RUN_MAX: Duration = Duration::from_secs(120);
 
-/// Runs a seed and ends the process. `log` is a filter for the log.
+/// Runs the simulation of one seed, and exits the process with 0, or with 1 if a check fails. `log`
+/// is a `tracing` filter; without one, nothing is logged.
 pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
     // Any panic is a finding, also one that a task of the node would catch.
     std::panic::set_hook(Box::new(|panic| {
@@ -42,8 +43,8 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
         std::process::exit(1);
     }));
 
-    // Set up outside the simulated thread, because its hash maps would use up random numbers of the
-    // run.
+    // The filter is built outside the simulated thread, because its hash maps would use up random
+    // numbers, and the same seed would run differently with a log.
     let filter = log
         .map(tracing_subscriber::EnvFilter::try_new)
         .transpose()?;
@@ -170,8 +171,8 @@ fn start_load(
     load
 }
 
-/// Causes `count` faults under load, and waits until the cluster is whole again. Returns the number
-/// of responses.
+/// Causes `count` faults under load, and checks that the cluster then recovers and that the
+/// clients' history is consistent. Returns the number of responses that clients got.
 async fn endure(
     nodes: &[Arc<Node>],
     clients: &Clients,

@@ -66,7 +66,8 @@ pub(crate) fn expect_findings(
     Ok(code)
 }
 
-/// Runs seeds on all cores until there are enough findings.
+/// Runs the simulation for a range of seeds on all cores, until `enough` of them have failed.
+/// Returns each failed seed with its finding, sorted by seed.
 fn search(seeds: &Range<u64>, arguments: &[&str], enough: usize) -> Result<Vec<(u64, String)>> {
     let seeds = Mutex::new(seeds.clone());
     let findings = Mutex::new(Vec::new());
