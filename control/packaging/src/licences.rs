@@ -30,7 +30,8 @@ pub(crate) struct Licences {
     pub(crate) texts: String,
 }
 
-/// Reads the licences for the binary of a crate of this workspace.
+/// Collects the licences of all crates that are linked into the binary of the workspace package
+/// `root` for `target`: a Debian copyright file, and the full texts.
 pub(crate) fn of(root: &str, target: &str) -> Result<Licences> {
     // Unlike `metadata`, `tree` resolves the features of one package, as its build does.
     let tree = output(

@@ -177,7 +177,8 @@ fn print_path(path: &Path) {
 }
 
 impl Package {
-    /// Makes the package file and returns its path.
+    /// Builds the Debian package of this program in `out`, and returns its path. Also prepares the
+    /// build context of its container image.
     fn assemble(
         &self,
         programs: &Programs,
@@ -295,7 +296,7 @@ impl Package {
     fn document(&self, target: &str, maintainer: &str, root: &Path) -> Result<()> {
         let name = self.name;
         let licences = licences::of(self.source, target)?;
-        // A reproducible build sets the variable.
+        // A reproducible build sets `SOURCE_DATE_EPOCH`, which then dates the changelog.
         let time = std::env::var("SOURCE_DATE_EPOCH")
             .map_or("now".to_owned(), |seconds| format!("@{seconds}"));
         let date = output(Command::new("date").args(["--utc", "-R", "--date", &time]))?;
