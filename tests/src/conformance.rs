@@ -59,22 +59,23 @@ impl Section {
         self.rows.push(cells);
     }
 
-    /// Compares the section with the page, or writes it there.
+    /// Asserts that this section of a conformance page matches the results of this run. With
+    /// `CALLBOARD_WRITE_TABLES` set, writes the section into the page instead.
     ///
     /// # Panics
     /// When they differ, or writing fails.
     pub fn hold(self) {
-        let made = self.render();
+        let rendered = self.render();
         let path = path(self.page);
 
         if std::env::var_os("CALLBOARD_WRITE_TABLES").is_none() {
-            let written =
+            let on_page =
                 sections(&std::fs::read_to_string(&path).unwrap_or_default()).remove(&self.title);
             assert!(
-                written.as_deref().map(without_installed) == Some(without_installed(&made)),
+                on_page.as_deref().map(without_installed) == Some(without_installed(&rendered)),
                 "control/docs/conformance/{}.md differs from this run in section {:?}; \
                  CALLBOARD_WRITE_TABLES=1 updates it:
-{made}",
+{rendered}",
                 self.page,
                 self.title
             );
@@ -90,7 +91,7 @@ impl Section {
         page.lock().expect("locking the page succeeds");
 
         let mut all = sections(&std::fs::read_to_string(&path).unwrap_or_default());
-        all.insert(self.title, made);
+        all.insert(self.title, rendered);
         let text = all.into_values().collect::<Vec<_>>().join("\n");
         std::fs::write(&path, text)
             .unwrap_or_else(|error| panic!("writing {}: {error}", path.display()));

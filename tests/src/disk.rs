@@ -29,7 +29,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates the disk beside `folder`. The test [`needs`] root and loop devices.
+    /// Creates an ext4 image beside `folder`, to be mounted at `folder`. The test [`needs`] root
+    /// and loop devices.
     ///
     /// # Panics
     /// When creating the files fails.

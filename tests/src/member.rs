@@ -76,7 +76,8 @@ impl Member {
         )
     }
 
-    /// The same at a given address, by a command that runs the program there.
+    /// Starts a member that listens at `address`, with `settings` as its configuration file and its
+    /// files in `dir`. `command` must run the `callboard` binary where that address exists.
     ///
     /// # Panics
     /// When the member does not start.
@@ -110,11 +111,11 @@ impl Member {
             "-serf-lan-port",
             "0",
         ]);
-        // The flag would override the settings.
+        // A WAN port in `settings` must count, and the flag would override it.
         if !settings.contains("serf_wan") {
             command.args(["-serf-wan-port", "0"]);
         }
-        // Of a repeated flag, the last one counts.
+        // The flags of the test come last, so that they override the ones above.
         command.args(flags);
 
         let (process, http, dns, gossip) = run(&mut command);

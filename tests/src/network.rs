@@ -21,17 +21,18 @@ pub struct Network {
 }
 
 impl Network {
-    /// Creates the namespace, the link and the addresses; `purpose` becomes part of the name.
+    /// Creates a network namespace and a virtual link to it, with an address at each end. `purpose`
+    /// becomes part of the namespace's name.
     ///
     /// # Errors
     /// The error output of `ip`.
     pub fn make(purpose: &str) -> Result<Self, String> {
         // Process and thread ids come from one sequence, so the id of a thread is unique on the
         // machine.
-        let own = thread_id();
+        let id = thread_id();
         // A /30 subnet derived from it, so that concurrent tests do not collide.
-        let part = own / 64 % 256;
-        let first = own % 64 * 4;
+        let part = id / 64 % 256;
+        let first = id % 64 * 4;
         let address = |nth: u32| format!("10.213.{part}.{}", first + nth);
         let near = address(1);
         let far = address(2);
@@ -40,8 +41,8 @@ impl Network {
         // From here on, dropping the value cleans up.
         let network = Self {
             namespace,
-            cable: format!("cb{own}"),
-            far_end: format!("cb{own}f"),
+            cable: format!("cb{id}"),
+            far_end: format!("cb{id}f"),
             near,
             far,
         };

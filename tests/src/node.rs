@@ -303,12 +303,13 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a server with the flags of the test, apart from their ports.
+    /// Starts the server that a test's client agent joins. It gets the test's flags, apart from
+    /// those that set ports.
     fn start(data_dir: Option<&Path>, flags: &[String]) -> Self {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let mut command = Node::command(data_dir, &[]);
 
-        // The ports belong to the agent.
+        // The ports in the flags are meant for the client agent.
         let mut others = flags.iter();
         while let Some(flag) = others.next() {
             if flag.ends_with("-port") {
@@ -318,7 +319,8 @@ impl Server {
             }
         }
 
-        // Nothing but the port is needed from the server, whose tokens only the test knows.
+        // The agent needs the server's gossip port. It is chosen here, because asking the server
+        // might need a token that only the test knows.
         let gossip = SocketAddr::from(([127, 0, 0, 1], free_port()));
         command.args([
             "-node",
@@ -328,6 +330,7 @@ impl Server {
         ]);
 
         let process = Process::start(&mut command);
+        // The server prints its addresses when it has started, so this waits for that.
         let _ = addresses(&process);
         let gossip = gossip.to_string();
         Self {

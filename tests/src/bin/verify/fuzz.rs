@@ -31,7 +31,8 @@ pub(crate) fn check() -> Outcome {
     Ok(run(command.args(["--target-dir", "target"]))?)
 }
 
-/// Runs each target with a random seed for ten minutes, or for the time in `CALLBOARD_FUZZ`.
+/// Builds the fuzz targets, and runs each with a random seed for ten minutes, or for the time in
+/// `CALLBOARD_FUZZ`.
 pub(crate) fn all() -> Outcome {
     let seconds = length::from_env("CALLBOARD_FUZZ", Duration::from_secs(600))?.as_secs();
     needs::find("c++").ok_or_else(|| {

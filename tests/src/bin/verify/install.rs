@@ -163,8 +163,8 @@ fn cargo_install(directory: &Path) -> Command {
     command
 }
 
-/// Builds the control node and the sidecar of a commit of this repository, together so that they
-/// share their libraries.
+/// Builds the control node and the sidecar of a commit of this repository, and copies them to `bin`
+/// in `directory`. One build makes both, so that they share their libraries.
 fn release(commit: &str, directory: &Path) -> Result<(), String> {
     let sources =
         tempfile::tempdir().map_err(|error| format!("creating a temporary directory: {error}"))?;
@@ -173,8 +173,8 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
         .current_dir(workspace())
         .args(["archive", commit, "--output"])
         .arg(&archive))?;
-    // The releases share a target directory. `-m` gives the files the current time, so that cargo
-    // sees them as changed.
+    // All commits are built in one target directory. `-m` gives the files the current time, so that
+    // cargo sees them as changed.
     run(Command::new("tar")
         .current_dir(&sources)
         .arg("-xmf")

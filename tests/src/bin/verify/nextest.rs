@@ -40,8 +40,8 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
     let directory = match build {
         Build::Debug => "debug",
         Build::Release => {
-            // One after the other, so that they have the features and share the build of `cargo
-            // install`.
+            // Each package is built by itself, as `cargo install` does it. So it has the same
+            // features, and can share that build.
             for package in ["callboard-control", "callboard-sidecar"] {
                 step::run(&mut cargo(&[
                     "build",
@@ -72,10 +72,11 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
         .env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1");
 
     // The tests take the binaries that were built above, instead of building them each.
-    let own = std::env::current_exe().expect("the path of this binary is known");
+    let this_binary = std::env::current_exe().expect("the path of this binary is known");
     command.env(
         BIN_DIR_VARIABLE,
-        own.ancestors()
+        this_binary
+            .ancestors()
             .nth(2)
             .expect("the binary is in a target directory")
             .join(directory),
@@ -83,7 +84,8 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
     Ok(command)
 }
 
-/// Runs such a command, and prints the figures of the tests, the slowest ones and how many passed.
+/// Runs `command`, a run of nextest with JSON output, and reports its result. Prints the
+/// measurements that tests log on lines starting with `figure:`, the slowest tests, and the totals.
 pub(crate) fn run(command: &mut Command) -> Outcome {
     let output = step::output(command)?;
     let log = String::from_utf8_lossy(&output.stderr);
@@ -115,7 +117,8 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
         return Err(Stop::Failed(tally.failed.join("\n")));
     }
 
-    // For nextest, a test with an unmet need has failed. Any other failure of it is an error.
+    // A test that lacks software or root on this machine fails for nextest, but counts as ignored
+    // here. Any other unsuccessful exit of nextest is an error.
     let is_explained =
         output.status.success() || (output.status.code() == Some(TESTS_FAILED) && ignored > 0);
     if !is_explained {
@@ -144,8 +147,9 @@ struct Tally {
 }
 
 impl Tally {
-    /// Reads nextest's events, one JSON object a line. With `is_strict`, a need that could be
-    /// installed is a failure.
+    /// Counts the results in nextest's events, one JSON object a line. A test that lacks something
+    /// on this machine counts as ignored. With `is_strict`, it counts as failed if that could be
+    /// installed.
     fn of(events: &str, is_strict: bool) -> Tally {
         let mut tally = Tally::default();
         for line in events.lines() {
