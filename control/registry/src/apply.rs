@@ -5,7 +5,8 @@ use crate::state::{Change, Registry};
 use crate::topic::ChangedTopics;
 
 impl Registry {
-    /// Applies one command. A command that changes nothing moves no index and reports no topic.
+    /// Applies one command of the log, and adds to `touched` the topics whose readers must wake. A
+    /// command that changes nothing moves no index and reports no topic.
     pub fn apply(&mut self, command: Command, touched: &mut ChangedTopics) -> Outcome {
         let mut change = Change {
             at: self.index.next(),
@@ -13,10 +14,11 @@ impl Registry {
             touched,
         };
 
-        // Two things follow from the effect of any command: the revocations that linked datacenters
-        // must learn of, and the steering of releases. Both compare the state before and after it.
+        // Any command may revoke a right, which linked datacenters must learn of, or affect the
+        // routing between the versions of a service that is being released. Both are found at the
+        // end, by comparing with the state that is captured here.
         let revocations = self.facts_at_stake(&command);
-        let steered = self.before_steering();
+        let steering_before = self.before_steering();
 
         let outcome = match command {
             Command::Register(registration) => self.register(*registration, &mut change),
@@ -63,14 +65,16 @@ impl Registry {
             Command::Release(command) => self.apply_release(command, &mut change),
             Command::Bridge(command) => self.apply_bridge(command, &mut change),
             Command::Noted(command, note) => {
-                // The inner call raises the index, which the history then records.
+                // A note only concerns the history of keys and config entries. It is applied after
+                // the inner command, because a new version needs the raised index.
                 let before = self.before_write(&command);
                 let outcome = self.apply(*command, change.touched);
                 self.apply_note(note, before, change.touched);
                 outcome
             }
             Command::KeepAddresses(write) => {
-                // A service that loses its last mesh instance and gains one keeps its address.
+                // Virtual addresses are freed only after the write, so that a service that loses
+                // its last mesh instance and gains another keeps its address.
                 self.mesh.defer_releases();
                 let outcome = match write {
                     MeshWrite::Register(registration) => self.register(*registration, &mut change),
@@ -84,7 +88,7 @@ impl Registry {
 
         // The index rises once, and last: all that follows from the command has the same index.
         if change.changed {
-            if let Some(before) = steered {
+            if let Some(before) = steering_before {
                 self.keep_steering(&before, &mut change);
             }
             self.record_facts(revocations);

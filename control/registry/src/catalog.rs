@@ -107,7 +107,8 @@ impl Registry {
         self.publish_instance(key, Arc::new(instance), change);
     }
 
-    /// Writes the row that callers see: the registered one, with what an operator decided about it.
+    /// Stores an instance as callers see it, which is as `registered` but with any weights that an
+    /// operator has set, and updates the tables that are derived from it.
     pub(crate) fn publish_instance(
         &mut self,
         key: &NodeName,
@@ -131,7 +132,8 @@ impl Registry {
             .services
             .entry(service)
             .or_insert_with(|| ServiceRow::new(instance.service.clone(), change.at));
-        // Only a new member gets a slot, so that an update keeps the one that it has.
+        // A slot is the stable number by which hashing clients know an instance. Only a new member
+        // gets one, so that an update does not change it.
         if row.members.insert(place.clone()).is_none() {
             self.slots.join(&instance.service.folded(), &place);
         }
@@ -207,7 +209,8 @@ impl Registry {
             if known.same_as(&check) {
                 return;
             }
-            // The instance is part of the row's key. The check goes on, and so do its sessions.
+            // The instance is part of the row's key, so a check that moves to another instance
+            // loses its old row. That is no deregistration, and ends no session.
             if known.instance != check.instance {
                 self.take_check(key, &known.id, change);
             }

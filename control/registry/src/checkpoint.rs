@@ -229,7 +229,8 @@ impl CheckpointV1 {
         })
     }
 
-    /// Collects the rows. Indexes that can be derived from them are left out.
+    /// Collects the rows of a registry for the part that all checkpoint formats share. Lookup
+    /// tables that can be rebuilt from the rows are left out.
     fn of(registry: &Registry) -> CheckpointV1 {
         CheckpointV1 {
             index: registry.index,
@@ -286,7 +287,8 @@ impl CheckpointV1 {
         }
     }
 
-    /// Builds the tables, and the indexes over their rows.
+    /// Builds a registry from the rows of a checkpoint, and rebuilds the lookup tables that a
+    /// checkpoint leaves out.
     fn into_registry(self) -> Result<Registry, String> {
         let mut registry = Registry {
             index: self.index,
@@ -480,6 +482,7 @@ impl Registry {
     /// and may share their memory with those of `self`.
     fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
         let mut from = Decoder::new(from);
+        // Each read can fail in two ways, hence `??`: by an I/O error, or by malformed bytes.
         let format: u8 = from.value()??;
         if !(FORMAT..=FORMAT_WITH_BRIDGE).contains(&format) {
             return Err(CheckpointError::Format(format));

@@ -81,8 +81,9 @@ impl Registry {
         }));
     }
 
-    /// Replaces the settings and, if one is given, the active root. `seen` is the index of the CA
-    /// on which the proposer based them.
+    /// Replaces the settings of the mesh's CA and, if one is given, its active root. `seen` is the
+    /// index of the CA on which the proposer based them. The former root is kept until
+    /// `kept_until`, in seconds since 1970.
     fn configure_connect(
         &mut self,
         settings: CaSettings,
@@ -181,7 +182,8 @@ impl Registry {
         self.connect.changed
     }
 
-    /// Exactly the active root has a private key, and no row is newer than the table.
+    /// Checks the invariants of the mesh's CA: if it has roots, exactly one is active and only that
+    /// one has a private key, and no row is newer than the table.
     pub(crate) fn verify_connect(&self) -> Result<(), String> {
         let table = &self.connect;
         let active = table.roots.iter().filter(|root| root.active).count();

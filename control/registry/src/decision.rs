@@ -32,14 +32,16 @@ impl Registry {
         }
     }
 
-    /// The decisions about an instance or a node after a change; `None` if the change ends a
-    /// decision that does not exist.
+    /// Computes the row of an operator's decisions (maintenance and weights) about an instance or a
+    /// node as it is after `verb`, without storing it. `None` if `verb` ends a decision that does
+    /// not exist. A `place` without an instance id stands for the node.
     fn row_after(
         &self,
         place: &(NodeName, InstanceId),
         verb: DecisionVerb,
     ) -> Result<Option<DecisionRow>, Refusal> {
-        // A decision is made about what is registered, but can be ended after that is gone.
+        // Making a decision goes through `current`, which fails unless the instance or node is
+        // registered. Ending one uses the stored row, so it also works after a deregistration.
         let known = self.decisions.get(place).map(|row| DecisionRow::clone(row));
 
         Ok(match verb {
@@ -91,7 +93,8 @@ impl Registry {
                         ..row
                     })
             }
-            // `gone` differs if the instance or node was registered again in the meantime.
+            // `gone` is the index of the deregistration. If the row has another or none, the
+            // instance or node was registered again in the meantime, and its decisions stay.
             DecisionVerb::Expire { gone } => {
                 known
                     .filter(|row| row.gone == Some(gone))
@@ -186,8 +189,9 @@ impl Registry {
         );
     }
 
-    /// The row that the catalog shows for a registered instance. Call [`Self::restore_maintenance`]
-    /// when it is written.
+    /// Returns the row that the catalog shows for a registered instance: with the weights that an
+    /// operator has set, if any. Also updates the operator's decisions, which may date from an
+    /// earlier registration of this id. Call [`Self::restore_maintenance`] after storing the row.
     pub(crate) fn with_decided_weights(
         &mut self,
         place: &(NodeName, InstanceId),
@@ -196,7 +200,8 @@ impl Registry {
     ) -> Arc<Instance> {
         let mut weights = registered.weights;
         match self.decisions.get(place).cloned() {
-            // The row keeps the instance as registered, so that the weights can be reset.
+            // The decisions are in effect, even if the instance was gone. If they set weights,
+            // their row keeps the instance as registered, so that the weights can be reset.
             Some(row) if row.is_about(&registered) => {
                 weights = row.weights(weights);
                 let registered = row.passing.map(|_| registered.clone());
@@ -209,7 +214,8 @@ impl Registry {
                     change,
                 );
             }
-            // The id was registered for another service, which the decisions are not about.
+            // The id is taken over by another service, which the decisions are not about. For them,
+            // that counts as a deregistration.
             Some(row) if row.gone.is_none() => {
                 self.note_gone(&place.0, &place.1, change);
                 if let Some(check) = &row.maintenance {
@@ -326,8 +332,8 @@ impl Registry {
             .filter(|row| row.gone.is_none() && row.maintenance.is_some())
     }
 
-    /// Checks that every decision about a registered subject is in effect, and that all others are
-    /// marked as gone.
+    /// Checks that the catalog shows the maintenance and weights that operators have set for each
+    /// registered instance or node, and that the decisions about all others are marked as gone.
     pub(crate) fn verify_decisions(&self) -> Result<(), String> {
         for (place, row) in &self.decisions {
             // An instance of another service with the same id does not count as registered.
@@ -351,11 +357,11 @@ impl Registry {
 
             // The row keeps the registered instance exactly while the catalog shows other weights.
             let is_weighed = match (&row.registered, shown.filter(|_| row.passing.is_some())) {
-                (Some(own), Some(shown)) => shown.same_as(&Instance {
-                    weights: row.weights(own.weights),
-                    ..Instance::clone(own)
+                (Some(registered), Some(shown)) => shown.same_as(&Instance {
+                    weights: row.weights(registered.weights),
+                    ..Instance::clone(registered)
                 }),
-                (own, shown) => own.is_none() && shown.is_none(),
+                (registered, shown) => registered.is_none() && shown.is_none(),
             };
 
             let is_placed = *place == row.key() && !row.is_empty();

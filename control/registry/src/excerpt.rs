@@ -79,8 +79,10 @@ impl Registry {
         excerpt
     }
 
-    /// An excerpt without instances and checks. `readers` includes the agent's checks that read
-    /// with a token.
+    /// Collects the rows that the client agent of node `own` needs, apart from instances and
+    /// checks: `nodes` with operators' decisions about them, its coordinate, and tokens with their
+    /// roles and policies. `secrets` are the hashes of the token secrets that the agent knows.
+    /// `readers` must include its alias checks that read with a token.
     pub(crate) fn excerpt_frame<'a>(
         &self,
         own: &NodeName,
@@ -116,7 +118,8 @@ impl Registry {
             .map(|token| (&token.accessor, token))
             .collect();
 
-        // It resolves them by itself, so it needs their roles and the policies of both.
+        // The agent works out the rights of these tokens itself, so it needs their roles, and the
+        // policies of both tokens and roles.
         let roles: BTreeSet<&Text> = tokens.values().flat_map(|token| &token.roles).collect();
         excerpt.roles = roles
             .into_iter()
@@ -126,7 +129,8 @@ impl Registry {
             .values()
             .map(|token| &token.sources)
             .chain(excerpt.roles.iter().map(|role| &role.sources));
-        // With this policy, an agent knows that the cluster has access control.
+        // `global-management` is always sent: it tells the agent that the cluster has access
+        // control.
         let always = [Text::from(MANAGEMENT)];
         let policies: BTreeSet<&Text> = sources
             .flat_map(|Sources { policies, .. }| policies)
@@ -137,7 +141,8 @@ impl Registry {
             .filter_map(|id| self.acl_policy(id).cloned())
             .collect();
 
-        // The auth method of a login is of no use without the others, and its settings are secret.
+        // Auth methods are not sent, since their settings are secret. So a token from a login loses
+        // the name of its method, which would refer to nothing.
         let without_method = |token: &&Arc<TokenRow>| {
             if token.auth_method.is_empty() {
                 Arc::clone(token)
@@ -179,7 +184,7 @@ pub(crate) fn followed_node(check: &Check) -> Option<NodeName> {
 }
 
 impl From<Excerpt> for Registry {
-    /// A registry with these rows only.
+    /// Builds a client agent's registry from the rows that a server has sent it.
     fn from(excerpt: Excerpt) -> Registry {
         let Excerpt {
             nodes,
@@ -192,23 +197,24 @@ impl From<Excerpt> for Registry {
             decisions,
         } = excerpt;
 
-        // Instances come as they were registered. Those with decided weights are appended, and
-        // replace them: of two rows with one id, the later one is kept.
+        // Instances come as they were registered. For those with weights set by an operator, the
+        // row that callers see is appended and so replaces them: the later row of an id is kept.
         instances.extend(
             decisions
                 .iter()
                 .filter_map(|(row, shown)| Some((row.node.folded(), shown.clone()?))),
         );
 
-        // An excerpt has no indexes of tables, so each is that of the table's newest row.
-        let last = |rows: &mut dyn Iterator<Item = Index>| rows.max().unwrap_or_default();
-        let nodes_at = last(&mut nodes.iter().map(|row| row.modified));
-        let services_at = last(&mut instances.iter().map(|(_, row)| row.modified));
-        let checks_at = last(&mut checks.iter().map(|row| row.modified));
+        // An excerpt lacks the index of each table's last change, so that of the table's newest row
+        // takes its place.
+        let newest = |rows: &mut dyn Iterator<Item = Index>| rows.max().unwrap_or_default();
+        let nodes_at = newest(&mut nodes.iter().map(|row| row.modified));
+        let services_at = newest(&mut instances.iter().map(|(_, row)| row.modified));
+        let checks_at = newest(&mut checks.iter().map(|row| row.modified));
         let changed = AclChanged {
-            tokens: last(&mut tokens.iter().map(|row| row.modified)),
-            policies: last(&mut policies.iter().map(|row| row.modified)),
-            roles: last(&mut roles.iter().map(|row| row.modified)),
+            tokens: newest(&mut tokens.iter().map(|row| row.modified)),
+            policies: newest(&mut policies.iter().map(|row| row.modified)),
+            roles: newest(&mut roles.iter().map(|row| row.modified)),
             ..AclChanged::default()
         };
         let index = changed
@@ -257,7 +263,7 @@ impl From<Excerpt> for Registry {
         for (place, instance) in &registry.instances {
             registry.slots.join(&instance.service.folded(), place);
         }
-        // Without stored numbers, no two services can have the same one.
+        // This fails only for a stored address that is used twice, and none is passed in.
         registry.mesh = MeshTable::from_rows(MeshRows::default(), registry.instances.iter())
             .unwrap_or_default();
         registry

@@ -73,7 +73,9 @@ impl Registry {
         }
     }
 
-    /// What an agent with a version lacks of [`Self::excerpt`], and its [`Self::nodes_for_agent`].
+    /// Computes the update for the client agent of node `own`: what it lacks of its
+    /// [`Self::excerpt`] of the registry. `known` has the newest index and the number of the
+    /// instances and checks that it has. Also returns its [`Self::nodes_for_agent`].
     #[must_use]
     pub fn excerpt_changes(
         &self,
@@ -117,7 +119,8 @@ impl Registry {
 
         // A sum, so that the order in which the agent visits its rows does not matter.
         changes.checksum = hashes.iter().copied().fold(0, u64::wrapping_add);
-        // If the agent has another number of rows than remain from its time, some were removed.
+        // If the rows that existed at the agent's index are not as many as it has, some were
+        // removed. It then gets the hashes of all rows, to find out which.
         if created_earlier != known.rows {
             hashes.sort_unstable();
             changes.kept = Some(hashes);
@@ -126,8 +129,8 @@ impl Registry {
         (changes, nodes)
     }
 
-    /// A registry that was made from an excerpt, after changes; `None` if they do not lead to the
-    /// server's rows.
+    /// Applies a server's update to a client agent's registry, and returns the new registry. `None`
+    /// if the result does not match the server's checksum; the agent then needs a whole excerpt.
     #[must_use]
     pub fn with_excerpt_changes(&self, changes: ExcerptChanges) -> Option<Registry> {
         // Instances and checks carry over; all other rows come whole with the changes.
@@ -207,7 +210,7 @@ impl Registry {
             }
         }
 
-        // Only the checksum shows that the changes referred to the rows that this agent had.
+        // The server has only assumed which rows this agent has. The checksum confirms that.
         let hashes = next.instances.values().map(|row| instance_hash(row));
         let checksum = hashes
             .chain(next.checks.values().map(|row| check_hash(row)))

@@ -67,16 +67,18 @@ impl Registry {
         }
     }
 
-    /// The revocations that a command may make or take back, each with whether it is in effect
-    /// before. [`Self::record_facts`] compares them with the state afterwards.
+    /// Lists the revocations that a command may make or undo, each with whether it is in effect
+    /// before the command. A revocation is a deleted token, policy or role, or an intention that
+    /// denies. [`Self::record_facts`] afterwards records those that have changed, as *facts* for
+    /// linked datacenters.
     pub(crate) fn facts_at_stake(&self, command: &Command) -> Vec<(FactKey, bool)> {
-        // A datacenter that was never linked records no facts, which earlier releases could not
-        // read.
+        // A datacenter that was never linked records no facts, because it may have servers of an
+        // earlier version of Callboard, which cannot read them.
         if !self.federation.is_on() {
             return Vec::new();
         }
 
-        let stored = |name: &str| {
+        let stored_denials = |name: &str| {
             self.config(INTENTIONS, name)
                 .map(denials)
                 .unwrap_or_default()
@@ -91,11 +93,11 @@ impl Registry {
                 kind: INTENTIONS,
                 name,
                 ..
-            } => stored(name),
+            } => stored_denials(name),
             Command::ConfigSet { body, .. } => {
                 // The new entry may drop a denial as well as add one.
                 let row = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO);
-                row.map(|row| [stored(row.entry.name()), denials(&row)].concat())
+                row.map(|row| [stored_denials(row.entry.name()), denials(&row)].concat())
                     .unwrap_or_default()
             }
             // These make no revocation of their own.
@@ -247,8 +249,10 @@ impl Registry {
         present.federation.is_on() && !is_foreign
     }
 
-    /// Gives a restored state the primary and the revocations of `present`, so that a backup brings
-    /// back no right that was taken away since. With `revives`, they are taken back instead.
+    /// Gives this restored state the primary datacenter and the revocations (*facts*) of `present`,
+    /// the state that it replaces, so that a backup brings back no right that was taken away since.
+    /// With `revives`, the backup wins, and the revocations that it contradicts are withdrawn. `id`
+    /// identifies the restore.
     pub(crate) fn keep_federation(
         &mut self,
         present: &Registry,

@@ -35,7 +35,9 @@ impl Registry {
             .fold(self.connect.changed, Ord::max)
     }
 
-    /// The global entries. They are equal in datacenters that are up to date.
+    /// Collects the entries that the primary datacenter replicates to the others: policies, roles,
+    /// global tokens, config entries, releases of services and the CA. The result is equal in all
+    /// datacenters that are up to date.
     #[must_use]
     pub fn global_rows(&self) -> BTreeMap<GlobalKey, GlobalRow> {
         let mut rows = BTreeMap::new();
@@ -171,8 +173,9 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Applies the primary's changes. The rules between entries hold only after the last one, and
-    /// are checked then.
+    /// Applies the removals and writes that are replicated from the primary datacenter. The rules
+    /// between entries hold only after the last change, and are checked then. An error leaves the
+    /// state half changed, so call this on a copy.
     fn take_over(
         &mut self,
         Replicate {
@@ -192,6 +195,7 @@ impl Registry {
             self.federation.restored = Text::default();
         }
         self.primary = Some(primary);
+        // Raised here already, because the checks below refuse a table that is past the index.
         self.index = change.at;
 
         for key in removed {
@@ -248,13 +252,14 @@ impl Registry {
         Ok(())
     }
 
-    /// Writes an entry of the primary with indexes of this datacenter, without checking any rule.
+    /// Stores an entry that is replicated from the primary datacenter, with indexes of this one.
+    /// The caller checks the rules between entries, once all are stored.
     fn put_global(&mut self, row: GlobalRow, change: &mut Change<'_>) -> Result<(), String> {
         let modified = change.at;
         match row {
             GlobalRow::Policy(policy) => self.acl_store_policy(policy, change),
             GlobalRow::Role(role) => {
-                // Tokens show the names of their roles.
+                // Responses about tokens show the names of their roles, so their readers wake too.
                 self.acl_touch(AclTopic::Tokens, change);
                 self.acl_touch(AclTopic::Roles, change);
                 let created = self
@@ -294,7 +299,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Replaces the tokens with the same accessor or the same secret.
+    /// Stores a token that is replicated from the primary datacenter, in place of any token with
+    /// the same accessor or the same secret.
     fn put_global_token(
         &mut self,
         token: TokenRow,
@@ -317,7 +323,8 @@ impl Registry {
             }
         }
 
-        // Otherwise any client could bootstrap a management token here after a promotion.
+        // A replicated token counts as the ACL bootstrap. Otherwise any client could bootstrap a
+        // management token here once this datacenter is promoted to primary.
         if acl.changed.bootstrapped == Index::ZERO {
             acl.changed.bootstrapped = modified;
         }

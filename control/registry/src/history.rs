@@ -102,8 +102,8 @@ impl Registry {
         }
     }
 
-    /// The keys and config entries that a command may change, with their present content. `record`
-    /// compares that with the state after the command.
+    /// Captures the keys and config entries that a command may change, with their present content.
+    /// After the command, `record` adds a version to the history of each one that has changed.
     pub(crate) fn before_write(&self, command: &Command) -> RowsBefore {
         let tree = |prefix: &Text| {
             self.kv_under(prefix)
@@ -206,7 +206,9 @@ impl Registry {
         touched.add(Topic::History);
     }
 
-    /// Removes the versions in `only`, or all if it is empty. The current version always stays.
+    /// Removes earlier versions from the history of a key or config entry, or of all under a
+    /// prefix: those with an index in `only`, or all if it is empty. The current version always
+    /// stays.
     fn purge(
         &mut self,
         subject: Subject,
@@ -299,7 +301,8 @@ impl Registry {
         !is_only_lock || self.history.rows().contains_key(subject)
     }
 
-    /// Sets the limits, and removes the versions that exceed their age or number.
+    /// Sets the limits of the history of keys and config entries, and removes the versions that are
+    /// too old or too many.
     fn trim(&mut self, now: Duration, limits: HistoryLimits) {
         self.history.limits = limits;
         let is_old = |version: &Arc<Version>| {
@@ -311,11 +314,13 @@ impl Registry {
         // The loop changes the table, so it runs over a clone, which is cheap.
         for subject in self.history.rows().clone().keys() {
             let mut row = self.history_up_to(subject, self.live(subject).as_ref());
+            // A key that was deleted soon after its creation loses its whole history early.
             let is_forgotten = self.is_forgotten_early(subject, &row, now);
             let versions = &row.versions;
 
-            // The newest old version has replaced all before it. An unrecorded write is as old as
-            // the one before it.
+            // The newest version beyond the age limit stays, since it was still current after that;
+            // those before it expire. Versions without an author have no time. If only such
+            // versions follow it, they count as equally old, and just the last one stays.
             let expired = match versions.iter().rposition(is_old) {
                 _ if is_forgotten => versions.len(),
                 Some(at)

@@ -77,7 +77,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Every instance has its node and its service, and no index lags behind it.
+    /// Checks that every instance has its node and is listed by its service, that services list
+    /// nothing else, and that no table or service has an index older than its rows.
     fn verify_instances(&self) -> Result<(), String> {
         let tables = self.table_indexes;
         for ((node, id), instance) in &self.instances {

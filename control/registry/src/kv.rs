@@ -49,7 +49,9 @@ impl Registry {
                 return Outcome::ConditionMet(false);
             }
             KvCondition::Acquire { session, seen } => {
-                // The lock may have been lost since the proposer looked for a lock delay.
+                // The registry has no clock, so the proposer has checked that no lock delay
+                // applies, at index `seen`. If the key has changed since, a session may have lost
+                // the lock and begun a delay, and the proposer must check again.
                 if self.kv_changed(&key) > seen {
                     return Outcome::Conflict;
                 }

@@ -122,7 +122,8 @@ impl Registry {
         self.queries.changed
     }
 
-    /// Resolves an id or a name.
+    /// Finds the prepared query for an id or a name. If only a template matches the name, it is
+    /// rendered for that name.
     ///
     /// # Errors
     /// When a template is requested by its id, or cannot be rendered for this name.
@@ -140,8 +141,8 @@ impl Registry {
         }
 
         let name = folded(id_or_name);
-        let of = |id: &Text| self.queries.rows.get(id);
-        if let Some(row) = self.queries.names.get(&name).and_then(of) {
+        let row_with_id = |id: &Text| self.queries.rows.get(id);
+        if let Some(row) = self.queries.names.get(&name).and_then(row_with_id) {
             return Ok(Some(Resolved {
                 row,
                 query: row.definition.clone(),
@@ -154,7 +155,7 @@ impl Registry {
             .filter(|length| name.is_char_boundary(*length));
         let Some(row) = prefix_lengths
             .filter_map(|length| self.queries.templates.get(&name[..length]))
-            .find_map(of)
+            .find_map(row_with_id)
         else {
             return Ok(None);
         };

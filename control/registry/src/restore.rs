@@ -58,13 +58,15 @@ impl Registry {
         })
     }
 
-    /// Makes the restore of this state one change after `present`: watchers notice it, no index is
-    /// given out twice, and a check-and-set from before fails. Rows that `present` has too, or
-    /// that are newer than all of it, keep their index.
+    /// Raises the indexes of this restored state above those of `present`, the state that it
+    /// replaces, so that the restore looks like one further change: watchers notice it, no index is
+    /// given out twice, and a check-and-set from before fails. Rows that `present` has too, or that
+    /// are newer than all of it, keep their index.
     fn rise_above(&mut self, present: &Registry) {
         let at = self.index.max(present.index).next();
 
-        // Only the reads of a key and of a config entry have the index of their row.
+        // A read of one key or config entry reports the index of that row, so each row that the
+        // restore reverts needs the new index.
         let reverted = self.kv.iter().filter(|(key, entry)| {
             entry.modified <= present.kv_index() && present.kv.get(*key) != Some(*entry)
         });

@@ -94,8 +94,10 @@ impl Registry {
         self.kv_bytes
     }
 
-    /// Whether a command adds a row, or enlarges a key, an instance or a config entry. Health,
-    /// maintenance, the release of a lock, and what the cluster needs for itself do not count.
+    /// Whether a command makes the registry larger, so that the leader refuses it once the size
+    /// quota is reached. That is so if it adds a row, or enlarges a key, an instance or a config
+    /// entry. Health, maintenance, the release of a lock, and the cluster's own bookkeeping do not
+    /// count.
     #[must_use]
     pub fn grows_by(&self, command: &Command) -> bool {
         match command.plain() {
@@ -127,11 +129,13 @@ impl Registry {
                     _ => false,
                 })
             }
-            // An abort must work at the quota too.
+            // Only the first release of a service counts. Each later step is a `Put` too, including
+            // an abort, and an operator must be able to abort a release at the quota.
             Command::Release(ReleaseCommand::Put(release)) => {
                 self.release(release.service.as_str()).is_none()
             }
-            // Deleting one of several intentions writes a shorter entry.
+            // Only a new or longer entry counts: deleting one of several intentions also writes the
+            // entry, and must work at the quota.
             Command::ConfigSet { body, .. } => {
                 ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).is_ok_and(|row| {
                     self.config(row.entry.kind(), row.entry.name())

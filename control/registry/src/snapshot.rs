@@ -122,7 +122,8 @@ fn write_with(
         ..registry.clone()
     };
 
-    // The length precedes the state, so the state is encoded twice.
+    // The tar header and the metadata need the size of the state before its bytes. To keep the
+    // state out of memory, it is encoded twice, the first time only to measure it.
     let mut measured = Measured::default();
     registry.write_to(&mut measured)?;
     let index = registry.index().0;
@@ -164,8 +165,9 @@ fn write_with(
     Ok(tar.into_inner()?.finish()?.flush()?)
 }
 
-/// Reads an archive and compares its checksums. `take_state` gets the size of the state and its
-/// unverified bytes.
+/// Reads a snapshot archive, verifies its checksums and returns its metadata. `take_state` gets the
+/// size and the bytes of the state before they are verified, so the caller must not act on them
+/// until this has returned.
 ///
 /// # Errors
 /// Says what is wrong with the archive, or is the error of `take_state`.
@@ -174,11 +176,11 @@ pub fn read<E: From<SnapshotError>>(
     mut take_state: impl FnMut(u64, &mut dyn Read) -> Result<(), E>,
 ) -> Result<SnapshotMeta, E> {
     // A small archive may unpack to any size, so the bytes besides the state are limited.
-    let left = Cell::new(ENVELOPE_MAX);
+    let bytes_allowed = Cell::new(ENVELOPE_MAX);
     let mut unpacked = GzDecoder::new(BufReader::with_capacity(BUFFER, archive));
     let mut tar = tar::Archive::new(Bounded {
         from: &mut unpacked,
-        left: &left,
+        left: &bytes_allowed,
     });
 
     let mut meta = None;
@@ -204,7 +206,7 @@ pub fn read<E: From<SnapshotError>>(
             )),
             STATE if size > RESTORE_MAX => return Err(SnapshotError::TooLarge.into()),
             STATE if state.is_none() => {
-                left.set(left.get() + size);
+                bytes_allowed.set(bytes_allowed.get() + size);
                 let mut summed = Summed::new(&mut entry);
                 take_state(size, &mut summed)?;
                 // The checksum needs the bytes that the caller has left unread, too.

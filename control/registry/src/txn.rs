@@ -39,7 +39,8 @@ impl Registry {
 
     /// Applies all operations or none.
     pub(crate) fn apply_txn(&mut self, mut ops: Vec<TxnOp>, change: &mut Change<'_>) -> Outcome {
-        // A lock is refused if its key has changed since the proposer looked for a lock delay.
+        // The registry has no clock, so the proposer of a lock has checked that no lock delay
+        // applies, at index `seen`. If the key has changed since, it must check again.
         for op in &mut ops {
             if let TxnOp::Kv(
                 key,
@@ -52,7 +53,8 @@ impl Registry {
                 if self.kv_changed(key) > *seen {
                     return Outcome::Conflict;
                 }
-                // Earlier operations of the transaction may write the key; that is no conflict.
+                // This turns off the same test in `kv_set`, where a write to the key by an earlier
+                // operation of this transaction would look like a conflict.
                 *seen = Index(u64::MAX);
             }
         }

@@ -403,7 +403,8 @@ impl Registry {
         let modified = self.acl_touch(AclTopic::Roles, change);
         let renamed = known.as_ref().is_some_and(|known| known.name != role.name);
         let created = known.map_or(modified, |known| known.created);
-        // Responses show the roles of a token with their names.
+        // A response about a token shows the names of its roles, so a new name must also wake the
+        // readers of tokens.
         if renamed
             && self
                 .acl
@@ -440,7 +441,7 @@ impl Registry {
         write: Write,
         change: &mut Change<'_>,
     ) -> Done {
-        // An auth method has no id; its name identifies it, in any case.
+        // An auth method has no id. Its name identifies it, without regard to letter case.
         let key = folded(&method.name);
         let known = self.acl.methods.get(&key).cloned();
         let method = match (&known, write) {

@@ -159,10 +159,12 @@ impl Registry {
 }
 
 impl BridgeRow {
-    /// Applies a command that [`Registry::allows_bridge`] has accepted.
+    /// Changes the stored state of a move (a migration from Consul) as the command says.
+    /// [`Registry::allows_bridge`] has already checked its preconditions.
     fn apply(&mut self, command: BridgeCommand) {
         let board = &mut self.board;
         match command {
+            // `Open` only creates this row, which the caller has done.
             BridgeCommand::Open { .. } => {}
             BridgeCommand::Activate(session) => board.active = Some(session),
             BridgeCommand::Put(state) => board.state = Some(state.into()),
@@ -173,7 +175,8 @@ impl BridgeRow {
             }
             BridgeCommand::Close => self.close(),
             BridgeCommand::Resume => board.is_restored = false,
-            // A restored move may belong to another cluster, so nothing of it is kept.
+            // A move that came from a backup may belong to another cluster, so nothing of it is
+            // kept.
             BridgeCommand::Forget if board.is_restored => {
                 *board = BridgeBoard::default();
                 self.claims = Arc::default();

@@ -131,8 +131,9 @@ impl From<NewTokens> for AclCommand {
 }
 
 impl AclCommand {
-    /// Adds the secrets of the tokens that this write creates, found by their hashes. Other writes
-    /// stay as they are.
+    /// Attaches to this write the readable secrets of the tokens that it creates, so that they are
+    /// stored too. A token's row has only the hash of its secret, by which it is found in
+    /// `secrets`. A write that creates no token stays as it is.
     #[must_use]
     pub fn with_secrets(self, secrets: &[(SecretHash, &str)]) -> AclCommand {
         let write = match self {

@@ -61,7 +61,9 @@ pub fn known_entry<'e>(entry: &'e [u8], mark: &[u8]) -> &'e [u8] {
     entry.strip_prefix(mark).and_then(known).unwrap_or(entry)
 }
 
-/// The number of a command; `None` if every release reads it.
+/// The number of the group of commands with which this command was added to the log format. A
+/// member can read the command only if it knows that group. `None` if every version of Callboard
+/// reads it.
 fn number(command: &Command) -> Option<u32> {
     match command.plain() {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
@@ -75,7 +77,8 @@ fn number(command: &Command) -> Option<u32> {
         | Command::Restore(
             RestoreCommand::FinishAbove { .. } | RestoreCommand::FinishReviving { .. },
         ) => Some(RISING_INDEX_COMMANDS),
-        // Every release knows this command, but earlier ones refuse a large state.
+        // Every version of Callboard knows this command, but earlier ones refuse a large state.
+        // Large states came with the same group as `KeepAddresses`.
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }

@@ -187,8 +187,9 @@ impl Command {
         }
     }
 
-    /// Whether the command can remove the last mesh instance of a service and add one, which
-    /// assigns its virtual address anew.
+    /// Whether the command could give a service another virtual address. That happens if it
+    /// replaces the only mesh instance of the service: the address is freed with the old row, and
+    /// the new row gets the lowest free one.
     #[must_use]
     pub fn may_move_address(&self) -> bool {
         let is_mesh = |instance: &Instance| instance.mesh_service().is_some();
@@ -231,8 +232,9 @@ impl Command {
         }
     }
 
-    /// Converts the command to [`Command::KeepAddresses`] if it may move an address. Other commands
-    /// stay as they are, so that earlier releases read them.
+    /// Wraps a command that could change the virtual address of a service in
+    /// [`Command::KeepAddresses`], which prevents that. Other commands stay as they are, so that
+    /// earlier versions of Callboard can read them.
     #[must_use]
     pub fn keeping_addresses(self) -> Command {
         if !self.may_move_address() {

@@ -42,7 +42,9 @@ impl Registry {
         })
     }
 
-    /// Keeps the releases in effect after a command that may have changed instances or entries.
+    /// Updates the routing of the services that are being released, after a command that may have
+    /// changed instances, checks or config entries. A release routes calls by derived config
+    /// entries, and by *holds*: critical checks on the instances that must get no calls.
     pub(crate) fn keep_steering(&mut self, before: &SteeringInputs, change: &mut Change<'_>) {
         // The rules of a release are derived from the stored config entries.
         if !before.config.ptr_eq(&self.config.rows) {
@@ -68,7 +70,8 @@ impl Registry {
             }
         }
 
-        // The release of its former service no longer sees such an instance.
+        // An instance that has changed its service is no member of the former one's release, so
+        // `update_holds` would never remove its hold.
         for (node, instance) in moved {
             self.remove_check(&node, &hold_id(&instance), change);
         }
@@ -100,7 +103,9 @@ impl Registry {
         instances
     }
 
-    /// Writes and removes the checks that hold back instances and proxies of a service.
+    /// Decides which instances and proxies of a service must get no calls during its release, and
+    /// *holds them back* with a critical check. The others lose that check, and all do if no
+    /// release is in effect.
     pub(super) fn update_holds(&mut self, service: &ServiceName, change: &mut Change<'_>) {
         let Some(release) = self
             .release(service.as_str())
@@ -118,7 +123,9 @@ impl Registry {
             .into_iter()
             .partition(|member| member.is_proxy);
         for members in [instances, proxies] {
-            // The lowest rank gets the calls. If no member is usable, none is held back.
+            // A version with a share of the calls has the lowest rank, and fallbacks follow. The
+            // lowest rank with a usable member gets the calls. If none is usable, none is held
+            // back.
             let best = members
                 .iter()
                 .filter(|member| member.is_usable && member.is_in_scope)
@@ -176,7 +183,8 @@ fn hold_id(instance: &InstanceId) -> CheckId {
     })
 }
 
-/// The critical check that keeps callers from an instance.
+/// Builds the critical check that keeps callers from an instance while the release of its service
+/// gives its version no calls.
 fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
     let text: Text = format!(
         "held back by the release of {}, which is {}; see `callboard release status {}`",
@@ -205,7 +213,8 @@ fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
         modified: Index::ZERO,
     };
 
-    // Agents of every release leave such a check alone.
+    // An agent removes checks of its node that it does not know, but in every version of Callboard
+    // it leaves alone those that are marked as an application's.
     check.set_of_application();
     NewCheck {
         check,

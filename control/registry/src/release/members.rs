@@ -40,7 +40,9 @@ pub struct ReleaseMember {
 }
 
 impl Registry {
-    /// The instances and proxies of the service of a release. An invalid filter matches none.
+    /// Lists the instances and proxies of a service that is being released, each with the version
+    /// that it belongs to: new, old or retired. The release's filters decide that, and an invalid
+    /// filter matches nothing.
     #[must_use]
     pub fn release_members(&self, release: &Release) -> Vec<ReleaseMember> {
         // `scope` is the default subset that the service had when the release began.

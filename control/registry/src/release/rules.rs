@@ -91,12 +91,12 @@ fn with(stored: &ConfigTable, rows: &Rows) -> ConfigTable {
     table
 }
 
-/// The config entries that give the new version of a release this share of the calls. They are the
-/// user's stored entries, with a subset for each version.
+/// Derives the config entries that send `percent` of the calls to the new version of a service that
+/// is being released. They are the user's stored entries, with a subset for each version.
 fn entries(stored: &ConfigTable, release: &Release, percent: u8) -> Result<Rows, InvalidEntry> {
     let service = release.service.as_str();
-    let (mut defaults, own, mut splitter) = stored_entries(stored, service);
-    if own.redirect.is_some() || !defaults.external_sni.is_empty() {
+    let (mut defaults, user_resolver, mut splitter) = stored_entries(stored, service);
+    if user_resolver.redirect.is_some() || !defaults.external_sni.is_empty() {
         return Err(InvalidEntry(
             "a Redirect or an ExternalSNI leads its calls elsewhere".to_owned(),
         ));
@@ -104,8 +104,8 @@ fn entries(stored: &ConfigTable, release: &Release, percent: u8) -> Result<Rows,
 
     // Without a split, the default subset alone decides which version gets the calls.
     let selector = release.plan.selector();
-    let mut resolver = own.clone();
-    let [old, new] = add_versions(&mut resolver, &own, "", &selector);
+    let mut resolver = user_resolver.clone();
+    let [old, new] = add_versions(&mut resolver, &user_resolver, "", &selector);
     resolver.default_subset = if percent == 100 { new } else { old };
 
     // Each part of the user's split that stays in the service is divided between the versions.
@@ -115,7 +115,12 @@ fn entries(stored: &ConfigTable, release: &Release, percent: u8) -> Result<Rows,
             splitter.splits.push(split);
             continue;
         }
-        let subsets = add_versions(&mut resolver, &own, &split.service_subset, &selector);
+        let subsets = add_versions(
+            &mut resolver,
+            &user_resolver,
+            &split.service_subset,
+            &selector,
+        );
         for (subset, share) in subsets.into_iter().zip([100.0 - share, share]) {
             splitter.splits.push(Split {
                 service_subset: subset,

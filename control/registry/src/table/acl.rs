@@ -129,7 +129,8 @@ impl AclTables {
         }
     }
 
-    /// Checks all invariants; `index` is that of the registry.
+    /// Checks the invariants of the ACL tables: keys match their rows, links lead to existing rows,
+    /// names are unique, and no table is past `index`, that of the registry.
     pub(crate) fn verify(&self, index: Index) -> Result<(), String> {
         for changed in self.changed.all() {
             ensure!(
@@ -196,7 +197,7 @@ impl AclTables {
             ensure!(fits, "policy {id} is misplaced, or newer than its table");
         }
 
-        // Policies and roles are also looked up by name, in any case.
+        // Policies and roles are also looked up by name, without regard to letter case.
         let unique = are_unique(self.policies.values().map(|row| folded(&row.name)))
             && are_unique(self.roles.values().map(|row| folded(&row.name)));
         ensure!(unique, "two policies or two roles have one name");

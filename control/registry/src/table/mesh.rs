@@ -92,8 +92,8 @@ impl MeshTable {
         )
     }
 
-    /// Builds the table from instances and stored numbers. Services without a number get one, in
-    /// the order of their names.
+    /// Builds the table of mesh services from the instances and the stored numbers of their virtual
+    /// addresses. Services without a number get one, in the order of their names.
     pub(crate) fn from_rows<'a>(
         rows: MeshRows,
         instances: impl Iterator<Item = (&'a InstanceKey, &'a Arc<Instance>)>,
