@@ -68,16 +68,18 @@ pub(crate) enum Rights {
     Limited,
 }
 
-/// Asks for the rights of the client's token.
-/// They are complete only if it has `global-management`, and none but built-in policies.
+/// Finds out whether the client's token sees every row of a cluster, which silently omits those
+/// that a token may not read. It does only if it has `global-management`, and none but built-in
+/// policies.
 pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
-    let answer = remote
+    let response = remote
         .ask(Method::GET, Target::new("/v1/acl/token/self"), "")
         .await?;
-    let token: Value = match answer.status {
+    let token: Value = match response.status {
+        // Status 401 says that access control is disabled.
         StatusCode::UNAUTHORIZED => return Ok(Rights::Unchecked),
         StatusCode::FORBIDDEN => return Ok(Rights::Limited),
-        _ => decode(DOING, &answer.success(DOING)?)?,
+        _ => decode(DOING, &response.success(DOING)?)?,
     };
 
     // The policies of its roles count too. A token that may not read a role is limited.
@@ -267,8 +269,9 @@ impl<'a> AccessReader<'a> {
         Ok(whole)
     }
 
-    /// Completes the tokens whose secrets this registry hides, where it accepts the secret of a
-    /// token in `other`.
+    /// Fills in the token secrets that this registry hides, so that its tokens can be compared with
+    /// those of another. `own` has this registry's rows. Each secret in `other` that they lack is
+    /// tried here, and if it is accepted, its token gets it.
     pub(crate) async fn confirm_secrets(
         &mut self,
         own: &mut RegistryContents,
@@ -335,7 +338,8 @@ fn unreadable(id: &str) -> String {
 fn put_token(contents: &mut RegistryContents, token: &Value) {
     let id = text(token, "AccessorID");
     let expires = OffsetDateTime::parse(&text(token, "ExpirationTime"), &Rfc3339).ok();
-    // An expired token is listed until it is removed.
+    // A registry lists an expired token until it removes it; such a token is not copied. The year 1
+    // is Go's zero time, which means no expiry.
     if expires.is_some_and(|time| time.year() > 1 && time <= OffsetDateTime::now_utc()) {
         return;
     }
@@ -359,7 +363,7 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
         );
     }
 
-    // Consul shows the time in the zone of its server.
+    // Consul shows the time in the zone of its server. In UTC, equal times compare equal.
     if let Some(time) = expires.and_then(|time| {
         time.checked_to_offset(UtcOffset::UTC)?
             .format(&Rfc3339)
@@ -374,7 +378,7 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
         row = without(row, &["SecretID"]);
     }
 
-    // The anonymous token always exists. It is a row while it has rights.
+    // The anonymous token exists in every registry, so it is left out unless it has rights.
     if row != json!({"AccessorID": ANONYMOUS}) {
         contents.put(RowKind::Token, id, row);
     }

@@ -72,7 +72,8 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Reads a node of `/v1/internal/ui/nodes`.
+    /// Converts a node of `/v1/internal/ui/nodes` to a host, with only the rows and fields that can
+    /// be copied to another registry.
     fn parse(mut found: Value) -> Host {
         let mut services = rows(found["Services"].take());
         let mut checks = rows(found["Checks"].take());
@@ -94,7 +95,8 @@ impl Host {
         let is_server = services.remove(CONSUL_SERVICE).is_some();
         let is_masked = checks.remove(MASK).is_some();
         checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
-        // A hold belongs to a release, which stays in its cluster.
+        // These checks keep callers from a version of a service during its release, and a release
+        // is not copied to the other cluster.
         checks.retain(|id, _| !id.starts_with(RELEASE_HOLD));
 
         let node = kept(&unreserved(found, "Meta"), &NODE);
@@ -224,8 +226,9 @@ pub(crate) fn place(row: &Row) -> (String, String) {
     )
 }
 
-/// Applies the changes of one [`place`]. An instance is written with its checks, so that it never
-/// passes for lack of them.
+/// Writes the catalog changes of one [`place`]: a node with its own checks, or one instance with
+/// its checks. An instance is written together with its checks, so that it never looks healthy for
+/// lack of them.
 pub(super) async fn write(
     remote: &Remote,
     node: &str,
@@ -236,7 +239,8 @@ pub(super) async fn write(
     let mut checks = Vec::new();
     let mut removals = Vec::new();
 
-    // A node or an instance takes its checks with it, so its removal is all that is needed.
+    // `Extra` is a row that only the target has, and is removed. A node or an instance takes its
+    // checks with it, so its removal is all that is needed.
     for (change, row) in changes.iter().copied() {
         let value = row.value.unpack();
         match (change, row.noun) {
@@ -254,7 +258,7 @@ pub(super) async fn write(
         }
     }
 
-    // New checks are written before old ones are removed.
+    // New checks are written before old ones are removed, so that there is no moment without any.
     if removals.len() < changes.len() {
         body["Checks"] = json!(checks);
         remote

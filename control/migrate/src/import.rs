@@ -132,7 +132,8 @@ pub struct Import<'a> {
 }
 
 impl<'a> Import<'a> {
-    /// Finds the differences. Only the keys under `prefix` count.
+    /// Plans an import: compares `source` with the target cluster `remote`, and notes what must be
+    /// written and what cannot be. Writes nothing. Only the keys under `prefix` count.
     ///
     /// # Errors
     /// When a read fails.
@@ -222,14 +223,15 @@ impl<'a> Import<'a> {
         self.source.lost.len()
     }
 
-    /// Writes the rows, and returns how many were accepted. `progress` gets the number of rows of
-    /// each step.
+    /// Writes the planned rows to the target, reads them back to find those that it stored
+    /// differently, and returns how many it accepted. `progress` gets the number of rows of each
+    /// step.
     ///
     /// # Errors
     /// When a cluster stops responding.
     pub async fn write(&mut self, mut progress: impl FnMut(usize)) -> Result<usize, Error> {
-        // The ledger is written before the rights, so that it knows them if the import is
-        // interrupted. At the end it gets the marks of the copies.
+        // The ledger tells a later bridge which rights came from Consul. It is written first, in
+        // case the import is interrupted, and again at the end with what the target has stored.
         self.record(&self.source).await?;
         let mut refused = Writer::new(self.remote, &self.target)
             .apply(&self.objects_due)
@@ -268,6 +270,7 @@ impl<'a> Import<'a> {
             .retain(|row, _| !self.refused.contains_key(row));
 
         self.record(&result).await?;
+        // After an aborted migration the target refuses locks; an import is a new start.
         self.forget_abort().await?;
         Ok(written)
     }
@@ -290,8 +293,9 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Records the rights in `copy` that come from Consul, so that a later bridge removes those
-    /// that Consul has revoked.
+    /// Records in the target's ledger which ACL objects and intentions this import takes from
+    /// Consul, so that a later bridge removes those that Consul has revoked since. `copy` has the
+    /// rows as the target stores them, or is expected to.
     async fn record(&self, copy: &RegistryContents) -> Result<(), Error> {
         let granting = self
             .differences
@@ -320,7 +324,8 @@ impl<'a> Import<'a> {
 
         let form = match row::open(self.remote).await {
             Ok(()) => Form::Row,
-            // A server runs an earlier release. The first bridge of this one takes the keys over.
+            // A server or bridge runs an earlier version, which keeps the ledger in keys. The first
+            // bridge of this version takes them over.
             Err(Error::Conflict(_)) => Form::Keys,
             Err(error) => return Err(error),
         };

@@ -50,8 +50,9 @@ fn reach(source: &Value) -> Reach {
     }
 }
 
-/// Adds an entry with the sources that apply to callers of this cluster. No caller gains a right by
-/// that.
+/// Adds a `service-intentions` entry to `contents`, reduced to the sources that apply to callers in
+/// this cluster. Sources of peers, other partitions and other namespaces are dropped, and those of
+/// sameness groups deny, so that no caller gains a right.
 pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
     let name = text(&entry, "Name");
     let row = format!("{KIND}/{name}");
@@ -66,7 +67,8 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         if pruned(&source["LegacyMeta"]).is_some() {
             contents.lose(format!("{intention}: copied without its metadata"));
         }
-        // The row will lack something of this source, so it must not be written over the entry.
+        // The copy will lack something of this source. Marking the row as abridged keeps a later
+        // write from replacing the full entry in this cluster.
         if reach(&source) != Reach::Named {
             contents.abridged.insert(row.clone());
         }
@@ -119,7 +121,8 @@ async fn list(remote: &Remote) -> Result<Vec<Value>, Error> {
     decode(doing, &response.success(doing)?).map(rows)
 }
 
-/// Reads the intentions of Consul before 1.9.
+/// Reads the intentions of Consul before 1.9, which has one object for each pair of services, and
+/// adds them to `contents` as one config entry for each destination.
 pub(super) async fn read_legacy(
     remote: &Remote,
     contents: &mut RegistryContents,

@@ -184,7 +184,8 @@ impl Keys {
         Ok(())
     }
 
-    /// Reads one piece. A key that has vanished is left out.
+    /// Reads the values of a few keys with one transaction, and updates what is known of each: its
+    /// digest, index and lock holder. A key that has vanished is left out of the result.
     pub(crate) async fn fetch(
         &mut self,
         remote: &Remote,
@@ -199,20 +200,20 @@ impl Keys {
                 .iter()
                 .map(|key| json!({"KV": {"Verb": "get", "Key": key}}));
             let gets: Value = gets.collect();
-            let shown = remote.look_up(&gets).await?;
+            let response = remote.look_up(&gets).await?;
 
-            let vanished = failed(&shown)?;
-            wanted = if vanished.is_empty() {
+            let vanished_positions = failed(&response)?;
+            wanted = if vanished_positions.is_empty() {
                 Vec::new()
             } else {
                 let others = wanted
                     .into_iter()
                     .enumerate()
-                    .filter(|(at, _)| !vanished.contains(at));
+                    .filter(|(at, _)| !vanished_positions.contains(at));
                 others.map(|(_, key)| key).collect()
             };
 
-            for result in shown.results.unwrap_or_default() {
+            for result in response.results.unwrap_or_default() {
                 let TxnResult::Kv(row) = result else { continue };
                 let value = KeyValue {
                     flags: row.flags,

@@ -53,7 +53,8 @@ fn id(row: &RowId) -> u64 {
 impl Ledger {
     const FORMER_PREFIX: &str = "callboard-bridge/rows/";
 
-    /// Reads the pages of one part. `form` says where Callboard stores them.
+    /// Reads the ledger of one part of the data: the digests of its rows when both clusters last
+    /// agreed, stored in pages. `form` says where Callboard stores them.
     pub(crate) async fn load(remote: &Remote, part: Part, form: Form) -> Result<Self, Error> {
         let prefix = format!("{part:?}/").to_lowercase();
         let all = form.ledger(remote).await?;
@@ -73,7 +74,8 @@ impl Ledger {
             .map(|(name, _)| name.clone())
             .collect();
 
-        // The ledger of the former release counts only until this one has a page.
+        // An earlier version of Callboard kept the ledger in another format, which is used only
+        // until the first page is saved.
         let mut former = HashMap::new();
         if pages.is_empty() {
             let parts = store::load_all::<HashMap<_, _>>(remote, Self::FORMER_PREFIX).await?;

@@ -101,17 +101,19 @@ impl Remote {
         }
     }
 
-    /// Sends a request, and repeats it while that is safe and may help. `reads` says that it
+    /// Sends a request, and repeats it while that is safe and may help. `is_read` says that it
     /// changes nothing, and `wait` for how long the server may hold it.
     async fn exchange(
         &self,
         method: Method,
         target: Target,
         body: Bytes,
-        reads: bool,
+        is_read: bool,
         wait: Duration,
     ) -> Result<ApiResponse, Error> {
-        let target = self.complete(target).flag("stale", reads && self.is_stale);
+        let target = self
+            .complete(target)
+            .flag("stale", is_read && self.is_stale);
         let began = Instant::now();
         let mut failures = 0;
 
@@ -138,9 +140,9 @@ impl Remote {
                 Ok(response) if response.status.is_success() => false,
                 Ok(response) => {
                     Outage::of(response.status, &String::from_utf8_lossy(&response.body))
-                        .is_some_and(|outage| reads || outage == Outage::Busy)
+                        .is_some_and(|outage| is_read || outage == Outage::Busy)
                 }
-                Err(_) => reads && wait.is_zero() && failures < REPEATS,
+                Err(_) => is_read && wait.is_zero() && failures < REPEATS,
             };
             if !repeats || began.elapsed() > RETRY_PERIOD {
                 return Ok(result?);

@@ -78,8 +78,10 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes several nodes at a time. Of each, its own rows come first, and then each instance.
+    /// Writes the differences in the catalog, several nodes at a time. The rows of a node itself
+    /// come first, and then each of its instances.
     async fn catalog(&mut self, changes: Vec<&Difference>) -> Result<(), Error> {
+        // By node, and then by instance id. The node's own rows have the empty id, and sort first.
         let mut nodes: BTreeMap<String, BTreeMap<String, Vec<&Difference>>> = BTreeMap::new();
         for change in changes {
             let (node, instance) = hosts::place(&change.1);
@@ -96,11 +98,12 @@ impl<'a> Writer<'a> {
             let mut results = Vec::new();
             for changes in places.into_values() {
                 let result = hosts::write(remote, &node, &changes).await;
-                // Instances need their node, and are removed with it.
-                let is_last = changes[0].1.noun == RowKind::Node
+                // If the node was removed or could not be written, its instances are skipped: they
+                // went with it, or would lack it.
+                let skips_instances = changes[0].1.noun == RowKind::Node
                     && (changes[0].0 == Change::Extra || result.is_err());
                 results.push((changes, result));
-                if is_last {
+                if skips_instances {
                     break;
                 }
             }
@@ -116,10 +119,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Config entries depend on each other, so refused objects are tried again as long as others
-    /// succeed.
+    /// Writes and deletes ACL objects, config entries and queries. Config entries depend on each
+    /// other, so refused objects are tried again as long as others succeed.
     async fn objects(&mut self, mut pending: Vec<&Difference>) -> Result<(), Error> {
-        // The target's entry has sources that its row lacks, and a write would delete them.
+        // An *abridged* entry of the target has intention sources that were left out when it was
+        // read, and a write would delete them.
         for (_, row) in pending.extract_if(.., |(_, row)| self.target.abridged.contains(&row.name))
         {
             self.refused.insert(
@@ -148,7 +152,8 @@ impl<'a> Writer<'a> {
                 self.record(&[change], result)?;
             }
 
-            // A pass without a success is the last one.
+            // A pass without a success is the last one. Intentions that are still refused are then
+            // written in a form that denies, or they could allow what the original denies.
             let tried = pending.len();
             pending.retain(|(_, row)| self.refused.contains_key(&row.id()));
             if pending.len() == tried {
@@ -190,7 +195,7 @@ impl<'a> Writer<'a> {
     /// Creates an object, or updates the one that the target has under its name or its id.
     async fn put(&mut self, row: &Row) -> Result<(), Error> {
         let mut value = row.value.unpack();
-        let (path, field) = endpoint(row.noun);
+        let (path, id_field) = endpoint(row.noun);
         if self.is_legacy_intention(&value) {
             if !value["JWT"].is_null() {
                 return Err(Error::failed(
@@ -215,7 +220,7 @@ impl<'a> Writer<'a> {
         }
 
         // The others are updated by the id that they have in the target.
-        let own_id = text(&value, field);
+        let source_id = text(&value, id_field);
         let id = match self.target.get(row.noun, &row.name) {
             // An update cannot change the secret or the expiry of a token.
             Some(known) if row.noun == RowKind::Token && needs_new_token(&value, &known) => {
@@ -226,18 +231,18 @@ impl<'a> Writer<'a> {
                 .await?;
                 return self.create(row).await;
             }
-            Some(known) if known[field].is_null() => {
+            Some(known) if known[id_field].is_null() => {
                 return Err(Error::failed(
                     "the target has these rules in a legacy token; change them there",
                 ));
             }
-            Some(known) => text(&known, field),
+            Some(known) => text(&known, id_field),
             // The anonymous token always exists, even if it is no row because it has no rights.
-            None if own_id == ANONYMOUS => own_id,
+            None if source_id == ANONYMOUS => source_id,
             // The target has this id under another name, so the object was renamed.
-            None if self.ids.contains(&own_id) => {
-                self.renamed.insert(own_id.clone());
-                own_id
+            None if self.ids.contains(&source_id) => {
+                self.renamed.insert(source_id.clone());
+                source_id
             }
             None => return self.create(row).await,
         };
@@ -245,7 +250,7 @@ impl<'a> Writer<'a> {
         if id == ANONYMOUS {
             value["Description"] = json!("Anonymous Token");
         }
-        value[field] = json!(id);
+        value[id_field] = json!(id);
 
         // These fields of a token cannot be changed.
         if row.noun == RowKind::Token {
@@ -268,8 +273,10 @@ impl<'a> Writer<'a> {
             Method::PUT
         };
 
-        // Consul and earlier releases set this field themselves, and refuse it. Most objects are
-        // still useful without it, but a query without a name is known only by its id.
+        // The first attempt keeps the `generated` field, with `?import`. Consul and earlier
+        // versions of Callboard set that field themselves and refuse it, so a second attempt omits
+        // it. A query without a name gets no second attempt, since it is known only by its id.
+        // Auth methods and binding rules are sent without the field at once.
         let generated = if row.noun == RowKind::Token {
             "AuthMethod"
         } else {

@@ -73,17 +73,18 @@ fn known_addresses(state: &Move, side: Side) -> &[String] {
     }
 }
 
-/// Begins a move, or takes over one of an earlier release. Both sides get its id in the key
-/// [`PAIRING`], so that a later bridge cannot connect one of them to another cluster.
+/// Begins a move (a migration from Consul), or takes over one that an earlier version of Callboard
+/// began, and returns its state. Both clusters get its id in the key [`PAIRING`], so that a later
+/// bridge cannot connect one of them to another cluster.
 pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
-    let own = &remotes[Side::Callboard];
-    // Only a move that an earlier release began has this key. A new one begins with Consul leading.
-    let former: Option<Side> = store::load(own, FORMER_LEADER).await?;
-    let leader = former.unwrap_or(Side::Consul);
+    let callboard = &remotes[Side::Callboard];
+    // Only a move of an earlier version has this key. A new one begins with Consul leading.
+    let former_leader: Option<Side> = store::load(callboard, FORMER_LEADER).await?;
+    let leader = former_leader.unwrap_or(Side::Consul);
 
-    // While Consul leads, it alone gives out locks. One that is held here could get a second
-    // holder.
-    if let Some(HeldLock { key, .. }) = locks::held_in_callboard(own)
+    // While Consul leads, it alone gives out locks. One that is held in Callboard could get a
+    // second holder.
+    if let Some(HeldLock { key, .. }) = locks::held_in_callboard(callboard)
         .await?
         .first()
         .filter(|_| leader == Side::Consul)
@@ -100,15 +101,15 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
         .clone()
         .map_or_else(|| uuid::Uuid::new_v4().to_string(), |(id, _)| id);
     let is_unpaired = matches!(pairings, [None, None | Some((_, Side::Callboard))]);
-    if is_unpaired && former.is_none() {
+    if is_unpaired && former_leader.is_none() {
         write_pairing(remotes, &id).await?;
     }
     verify_pairing(&remotes[Side::Consul], &id, Side::Consul).await?;
 
-    // The former release has blocked keys on both sides. This one does so only in Consul, and only
-    // while Callboard leads.
-    if former.is_some() {
-        locks::unblock(own).await?;
+    // The bridge *blocks* a key by locking it while the other side has the real lock. The earlier
+    // version did so on both sides; this one only in Consul, while Callboard leads.
+    if former_leader.is_some() {
+        locks::unblock(callboard).await?;
         if leader == Side::Consul {
             locks::unblock(&remotes[Side::Consul]).await?;
         }

@@ -51,7 +51,8 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// Brings the mirrors of both sides up to date, and returns what the watchdogs have to cover.
+    /// Brings the mirrors up to date: the copies that each cluster has of the other's hosts.
+    /// Returns for each side the nodes that its watchdogs must change if the bridge dies.
     pub(super) async fn round(&mut self) -> Result<[watchdog::Cover; 2], Error> {
         let context = self.context;
         context
@@ -109,8 +110,9 @@ impl<'a> Catalog<'a> {
         }))
     }
 
-    /// Begins the move of the host `name`: returns once both sides show its stand-in, so that its
-    /// agent can be stopped.
+    /// Prepares the host `name` for the change of its agent to the other cluster. Returns once both
+    /// sides show its stand-in, a copy under another name that keeps its instances visible, so that
+    /// the agent can be stopped. The inner `Err` is a refusal for the user.
     pub(super) async fn begin_move(&mut self, name: &str) -> Result<Response, Error> {
         let hosts = read(&self.context.remotes).await?;
         let alive =
@@ -123,14 +125,14 @@ impl<'a> Catalog<'a> {
 
         // The bridge must not overwrite a node that a user has given this name.
         let stand_in = StandIn::new(host.clone(), from, Instant::now());
-        let copy = stand_in.host().name.to_lowercase();
+        let stand_in_name = stand_in.host().name.to_lowercase();
         if hosts
             .iter()
-            .filter_map(|hosts| hosts.get(&copy))
-            .any(|copy| !copy.is_mirror())
+            .filter_map(|hosts| hosts.get(&stand_in_name))
+            .any(|node| !node.is_mirror())
         {
             return Ok(Err(format!(
-                "the name of the stand-in, {copy}, belongs to another node"
+                "the name of the stand-in, {stand_in_name}, belongs to another node"
             )));
         }
 
@@ -140,7 +142,7 @@ impl<'a> Catalog<'a> {
         if read(&self.context.remotes)
             .await?
             .iter()
-            .any(|hosts| hosts.get(&copy).is_none_or(|copy| copy.is_masked))
+            .any(|hosts| hosts.get(&stand_in_name).is_none_or(|node| node.is_masked))
         {
             self.stand_ins.remove(name);
             return Ok(Err(format!(
@@ -225,7 +227,9 @@ impl<'a> Mirrors<'a> {
         Ok(round)
     }
 
-    /// Adds the mirror of each host of the other side, and clears its name on this side.
+    /// Adds to `rows.wanted` a mirror (a copy for this side) of each host of the other side. What
+    /// this side still has under the host's name is removed or taken over; if it is a node in its
+    /// own right, the host is not mirrored.
     async fn add_hosts(
         &self,
         hosts: &[Hosts; 2],
@@ -243,6 +247,7 @@ impl<'a> Mirrors<'a> {
             // This side may have a node of that name that is no mirror.
             match hosts[side].get(name).filter(|here| !here.is_mirror()) {
                 None => {}
+                // The agent here has stopped without leaving, and the host runs on the other side.
                 Some(here) if has_moved(here, host) => {
                     hosts::deregister(remote, &json!({"Node": here.name})).await?;
                 }
@@ -263,7 +268,8 @@ impl<'a> Mirrors<'a> {
                 }
             }
 
-            // Consul removes or fails the node of a former member every minute.
+            // Consul removes or fails the node of a former member every minute, and would do that
+            // to the mirror of the same name. So the member is pruned first.
             if gone.contains(&host.name) {
                 let target = Target::of("/v1/agent/force-leave/", &host.name).flag("prune", true);
                 if let Err(failure) = remote.put("removing its former member", target, "").await {
@@ -313,7 +319,8 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Reports the mirrors of external nodes that have changed although their originals have not.
+    /// Tells the operator of writes by users to mirrors, which the bridge undoes with `changes`.
+    /// Only mirrors of external nodes, which have no agent, are reported.
     fn note_undone(
         &mut self,
         changes: &[(Change, Row)],
@@ -326,8 +333,9 @@ impl<'a> Mirrors<'a> {
                 .is_some_and(|node| !node["Meta"][EXTERNAL].is_null())
         };
 
-        // A row that differs although the same was wanted last time was written by a user. The
-        // checks of the bridge and its watchdog change by themselves.
+        // `settled` is what the last round wanted. If that is still wanted and the row differs, a
+        // user has written it, unless the bridge's own write was refused (`incomplete`). The checks
+        // of the bridge and its watchdog change by themselves.
         if let Some(settled) = self.settled.take() {
             let changed = changes
                 .iter()
@@ -354,7 +362,8 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Writes the differences. Returns the names of the mirrors that exist afterwards.
+    /// Makes the mirrors on this side, its copies of the other side's hosts, as `wanted` by writing
+    /// where `present` differs. Returns the names of the mirrored nodes that exist afterwards.
     async fn write(
         &mut self,
         wanted: &RegistryContents,
@@ -372,22 +381,23 @@ impl<'a> Mirrors<'a> {
             if (*change, row.noun) != (Change::Changed, RowKind::Service) {
                 return true;
             }
-            let both = [wanted, present].map(|contents| contents.get(row.noun, &row.name));
-            let is_futile = self.rewritten.get(&row.id()) == Some(&both);
+            let wanted_and_present =
+                [wanted, present].map(|contents| contents.get(row.noun, &row.name));
+            let is_futile = self.rewritten.get(&row.id()) == Some(&wanted_and_present);
             if is_futile {
                 round.add(
                     Finding::Note,
                     format!("{row}: {side} does not store all of its fields"),
                 );
             }
-            rewritten.insert(row.id(), both);
+            rewritten.insert(row.id(), wanted_and_present);
             !is_futile
         });
 
         self.note_undone(&changes, wanted, round);
         let refused = Writer::new(self.remote, present).apply(&changes).await?;
 
-        // What the next round compares with.
+        // The next round needs these to recognise futile writes, and writes by users.
         let failed = changes
             .iter()
             .filter(|(_, row)| refused.contains_key(&row.id()));
@@ -468,8 +478,8 @@ fn is_proxy(service: &Value) -> bool {
     !service["Kind"].is_null()
 }
 
-/// A host as the other side gets it: marked, outside the mesh, and with checks that are not run
-/// there.
+/// Converts a host to its mirror, the copy that the other cluster gets: marked, outside the mesh,
+/// and with checks that are not run there.
 ///
 /// The mark is the metadata key `BRIDGE` with the `origin` of the host. On a check, it is the end
 /// of the notes. A later round tells the bridge's rows from those of users and agents by it.
@@ -496,7 +506,9 @@ fn mirror(mut host: Host, origin: &str) -> Host {
     // Without its definition, a check only carries the result.
     for check in host.checks.values_mut() {
         *check = without(check.take(), &["Definition", "Type"]);
-        // An instance without room for the mark must not lose its checks as leftovers.
+        // An instance with the maximum number of metadata pairs gets no mark, so its checks get
+        // none either. Otherwise they would be removed as leftovers of the mirror once an agent
+        // takes the node over, while the instance stays.
         if host
             .services
             .get(&text(check, "ServiceID"))
@@ -513,7 +525,8 @@ fn mirror(mut host: Host, origin: &str) -> Host {
         service["Meta"][BRIDGE] = json!(origin.to_lowercase());
     }
 
-    // The health of the agent is shown by a check of the bridge, for which no side reaps the node.
+    // A check of the bridge shows the agent's health, since a cluster reaps a node that has
+    // `serfHealth` and is no member. `host` has `serfHealth` only while that fails.
     let check = match host.checks.remove(SERF_HEALTH) {
         Some(failed) => host_check(&host.name, "critical", &text(&failed, "Output")),
         None => host_check(&host.name, "passing", "The bridge updates this host"),

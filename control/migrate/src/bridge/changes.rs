@@ -31,13 +31,14 @@ const ACCESS: [&str; 5] = [
     "binding-rules",
 ];
 
-/// Watches one side. After a failure, all queries begin again, at the server that responds.
+/// Watches one cluster with blocking queries, and requests a round of copying for each part of the
+/// data that changes. After a failure, all queries begin again, at a server that responds.
 pub(super) async fn watch(context: &Context<'_>, side: Side) -> Infallible {
     let access = ACCESS.map(|list| (Part::Access, Target::of("/v1/acl/", list)));
     let entries = kinds().map(|kind| (Part::Rules, Target::of("/v1/config/", kind)));
     let others =
         ["/v1/query", "/v1/connect/intentions"].map(|path| (Part::Rules, Target::new(path)));
-    // Only the index is needed.
+    // Only the index of the response is needed, so the filter matches no node.
     let catalog = (
         Part::Catalog,
         Target::new("/v1/internal/ui/nodes").parameter("filter", "Node == \"\""),
@@ -98,6 +99,8 @@ async fn follow(
     part: Part,
     target: impl Fn(u64) -> Target,
 ) -> Result<(), (Part, Error)> {
+    // The catalog's query has an empty result, so it is cheap to repeat often, which also finds a
+    // server that hangs.
     let wait = if part == Part::Catalog {
         SHORT_WAIT
     } else {

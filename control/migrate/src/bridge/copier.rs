@@ -160,7 +160,9 @@ impl<'a> Copier<'a> {
         (step, entry)
     }
 
-    /// Tells the operator of a step: once if it resolves a difference, or as a finding that lasts.
+    /// Tells the operator what was decided for a row. A step that discards or deletes something is
+    /// printed once. A difference that remains becomes a finding, which stays in the report until
+    /// the row is compared again. Ordinary copying is not reported.
     fn report_step(&mut self, row: &RowId, step: Step, case: Case) {
         let leader = case.leader;
         let follower = leader.other();
@@ -241,7 +243,8 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// One round for access control or rules: reads both sides whole, and writes what differs.
+    /// Copies access control or rules (config entries, intentions and queries) from the leading
+    /// cluster to the following one, once: reads both sides whole, and writes what differs.
     async fn copy_objects(&mut self, scope: Scope) -> Result<Round, Error> {
         let context = self.context;
         let leader = context.leader();
@@ -254,7 +257,8 @@ impl<'a> Copier<'a> {
         self.read_sides(&[follower, leader], &mut contents).await?;
         let plan = self.plan_objects(&contents, leader, scope);
 
-        // Revocations come first, and are the only writes to the side that leads.
+        // A token that was deleted in Consul is deleted in Callboard even while Callboard leads.
+        // These revocations come first, and are the only writes to the side that leads.
         let refused = Writer::new(&context.remotes[leader], &contents[leader])
             .apply(&plan.revoked)
             .await?;
@@ -271,24 +275,25 @@ impl<'a> Copier<'a> {
 
             // The follower may store a row in another form, so the ledger gets what is read back.
             self.read_sides(&[follower], &mut contents).await?;
-            for (row, then, entry) in plan.before {
-                let now = contents.each_ref().map(|side| side.mark(&row));
+            for (row, marks_before, entry) in plan.before {
+                let marks_after = contents.each_ref().map(|side| side.mark(&row));
                 if let Some(reason) = refused.get(&row) {
                     // A refused write that has changed the row is still the bridge's own.
                     self.refuse(&row, reason);
-                    let entry = if now == then {
+                    let entry = if marks_after == marks_before {
                         entry
                     } else {
                         Some(Entry::Writing)
                     };
                     self.ledger.set(&row, entry);
                 } else {
-                    self.record_written(&row, now, leader);
+                    self.record_written(&row, marks_after, leader);
                 }
             }
         }
 
-        // The servers need these ids, to keep the writes of such objects away from Consul.
+        // Callboard's servers forward writes to Consul while it leads. They need the ids of the
+        // objects that only Callboard has, whose writes they must not forward.
         let ownership = plan.ownership;
         context
             .update(|state| {
@@ -388,13 +393,15 @@ impl<'a> Copier<'a> {
         Ok(names)
     }
 
-    /// One round for the keys: decides by their marks, and copies the values that differ.
+    /// Copies keys from the leading cluster to the following one, once. Digests of the values show
+    /// which keys differ, and only those are copied.
     async fn copy_keys(&mut self, scope: Scope) -> Result<Round, Error> {
         let context = self.context;
         let leader = context.leader();
         let names = self.read_keys(scope).await?;
 
-        // A lock in Consul may be the bridge's block of a key that is locked in Callboard.
+        // The bridge *blocks* a key that is locked in Callboard by locking it in Consul too. Its
+        // session, the blocker, tells such a lock from that of an application.
         let in_consul = &self.keys[Side::Consul];
         let blocker = if names.iter().any(|name| in_consul.holder(name).is_some()) {
             locks::blocker(context.consul()).await?
@@ -416,7 +423,8 @@ impl<'a> Copier<'a> {
         self.keys[Side::Consul].changed.clear();
         self.keys[Side::Callboard].changed = undecided;
 
-        // Only a scan of Consul shows a block that a user has removed.
+        // A user may have removed a block. Only a round that has scanned all of Consul's keys can
+        // see that, and restore it.
         if scope != Scope::Changes && context.phase() == Phase::Leading(Side::Callboard) {
             locks::repair(context, &self.keys).await?;
         }

@@ -98,7 +98,7 @@ pub(super) async fn resume(context: &Context<'_>, copiers: &Copiers<'_>) -> Resu
     }
 }
 
-/// Hands the locks over, and then the lead.
+/// Completes a cutover: hands the locks over to the side `to`, and then makes it the leader.
 async fn complete(
     context: &Context<'_>,
     copiers: &Copiers<'_>,
@@ -107,14 +107,17 @@ async fn complete(
 ) -> Result<(), Error> {
     // No round may run while the leading side changes.
     let mut paused = copiers.pause().await;
-    let [keys, ..] = &mut paused;
+    let [key_copier, ..] = &mut paused;
     let mut carried = Vec::new();
     match to {
-        Side::Callboard => carried = locks::carry_over(context, &keys.keys[Side::Consul]).await?,
+        Side::Callboard => {
+            carried = locks::carry_over(context, &key_copier.keys[Side::Consul]).await?;
+        }
         Side::Consul => {
             locks::give_back(context).await?;
-            // This deletes the keys that only a block has kept.
-            keys.round(Scope::Everything).await?;
+            // A key that Callboard has deleted stays in Consul while the bridge locks it there.
+            // Those locks have just ended, so this round deletes such keys.
+            key_copier.round(Scope::Everything).await?;
         }
     }
 
@@ -133,7 +136,7 @@ async fn complete(
 
     // The carried sessions live on in Callboard, so their originals in Consul end.
     if !carried.is_empty() {
-        // Renewals that are under way still go to Consul.
+        // Renewals that are under way still go to Consul, and must find their session there.
         sleep(DRAIN).await;
     }
     for id in carried {

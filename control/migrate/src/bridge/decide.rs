@@ -47,7 +47,8 @@ pub(super) enum Step {
     Conflict,
 }
 
-/// Compares a row on both sides with the ledger, which tells on which side it has changed.
+/// Decides what the bridge does with one row. It compares the row on both sides with the ledger,
+/// the record of their last agreement, which tells on which side the row has changed.
 ///
 /// A *mark* is the digest of the row on one side, or `ABSENT`. The leader's changes are copied. A
 /// change on the following side is a conflict, unless one of the exceptions below holds.
@@ -69,11 +70,14 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
     // These cases need no comparison with the past. `then` has the marks of the last agreement.
     let then = match (lock, entry) {
         _ if now[leader] == now[follower] => return Step::Record,
-        // Deleting the key would end the block.
+        // The bridge has locked the follower's key to *block* it, because the real lock is on the
+        // leading side. Deleting the key would end the block.
         (Lock::Blocked, _) if now[leader] == ABSENT => return Step::Record,
         (Lock::Held, _) => return Step::Conflict,
         // The follower's state is the bridge's own work: a block, or an unconfirmed write.
         (Lock::Blocked, _) | (_, Some(Entry::Writing)) => return Step::Write,
+        // Callboard's own rows stay out of Consul, unless the operator asks to overwrite it. Its
+        // own tokens always stay out.
         _ if is_own && overwrites && leader == Side::Callboard && !is_token => return Step::Write,
         _ if is_own => return Step::Own,
         (_, Some(Entry::Own)) if leader == Side::Consul => return Step::Replace,
@@ -81,7 +85,8 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
         (_, Some(Entry::Own) | None) => [ABSENT; 2],
     };
 
-    // The follower is unchanged. If the leader is too, the follower has never stored it as it is.
+    // The follower is unchanged, so it gets the leader's state. If the leader is unchanged too, the
+    // follower has stored the row in another form, and a further write would not help.
     if now[follower] == then[follower] {
         return if now == then && !now.contains(&ABSENT) {
             Step::Altered
@@ -91,6 +96,7 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
     }
 
     // From here on, a user has changed the row on the following side.
+    // If that deleted a token in Consul, the token must stop working in Callboard too.
     if is_token && now[follower] == ABSENT && leader == Side::Callboard {
         return Step::Revoke;
     }

@@ -27,12 +27,12 @@ pub(super) fn outcome(phase: Phase) -> &'static str {
     }
 }
 
-/// Fails if the move cannot end in this way.
-/// `phase` is the end that is asked for: after `Finished` only Callboard stays, and after an abort
-/// only Consul.
+/// Fails if the migration cannot end as `phase` asks: if the cluster that leaves still leads, or
+/// still has services. After `Finished` only Callboard stays, and after an abort (`GivenUp`) only
+/// Consul.
 pub(super) async fn check(
     consul: WayToConsul<'_>,
-    own: &Remote,
+    callboard: &Remote,
     state: &Move,
     phase: Phase,
     force: bool,
@@ -47,7 +47,7 @@ pub(super) async fn check(
     // With `force`, a side that cannot be read does not keep the move from ending.
     let hosts: Result<Hosts, Error> = match leaving {
         Side::Consul => consul.run(state, Errand::ReadHosts).await,
-        Side::Callboard => hosts::read(own).await,
+        Side::Callboard => hosts::read(callboard).await,
     };
     let hosts = match hosts {
         Err(error) if force && (error.is_transient() || matches!(error, Error::Failed(_))) => {
@@ -73,15 +73,15 @@ pub(super) async fn check(
     let is_lost = |host: &&Host| {
         host.is_alive() || (leaving == Side::Callboard && !host.has_agent && !host.is_mirror())
     };
-    let waiting = Vec::from_iter(
+    let unmoved = Vec::from_iter(
         hosts
             .values()
             .filter(is_lost)
             .filter(|host| !host.services.is_empty())
             .map(|host| &*host.name),
     );
-    if !waiting.is_empty() && !force {
-        let hosts = waiting.join(", ");
+    if !unmoved.is_empty() && !force {
+        let hosts = unmoved.join(", ");
         return Err(Error::Conflict(format!(
             "services still run with {leaving} on {hosts}; move them, or add -force"
         )));
@@ -89,37 +89,41 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Removes the bridge's rows from both sides. With `force`, returns what is left instead of
-/// failing.
+/// Removes what the bridge has written to both clusters, after the migration has ended. With
+/// `force`, returns what could not be removed instead of failing.
 pub(super) async fn clean_up(
     consul: WayToConsul<'_>,
-    own: &Remote,
+    callboard: &Remote,
     state: &Move,
     force: bool,
     say: fn(&str),
 ) -> Result<Vec<String>, Error> {
-    // Without a connection to Consul, an earlier call has done this part.
+    // The stored connection to Consul is dropped at the end of this block. If it is gone, an
+    // earlier call has completed the block.
     let mut left = Vec::new();
     if state.consul.is_some() {
-        // Requests of the rounds may still be under way.
+        // Writes of the bridge's last rounds may still be under way, and must arrive first.
         sleep(DRAIN).await;
 
-        // At an abort, the holders must have stopped before Consul frees their locks below.
+        // An abort frees Consul's locks below. Holders on hosts that are still with Callboard must
+        // have noticed the loss and stopped before that, or a lock could have two holders.
         let is_finished = state.phase == Phase::Finished;
         if !is_finished {
-            Box::pin(eviction::evict(consul, own, state, force, say)).await?;
+            Box::pin(eviction::evict(consul, callboard, state, force, say)).await?;
         }
 
         let originals: Hosts = match consul.run(state, Errand::ReadHosts).await {
             Err(error) if !force => return Err(error),
             originals => originals.unwrap_or_default(),
         };
+        // When the migration is finished, the mirror of a Consul node without an agent is not
+        // removed, but replaced by an ordinary node: its heir.
         let heir =
             |name: &str, mirror: &Host| heir(name, mirror, &originals).filter(|_| is_finished);
 
         // The watchdogs go first, or they could write to the mirrors that are being removed.
-        left.extend(watchdog::remove(own, state.agents.clone()).await?);
-        remove_mirrors(own, heir).await?;
+        left.extend(watchdog::remove(callboard, state.agents.clone()).await?);
+        remove_mirrors(callboard, heir).await?;
         match consul.run::<Vec<String>>(state, Errand::CleanUp).await {
             Ok(in_consul) => left.extend(in_consul),
             Err(error) => left.push(format!("the bridge's rows in Consul: {error}")),
@@ -132,11 +136,11 @@ pub(super) async fn clean_up(
         }
 
         // The connection to Consul goes last: without it, no step above could be repeated.
-        store::erase(own, KEYS).await?;
-        row::change(own, BridgeCommand::Close).await?;
+        store::erase(callboard, KEYS).await?;
+        row::change(callboard, BridgeCommand::Close).await?;
     }
 
-    hosts::deregister(own, &json!({"Node": BRIDGE})).await?;
+    hosts::deregister(callboard, &json!({"Node": BRIDGE})).await?;
     Ok(left)
 }
 
@@ -160,8 +164,9 @@ async fn current(own: &Remote) -> Result<(Move, BridgeBoard), Error> {
     Ok((state, board))
 }
 
-/// Ends the move as [`Phase::Finished`] or [`Phase::GivenUp`]: through the active bridge, or else
-/// through a server. Returns the text for the user. `say` gets the locks that an abort takes.
+/// Ends the migration from Consul as [`Phase::Finished`] or [`Phase::GivenUp`]: through the active
+/// bridge, or else through a server. Returns the text for the user. `say` prints which locks an
+/// abort takes from their holders.
 ///
 /// # Errors
 /// When the move cannot end so, or a row of the bridge is left.
@@ -178,7 +183,8 @@ pub async fn end(
     if state.phase.leader().is_some() && board.active.is_some() {
         let form = Form::of(&board);
         let request = Request::End { phase, force };
-        // A bridge that agrees ends, and responds only if it takes locks.
+        // A bridge that accepts the request stops. It responds only to refuse, or to name the locks
+        // that it takes away, so the wait also ends when no bridge is active.
         if let Some(response) =
             request::exchange(&own, form, &request, form.until_idle(&own)).await?
         {
@@ -200,7 +206,8 @@ pub async fn end(
         if state.phase != phase {
             check(consul, &own, &state, phase, force).await?;
             if phase == Phase::Finished && !force {
-                // Only a bridge finds the tokens that were revoked in Consul meanwhile.
+                // Finishing needs a last comparison, which finds the tokens that were revoked in
+                // Consul meanwhile. Only a bridge makes it.
                 return Err(Error::NoBridge);
             }
             row::change(&own, BridgeCommand::End(phase)).await?;

@@ -89,13 +89,14 @@ impl Lease {
     }
 }
 
-/// Creates a session on the bridge's own node, so that it depends on no agent. With a TTL, its keys
-/// end with it.
+/// Creates a session on the bridge's own node, so that it depends on no agent, and returns its id.
+/// With a TTL, the keys that it locks are deleted when it ends.
 pub(super) async fn create_session(
     remote: &Remote,
     name: &str,
-    seconds: Option<u64>,
+    ttl_seconds: Option<u64>,
 ) -> Result<String, Error> {
+    // A session needs a node. This one stands for no host, so its address is a placeholder.
     let doing = "creating a session";
     remote
         .put_json(
@@ -110,13 +111,13 @@ pub(super) async fn create_session(
         name: name.to_owned(),
         node: BRIDGE.to_owned(),
         lock_delay: Some(LockDelay(Duration::ZERO)),
-        behavior: if seconds.is_some() {
+        behavior: if ttl_seconds.is_some() {
             "delete"
         } else {
             "release"
         }
         .to_owned(),
-        ttl: seconds
+        ttl: ttl_seconds
             .map(|seconds| format!("{seconds}s"))
             .unwrap_or_default(),
         checks: Some(Vec::new()),

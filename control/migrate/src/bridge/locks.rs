@@ -122,8 +122,10 @@ pub(super) async fn held_in_callboard(callboard: &Remote) -> Result<Vec<HeldLock
     Ok(held)
 }
 
-/// Blocks a key in Consul, unless it is locked there by another session than `from`. A new key gets
-/// `flags`. Returns whether it is blocked, and so may be locked in Callboard.
+/// *Blocks* a key in Consul by locking it with the bridge's session, so that it can be locked in
+/// Callboard without getting two holders. Returns whether that has succeeded: it does not if an
+/// application holds the lock in Consul, unless with the session `from`, which hands it over. A key
+/// that does not exist is created with `flags`.
 pub(super) async fn claim(
     context: &Context<'_>,
     key: &str,
@@ -156,7 +158,7 @@ pub(super) async fn claim(
         .transact("blocking a lock", operations.into_iter().flatten())
         .await;
 
-    // The claim is stored after the block: it is what lets a server give out the lock.
+    // The claim lets a Callboard server give out the lock, so it is stored only after the block.
     let is_blocked = match blocked {
         Ok(()) => true,
         Err(error) if error.status() == Some(StatusCode::CONFLICT) => false,
@@ -189,26 +191,28 @@ pub(super) async fn repair(context: &Context<'_>, keys: &[Keys; 2]) -> Result<()
     Ok(())
 }
 
-/// Creates the sessions of the moved hosts in Callboard, with their ids and locks. Returns the ids.
+/// At a cutover, recreates in Callboard the Consul sessions of the hosts that have moved to
+/// Callboard, with the same ids and locks. Returns the ids of those that were carried over.
 pub(super) async fn carry_over(
     context: &Context<'_>,
     in_consul: &Keys,
 ) -> Result<Vec<String>, Error> {
-    let own = context.callboard();
+    let callboard = context.callboard();
+    // The bridge's session in Consul, which takes over the locks that these sessions give up.
     open_blocker(context.consul()).await?;
     let hosts = hosts::read(context.consul()).await?;
     let sessions = of_moved_hosts(context.consul(), &hosts).await?;
 
     // An interrupted cutover may have carried sessions that have ended in Consul since.
-    let present = of_applications(own).await?;
+    let present = of_applications(callboard).await?;
     for outdated in present
         .iter()
         .filter(|old| sessions.iter().all(|session| session.id != old.id))
     {
-        destroy_session(own, &outdated.id).await?;
+        destroy_session(callboard, &outdated.id).await?;
     }
 
-    let nodes = hosts::read(own).await?;
+    let nodes = hosts::read(callboard).await?;
     let mut carried = Vec::new();
     for session in sessions {
         let id = &session.id;

@@ -104,10 +104,12 @@ impl Bridge<'_> {
         }
     }
 
-    /// Works as the active bridge until the move ends or the lease is lost.
+    /// Waits until no other bridge is active, and then works as the active one until the move (the
+    /// migration from Consul) ends or the lease is lost.
     async fn attempt(&mut self) -> Result<(), Error> {
-        let own = &self.remotes[Side::Callboard].clone();
-        let mut board = begin::stored(own).await?;
+        let callboard = &self.remotes[Side::Callboard].clone();
+        let mut board = begin::stored(callboard).await?;
+        // A move that was restored from a backup may belong to another cluster.
         row::require_own(&board)?;
         // Remembered across attempts, to tell a loss of data from a move that has not begun.
         self.has_seen_move |= board.state.is_some();
@@ -120,15 +122,15 @@ impl Bridge<'_> {
             }
             self.is_first = false;
             self.say("waiting: another bridge is active; this one takes over when it ends");
-            let own = &self.remotes[Side::Callboard];
-            board = row::until(own, |board| board.active.is_none().then_some(board)).await?;
+            let callboard = &self.remotes[Side::Callboard];
+            board = row::until(callboard, |board| board.active.is_none().then_some(board)).await?;
         }
 
         // A move that has ended only needs its rows removed. One that has vanished must not begin
         // anew by itself: Consul would lead again.
         match board.state.as_deref() {
             Some(state) if state.phase.leader().is_none() => {
-                row::open(own).await?;
+                row::open(callboard).await?;
                 return self.end(state).await;
             }
             None if self.has_seen_move => {
@@ -140,16 +142,17 @@ impl Bridge<'_> {
         }
 
         // Only one bridge can activate its session.
-        let own = &self.remotes[Side::Callboard];
-        row::open(own).await?;
-        let lease = &*self.lease.insert(Lease::open(own, ACTIVE).await?);
-        row::change(own, BridgeCommand::Activate(lease.session.clone())).await?;
+        let callboard = &self.remotes[Side::Callboard];
+        row::open(callboard).await?;
+        let lease = &*self.lease.insert(Lease::open(callboard, ACTIVE).await?);
+        row::change(callboard, BridgeCommand::Activate(lease.session.clone())).await?;
         let lease = lease.clone();
-        let own = own.clone();
+        let callboard = callboard.clone();
         let work = self.work();
 
-        // A restore takes the role away, even if the snapshot has the session.
-        let deposed = row::until(&own, |board| {
+        // Restoring a snapshot ends the active role even if the session survives, so renewing the
+        // lease is not enough: the stored role is watched too.
+        let deposed = row::until(&callboard, |board| {
             (board.active.as_ref() != Some(&lease.session)).then_some(())
         });
         let state = tokio::select! {
@@ -166,8 +169,8 @@ impl Bridge<'_> {
     /// Begins or continues the move as the active bridge, and returns its state once it has ended.
     async fn work(&mut self) -> Result<Move, Error> {
         // The state is read again, since another bridge may have changed it before the activation.
-        let own = &self.remotes[Side::Callboard];
-        let mut state = match row::board(own).await?.state.map(Arc::unwrap_or_clone) {
+        let callboard = &self.remotes[Side::Callboard];
+        let mut state = match row::board(callboard).await?.state.map(Arc::unwrap_or_clone) {
             Some(state) if state.phase.leader().is_none() => return Ok(state),
             Some(state) => state,
             None => begin::pair(&self.remotes).await?,
@@ -182,14 +185,15 @@ impl Bridge<'_> {
             token,
             ..self.tls.clone()
         });
-        state.agents = own.urls();
-        row::change(own, BridgeCommand::Put(state.clone().into())).await?;
+        state.agents = callboard.urls();
+        row::change(callboard, BridgeCommand::Put(state.clone().into())).await?;
         self.has_seen_move = true;
-        // From here on, the row has the id.
-        store::erase(own, PAIRING).await?;
+        // The stored state has the id of the move, so the key that held it is not needed here.
+        store::erase(callboard, PAIRING).await?;
 
         let id = state.id.clone();
         let context = Context::new(self.remotes.clone(), state, self.report);
+        // Only the check matters here: that these are the right clusters, and are read completely.
         context.verify().await?;
         mark_consul(context.consul(), &id).await?;
         servers::start_forwarding(&context).await?;

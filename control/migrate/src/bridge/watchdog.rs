@@ -97,7 +97,9 @@ impl Cover {
     }
 }
 
-/// Brings the watchdogs of a side up to date, and reports those that do not work.
+/// Brings the watchdogs of a side up to date, and reports those that do not work. A watchdog is an
+/// agent's HTTP check that keeps sending a transaction. It fails while the bridge holds the key
+/// `ALIVE`; after that it marks the mirrored hosts as critical.
 pub(super) async fn arm(
     remote: &Remote,
     side: Side,
@@ -119,12 +121,13 @@ pub(super) async fn arm(
         async |agent: &Remote| register(agent, cover.secret.as_deref(), &transactions).await;
     let results = servers::at_each(remote, remote.urls(), register).await;
 
-    // This disarms the watchdogs at agents that were not reached.
+    // Outdated transactions lose their keys, which disarms them even at agents that were not
+    // reached.
     for id in armed.keys().filter(|id| !transactions.contains_key(*id)) {
         store::erase(remote, &format!("{ARMED}{id}")).await?;
     }
 
-    // One working watchdog is enough.
+    // One working watchdog is enough, so the failures of others are only notes.
     let finding = if results.iter().any(|(_, result)| result.is_ok()) {
         Finding::Note
     } else {
@@ -151,19 +154,21 @@ pub(super) async fn arm(
     Ok(())
 }
 
-/// Gives one agent a check for each transaction. Fails if it has them, and one does not work.
+/// Registers the watchdog at one agent: for each transaction, an HTTP check that sends it to the
+/// agent itself. If the agent already has these checks, fails if one of them does not work.
 async fn register(
     agent: &Remote,
     secret: Option<&str>,
     transactions: &BTreeMap<String, String>,
 ) -> Result<(), Error> {
-    let own =
+    let bridge_checks =
         Target::new("/v1/agent/checks").parameter("filter", format!("ServiceID == \"{BRIDGE}\""));
-    let present: BTreeMap<String, Value> = agent.json(DOING, own).await?;
+    let present: BTreeMap<String, Value> = agent.json(DOING, bridge_checks).await?;
     let check_id = |id: &String| format!("{BRIDGE}:{id}");
 
-    // While a bridge is alive, the transaction fails at one of its keys. Any other output says that
-    // the check does not get that far.
+    // While a bridge is alive, a working check reports that its transaction failed at one of the
+    // bridge's keys, whose names contain `BRIDGE`. Any other output means that the check does not
+    // get that far.
     if present
         .keys()
         .cloned()
@@ -207,7 +212,8 @@ async fn register(
         .map(drop)
 }
 
-/// Removes the watchdogs of a side. Returns those that are left.
+/// Removes the watchdogs, the checks that act when the bridge dies, from the agents at `urls`.
+/// Returns a line for each one that could not be removed.
 pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<String>, Error> {
     let doing = "removing it";
     // Without these keys, a watchdog that cannot be removed does nothing.
@@ -220,7 +226,8 @@ pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<Str
                 "",
             )
             .await;
-        // Versions differ in their response for a service that is already gone.
+        // Versions differ in their response for a service that is already gone, so an error counts
+        // only if the agent still lists the service.
         let services: BTreeMap<String, Value> =
             agent.json(doing, Target::new("/v1/agent/services")).await?;
         if services.contains_key(BRIDGE) {

@@ -42,7 +42,8 @@ struct Work<'a> {
     arming: Mutex<()>,
 }
 
-/// Works until a command ends the move, and returns its last phase.
+/// Runs all tasks of the active bridge: watching, copying, mirroring hosts, and serving servers and
+/// commands. Returns the last phase of the migration when a command ends it.
 pub(super) async fn run<'a>(
     context: &'a Context<'a>,
     stand_ins: &'a mut StandIns,
@@ -61,14 +62,15 @@ pub(super) async fn run<'a>(
         .send_modify(|report| report.leader = Some(context.leader()));
     context.say(&format!("The bridge is active; {} leads", context.leader()));
 
-    // The rounds never end: each repeats its own failures. Only a command, or a failure to serve
-    // the requests, ends the work.
+    // These tasks never end: each retries after its own failures. `.2` only picks a result of the
+    // type `Infallible`. A command ends the work, or a failure to serve the requests.
     let endless = async {
         let watches = join_all(Side::BOTH.map(|side| changes::watch(context, side)));
-        let copies = join_all([Part::Access, Part::Rules, Part::Keys].map(|part| work.copy(part)));
+        let copy_loops =
+            join_all([Part::Access, Part::Rules, Part::Keys].map(|part| work.copy(part)));
         tokio::join!(
             watches,
-            copies,
+            copy_loops,
             Box::pin(work.mirror()),
             Box::pin(work.keep_watchdogs_armed())
         )
@@ -178,7 +180,9 @@ impl Work<'_> {
         }
     }
 
-    /// Brings the watchdogs up to date, and reports what a failure would find unprepared.
+    /// Updates the watchdogs of both sides, which mark mirrored hosts as critical if the bridge
+    /// dies. Also reports faults of the setup: watchdogs that do not work, datacenters that
+    /// Callboard is not linked to, and servers that cannot forward writes to Consul.
     async fn arm_watchdogs(&self) -> Result<(), Error> {
         // Two calls must not interleave: each disarms the transactions that it does not know.
         let _arming = self.arming.lock().await;
@@ -256,7 +260,8 @@ impl Work<'_> {
         }
     }
 
-    /// Carries out the requests of commands, one at a time, until one ends the move.
+    /// Carries out the requests of `callboard bridge` commands, one at a time, until one ends the
+    /// migration. Returns the phase in which it ends.
     async fn serve_commands(&self) -> Result<Phase, Error> {
         let context = self.context;
         // Requests at Callboard wait during a cutover, so an interrupted one is completed first.
