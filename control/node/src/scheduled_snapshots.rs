@@ -162,7 +162,8 @@ struct Series {
 }
 
 impl Series {
-    /// The files with an extension and their ages, newest first. Renamed copies are not among them.
+    /// Lists the scheduled snapshot files with an `extension`, and their ages, newest first. Only
+    /// names of the generated form count, so a copy that an operator has renamed is left out.
     fn files(&self, extension: &str) -> io::Result<Vec<(Duration, PathBuf)>> {
         // The name ends with a time such as `20260131T235959Z`.
         let is_time =

@@ -42,7 +42,8 @@ impl Entries for ChainChange<'_> {
 }
 
 impl ChainChange<'_> {
-    /// Compiles the chains that lead to the entry.
+    /// Checks that this change of a config entry breaks no discovery chain, by compiling each chain
+    /// that leads to the entry.
     ///
     /// # Errors
     /// Describes the first chain that the change breaks, unless the registry will refuse the change
@@ -67,7 +68,8 @@ impl ChainChange<'_> {
                 .filter(|_| self.registry.chain(asked()).is_ok())
         });
 
-        // If the registry's own check fails, its error is the one that the client should get.
+        // The registry runs `chain::check` when it applies the change. If that fails too, the
+        // change passes here, so that the client gets the registry's error.
         match broken {
             Some(error)
                 if affected

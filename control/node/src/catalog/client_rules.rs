@@ -84,7 +84,8 @@ pub fn check_permission(http: &HttpPermission) -> Checked {
 pub fn remove_unusable(chain: &mut Chain) -> Vec<String> {
     let mut removed = Vec::new();
     for (name, node) in &mut chain.nodes {
-        // A route whose condition is unusable goes as a whole. Of the others, only fields go.
+        // A route whose condition is unusable is removed as a whole. The other routes and the
+        // splits lose only their unusable fields.
         let mut faults = Vec::new();
         node.routes.retain(|route| {
             condition(&route.definition)

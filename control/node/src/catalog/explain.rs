@@ -133,7 +133,8 @@ struct Trace<'a> {
     standby: BTreeSet<String>,
 }
 
-/// Explains a call.
+/// Explains how a client would route a call to `service`: which rules apply, and which share of
+/// such calls each instance gets, or why it gets none.
 ///
 /// # Errors
 /// If the SDK cannot build the rules.
@@ -176,6 +177,7 @@ pub fn explain(
         ));
     }
     if let Some(resolved) = &resolved {
+        // The turn is a client's running count of calls. This is a single call, so it is 0.
         let chosen = resolved.choose(call, key, 0);
         trace
             .steps
@@ -271,8 +273,11 @@ fn instance_rows(
 }
 
 impl<'a> Trace<'a> {
-    /// Follows the splits and the failover of a route. `has_key` says whether the application
-    /// chooses by a key.
+    /// Follows the splits and the failover of the chosen route, and records each step and each
+    /// instance's share of the calls.
+    ///
+    /// `has_key` says whether the application chooses its instance by a key. `cut_off` has the
+    /// services that cannot be read from their datacenter.
     fn follow(
         &mut self,
         resolved: &'a ResolvedRules,
@@ -410,14 +415,15 @@ pub fn percent(share: f64) -> String {
     format!("{} %", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Why an instance of a service that is called gets no calls.
+/// Says why an instance gets no calls, although the rules lead to its service.
 fn why_not(
     entry: &ServiceEntry,
     endpoint: &Endpoint,
     targets: &[&Target],
     settings: &BalancerSettings,
 ) -> String {
-    // A hold and maintenance make an instance critical too, so they are looked for first.
+    // A *hold* is the check by which a guarded release keeps calls from an instance. Holds and
+    // maintenance are critical checks too, so they are looked for before failing ones.
     if let Some(hold) = entry.checks.iter().find(|check| check.is_hold()) {
         return first_line(&hold.notes).to_owned();
     }

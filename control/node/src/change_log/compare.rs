@@ -53,10 +53,11 @@ impl Difference {
         }
     }
 
-    /// Adds the rows of instances, after those of the services that they begin or end.
+    /// Adds a row to the change log for each instance that was registered, changed or deregistered.
+    /// The rows of services that thereby appear or disappear come first.
     fn compare_instances(&mut self, before: &Registry, after: &Registry) {
         let mut services = BTreeSet::new();
-        let mut rows = Vec::new();
+        let mut instance_rows = Vec::new();
         for (node, change) in after.instances_since(before) {
             let (instance, action) = match change {
                 RowChange::Added(instance) => (instance, Change::Registered),
@@ -78,7 +79,7 @@ impl Difference {
             } else {
                 Some(&instance.address)
             };
-            rows.push(ChangeRow {
+            instance_rows.push(ChangeRow {
                 node,
                 service: instance.service.clone(),
                 instance: instance.id.clone(),
@@ -101,10 +102,11 @@ impl Difference {
                 self.rows.push(ChangeRow { service, ..row });
             }
         }
-        self.rows.append(&mut rows);
+        self.rows.append(&mut instance_rows);
     }
 
-    /// Adds a row for each change of status. A new output only changes the subjects.
+    /// Adds a row to the change log for each check that was added, was removed or has a new status.
+    /// A new output gets no row, but still makes clients read the check's node and service again.
     fn compare_checks(&mut self, before: &Registry, after: &Registry) {
         for change in after.checks_since(before) {
             let (check, action, earlier) = match &change {

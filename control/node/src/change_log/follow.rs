@@ -86,7 +86,10 @@ impl ChangeLog {
     }
 }
 
-/// Records changes until `stop` is cancelled.
+/// Fills the change log until `stop` is cancelled, by comparing successive states of the registry
+/// and by watching the leader, the members and user events.
+///
+/// A *row* describes one change. The *subjects* tell clients what to read again.
 pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: CancellationToken) {
     let mut leadership = cluster.leadership();
     let mut members = cluster.gossip().subscribe();
@@ -151,15 +154,19 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
         }
         seen = now;
 
-        let leads = leadership
+        let present_leader = leadership
             .borrow_and_update()
             .leader
             .as_ref()
             .and_then(|peer| cluster.name_of(peer));
-        if leads != leader {
+        if present_leader != leader {
             subjects.add(Subject::Leader);
-            rows.push(leader_row(seen.index(), leader.as_ref(), leads.as_ref()));
-            leader = leads;
+            rows.push(leader_row(
+                seen.index(),
+                leader.as_ref(),
+                present_leader.as_ref(),
+            ));
+            leader = present_leader;
         }
 
         if !records_rows {

@@ -67,8 +67,8 @@ impl AgentIssuer {
         Ok(node)
     }
 
-    /// Signs the key of an agent. Returns none if the agent has a certificate of the active root
-    /// and asked only for a newer one.
+    /// Issues the certificate of a client agent for its public key. Returns none if the agent has a
+    /// certificate of the active root, and asked only for one of another root.
     async fn sign(
         &self,
         agent: Agent,

@@ -72,7 +72,8 @@ impl Authority {
         self.shared.options.default_action
     }
 
-    /// The registry once it has a root certificate, which is created on first use.
+    /// Returns the registry once it has a root certificate for the service mesh. The primary
+    /// datacenter creates that root on first use.
     ///
     /// # Errors
     /// [`Error::Disabled`], or why the root could not be created.
@@ -92,12 +93,12 @@ impl Authority {
         }
 
         // The settings of the configuration file are validated like a body of the API.
-        let mut first = shared.options.first.clone();
-        let trust_domain = match first.remove(settings::TRUST_DOMAIN) {
+        let mut file_settings = shared.options.first.clone();
+        let trust_domain = match file_settings.remove(settings::TRUST_DOMAIN) {
             Some(serde_json::Value::String(id)) => id,
             _ => uuid::Uuid::new_v4().to_string(),
         };
-        let body = serde_json::json!({"Config": first}).to_string();
+        let body = serde_json::json!({"Config": file_settings}).to_string();
         let requested = settings::parse(body.as_bytes())?;
         let options = requested.options;
         let root = match &requested.own {
@@ -133,7 +134,8 @@ impl Authority {
     pub async fn configure(&self, body: &[u8]) -> Result<(), Error> {
         let requested = settings::parse(body)?;
 
-        // The write applies only to the state of the CA that it was made for.
+        // The write conflicts if the CA has changed since it was read here. It is then prepared
+        // again from the new state.
         for _ in 0..TRIES {
             let registry = self.started().await?;
             let now = now();

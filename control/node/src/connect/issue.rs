@@ -57,8 +57,9 @@ impl Authority {
             return Ok(leaf.clone());
         }
 
-        // Datacenters that sign with one root count in ranges of their own: 24 bits of the hash of
-        // the name stand above a counter of 39 bits.
+        // Datacenters that sign with one root must not repeat each other's serial numbers. So each
+        // counts in its own range: 24 bits of the hash of its name stand above a counter of 39
+        // bits.
         let (number, index) = self.next_serial().await?;
         let datacenter = &self.shared.options.datacenter;
         let range = registry.primary().map_or(0, |_| {

@@ -212,7 +212,7 @@ pub fn check(config: &Map<String, Value>) -> Result<(), String> {
     }
 }
 
-/// Parses and validates the body of a write.
+/// Parses and validates the body of a request that sets the CA configuration.
 pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
     let decoded: Result<Body, _> = from_slice(body, Unknown::Refuse);
     let Body {
@@ -298,7 +298,8 @@ fn lifetime(field: &str, text: &str, min: Duration) -> Result<Duration, Settings
     Ok(duration)
 }
 
-/// Validates the settings, also against each other.
+/// Validates the CA settings, each alone and against each other, and returns their parsed form. The
+/// result keeps `shown`, the settings as the API shows them.
 fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
     let leaf_ttl = lifetime("LeafCertTTL", &shown.leaf_cert_ttl, HOUR)?;
     let intermediate_ttl = lifetime("IntermediateCertTTL", &shown.intermediate_cert_ttl, HOUR)?;

@@ -177,7 +177,7 @@ fn for_key(
 
 /// Validates the root provided by the operator, or creates one for its key.
 pub(super) fn provided_root(
-    own: &ProvidedRoot,
+    provided: &ProvidedRoot,
     trust_domain: &str,
     serial: u64,
     ttl: Duration,
@@ -187,19 +187,19 @@ pub(super) fn provided_root(
         field,
         reason: reason.to_owned(),
     };
-    let key = callboard_cluster::tls::signing_key(own.key.reveal()).map_err(|_unusable_key| {
+    let key = callboard_cluster::tls::signing_key(provided.key.reveal()).map_err(|_unusable_key| {
         bad(
             "PrivateKey",
             "cannot be parsed; accepted: PKCS #8, SEC 1 or PKCS #1 in PEM, with a P-256, P-384, \
              RSA or Ed25519 key",
         )
     })?;
-    if own.certificate.is_empty() {
+    if provided.certificate.is_empty() {
         return for_key(&key, trust_domain, serial, ttl, now);
     }
 
     // A provided certificate must be a valid root of that key. No error quotes the input.
-    let der = CertificateDer::from_pem_slice(own.certificate.as_bytes())
+    let der = CertificateDer::from_pem_slice(provided.certificate.as_bytes())
         .map_err(|_not_pem| bad("RootCert", "contains no PEM certificate"))?;
     let (_, parsed) = X509Certificate::from_der(&der)
         .map_err(|_not_x509| bad("RootCert", "is not an X.509 certificate"))?;
@@ -287,7 +287,8 @@ fn subject_key_id(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
         })
 }
 
-/// The subject, byte for byte as encoded in the certificate: verifiers compare the encoded names.
+/// Copies the subject of a root certificate for cross-signing. Verifiers compare encoded names, so
+/// this fails unless the copy encodes to the same bytes.
 fn subject(certificate: &X509Certificate<'_>) -> Result<DistinguishedName, SignError> {
     let unusual = || SignError::Own {
         field: "RootCert",

@@ -100,8 +100,8 @@ pub struct ReplicationReport {
     pub error: Option<String>,
 }
 
-/// The local datacenter, then the others by name. The primary is listed even if it was never
-/// reached.
+/// Describes each known datacenter for operators: the local one, then the others by name. The
+/// primary is listed even if it was never reached.
 #[must_use]
 pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterReport> {
     let links = copies.links();
@@ -151,7 +151,8 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
     all
 }
 
-/// The row of another datacenter: the state of the link to it, and of the copies of its services.
+/// Describes another datacenter for operators: the state of the link to it, and how fresh this
+/// server's copies of its services are.
 fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
     let state = match status.connected {
         Some(_) if status.leaderless.is_some() => LinkState::Leaderless,
@@ -178,6 +179,7 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
     let servers = status.servers.len();
     let following = status.following.map(|result| FollowingReport {
         error: result.err(),
+        // "Ahead" compares how much two secondaries have replicated, so it is false at the primary.
         ahead: status.is_ahead && *copies.links().primary() != *copies.links().own(),
     });
     DatacenterReport {

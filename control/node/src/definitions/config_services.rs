@@ -191,12 +191,15 @@ impl ConfigServices {
         }
     }
 
-    /// Makes the definitions of this node equal to `rows`.
-    /// `owned` has the ids that were registered from files: only those may be deregistered.
+    /// Registers the services and checks of the configuration files, `rows`, and deregisters those
+    /// that the files have dropped.
+    ///
+    /// `self.owned` has the ids that were registered from files: only those may be deregistered.
     async fn replace(&self, rows: Vec<Definition>, wait: Wait) -> Result<(), DefinitionError> {
         let mut owned = self.owned.lock().await;
         let rows = self.with_sidecars(rows)?;
-        // Before they are registered: the scripts of these checks run even where others may not.
+        // The scripts of these checks may run even where other scripts may not. The runner must
+        // know them before they are registered.
         self.checks.set_own(
             rows.iter()
                 .flat_map(|row| &row.checks)
@@ -206,11 +209,11 @@ impl ConfigServices {
         let wanted = OwnedIds::of(&rows);
         // Saved before the write: after a crash in between, the ids are still known and can be
         // deregistered.
-        let all = owned.with(&wanted);
-        if all != *owned {
-            self.save_ids(&all)?;
+        let old_and_new = owned.with(&wanted);
+        if old_and_new != *owned {
+            self.save_ids(&old_and_new)?;
         }
-        *owned = all.clone();
+        *owned = old_and_new.clone();
 
         for row in &rows {
             // Writing it again would reset the status of its checks.
@@ -218,10 +221,11 @@ impl ConfigServices {
                 self.register(row, wait).await?;
             }
         }
-        self.deregister_unwanted(&all, &wanted, wait).await?;
+        self.deregister_unwanted(&old_and_new, &wanted, wait)
+            .await?;
 
         // Only once they are deregistered may the ids leave the list.
-        if wanted != all
+        if wanted != old_and_new
             && let Err(error) = self.save_ids(&wanted)
         {
             let error = &error as &dyn std::error::Error;
@@ -270,7 +274,8 @@ impl ConfigServices {
         Ok(())
     }
 
-    /// Adds a row for each proxy, with its present or a free port.
+    /// Adds a definition for each sidecar proxy that is nested in a service. A proxy without a
+    /// configured port gets its present one, or a free one.
     fn with_sidecars(&self, rows: Vec<Definition>) -> Result<Vec<Definition>, DefinitionError> {
         let registry = self.local.view();
         let node = &self.identity.node_name;

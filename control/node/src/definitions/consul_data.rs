@@ -85,8 +85,8 @@ impl ConsulData {
             .map(|id| id.to_string())
     }
 
-    /// Registers the services and checks with this agent. Each that is invalid is logged and left
-    /// out.
+    /// Registers with this agent the services and checks that a Consul agent left in the data
+    /// directory. Each that is invalid is logged and left out.
     ///
     /// # Errors
     /// If a file cannot be read, or the local state cannot be written.
@@ -96,7 +96,8 @@ impl ConsulData {
         let checks = self.files("checks")?;
         let states = self.files("checks/state")?;
 
-        // Unchanged files must not bring back what was deregistered here since.
+        // The same files are adopted only once. A second time would bring back what was
+        // deregistered here since.
         let mut adopted = AdoptionRecord {
             digest: digest(&(&services, &checks, &states)).to_string(),
             ..AdoptionRecord::default()
@@ -118,7 +119,8 @@ impl ConsulData {
                 }
             };
 
-            // The services come first, so one that is missing now will not be adopted.
+            // All services are registered before the separate checks, so a check whose service is
+            // missing at this point will never get it.
             let is_orphan = |new: &NewCheck| lacks_service(new, &local.view(), node);
             if instance.is_none() && checks.iter().any(is_orphan) {
                 error!(
@@ -302,10 +304,12 @@ fn instance(file: &Value) -> Result<Instance, Invalid> {
     )
 }
 
-/// Converts the file of a check. `states` are the files in which Consul keeps the last heartbeats.
+/// Converts the file in which a Consul agent stored a check into a registration of that check.
+/// `states` are the files in which Consul keeps the last heartbeats.
 fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invalid> {
     let row = &file["Check"];
-    // Maintenance mode has no definition. It is validated as a TTL check.
+    // The check of maintenance mode has no definition. It gets an arbitrary TTL to pass the
+    // validation, and loses it again below.
     let is_maintenance = !file["ChkType"].is_object();
     let mut request = if is_maintenance {
         json!({"TTL": "1h"})

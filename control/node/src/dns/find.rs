@@ -167,7 +167,8 @@ impl InstanceCache {
     }
 }
 
-/// The healthy instances that a key stands for, as far as the DNS token may see them.
+/// Finds the healthy instances of the service or prepared query that a DNS name asks for, as far as
+/// the DNS token may see them.
 fn find(view: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[HealthyInstance]> {
     let (service, tag) = match wanted {
         CacheKey::Service { service, tag } => (service, tag.as_deref()),
@@ -283,7 +284,8 @@ fn weight(
     }
 }
 
-/// Finds the rows for a lookup; `healthy` is the result of [`InstanceCache::healthy`].
+/// Finds the nodes, instances or addresses from which the response to a DNS lookup is built.
+/// `healthy` is the result of [`InstanceCache::healthy`] for that lookup.
 pub(super) fn find_rows<'a>(
     RegistryView {
         registry, access, ..

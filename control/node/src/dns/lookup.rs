@@ -172,7 +172,8 @@ impl Search<'_> {
         }
     }
 
-    /// The rows of this datacenter, or those to which a prepared query fails over.
+    /// Looks up a DNS question in this datacenter. If it is for a prepared query that finds no
+    /// instance here, returns the instances of the datacenter to which the query fails over.
     async fn here(&self) -> RowsByType {
         let Finder {
             cluster,
@@ -322,13 +323,16 @@ impl Search<'_> {
         )
     }
 
-    /// The rows that the registry of a `datacenter` has for the question. `instead` replaces its
-    /// healthy instances.
+    /// Looks up the DNS question in `view`, for each record type, and labels the result as found in
+    /// `datacenter`.
+    ///
+    /// `failover_instances` are used instead of the healthy instances of `view`, if a prepared
+    /// query has failed over.
     fn rows(
         &self,
         view: RegistryView,
         datacenter: &str,
-        instead: Option<Arc<[HealthyInstance]>>,
+        failover_instances: Option<Arc<[HealthyInstance]>>,
     ) -> RowsByType {
         let Question {
             lookup,
@@ -341,8 +345,8 @@ impl Search<'_> {
             ..Settings::default()
         };
 
-        let mut rows = InstanceCache::new(view, *only_passing);
-        let mut healthy = instead.unwrap_or_else(|| rows.healthy(lookup));
+        let mut cache = InstanceCache::new(view, *only_passing);
+        let mut healthy = failover_instances.unwrap_or_else(|| cache.healthy(lookup));
         // A client in another datacenter may need the WAN addresses.
         let translates = self.translates_addresses && datacenter != self.home;
         if translates {
@@ -358,7 +362,7 @@ impl Search<'_> {
         let rng = fastrand::Rng::new();
         let found = RowsByType::new(|kind| {
             match find_rows(
-                rows.view(),
+                cache.view(),
                 &settings,
                 lookup,
                 kind,
@@ -369,7 +373,7 @@ impl Search<'_> {
                 LookupResult::Node(row) if translates => {
                     let node = NodeName::parse(row.name)
                         .ok()
-                        .and_then(|name| rows.view().registry.node(&name));
+                        .and_then(|name| cache.view().registry.node(&name));
                     node.map_or(FoundRows::Nothing, |node| {
                         LookupResult::Node(node_row(&node_for_wan(node), None)).into()
                     })

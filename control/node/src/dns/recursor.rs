@@ -37,7 +37,9 @@ const RECORDS_MAX: usize = 64;
 /// addresses.
 const HOSTS_MAX: usize = 16;
 
-/// Completes a query that needs other servers. Returns the response, or `None` if there is none.
+/// Completes a DNS query that this node cannot respond to alone. `step` says what is missing: a
+/// lookup by a Callboard server, the response of a recursor, or the addresses of host names.
+/// Returns the encoded response, or `None` if none is to be sent.
 pub(super) async fn finish(
     shared: &Shared,
     responder: &mut Responder,
@@ -49,7 +51,7 @@ pub(super) async fn finish(
         return None;
     };
 
-    // The rows of a server come first: they may in turn need the recursors.
+    // The lookup by a server comes first, because its result may in turn need the recursors.
     let step = match (step, &shared.remote) {
         (Step::Ask(client), Some(remote)) => {
             match remote.find(&shared.options, &request.name, client).await {
@@ -100,14 +102,15 @@ pub(super) async fn finish(
     Some(responder.bytes().to_vec())
 }
 
-/// Resolves a host name: within the zone first, then with the recursors.
+/// Resolves a host name that a node or instance has as its address. Returns its address records,
+/// and the CNAME records that lead to them. Names outside the zone go to the recursors.
 async fn resolve(
     shared: &Shared,
     responder: &mut Responder,
     host: &str,
     asked: RecordType,
 ) -> Vec<Record> {
-    // Targets of SRV records need addresses.
+    // Every other type of query, such as SRV, gets the IPv4 addresses of the host.
     let asked = if asked == RecordType::Aaaa {
         RecordType::Aaaa
     } else {
@@ -124,6 +127,7 @@ async fn resolve(
         }
         let reply: Reply = match &shared.remote {
             Some(remote) => {
+                // This node asks for itself, so the lookup has no client address.
                 let Some(rows) = remote
                     .find(&shared.options, &host, Ipv4Addr::UNSPECIFIED.into())
                     .await
@@ -249,6 +253,7 @@ async fn exchange(
     question: &[u8],
     carrier: Carrier,
 ) -> io::Result<Vec<u8>> {
+    // The socket counts against the process's limit of file descriptors until the exchange ends.
     let _descriptor = Descriptor::take(Purpose::Client)?;
     let mut reply = Vec::new();
     match carrier {

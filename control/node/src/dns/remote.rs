@@ -61,7 +61,10 @@ impl Remote {
         }
     }
 
-    /// The rows for a name; `None` if no server responds and the name was not looked up before.
+    /// Looks up a DNS name for which this node's registry may not suffice. A server searches by
+    /// itself, also in other datacenters; a client agent asks a server.
+    ///
+    /// Returns `None` if the lookup fails, unless a client agent remembers an earlier result.
     pub(super) async fn find(
         &self,
         options: &DnsOptions,
@@ -88,7 +91,8 @@ impl Remote {
         };
         let token = self.finder.acl.dns_token();
 
-        // A server finds the rows itself, and has its copies for an outage.
+        // A server need not remember results: it keeps copies of the services of other datacenters
+        // for an outage.
         if self.finder.cluster.is_server() {
             let rows = self
                 .finder
@@ -102,8 +106,8 @@ impl Remote {
         let lookup = &(lookup, there);
 
         for _ in 0..TRIES {
-            // The permissions are noted before the request: the rows may be those of a token that
-            // has changed since.
+            // Remembered rows are served only under the same permissions. Those are noted before
+            // the request, so that a change during it invalidates the rows.
             let asked = Instant::now();
             let permissions = self.permissions();
             let rows = self.finder.cluster.look_up(&token, &question).await;

@@ -114,7 +114,8 @@ impl Responder {
         )
     }
 
-    /// Responds to a valid query from this node's registry, unless other servers are needed.
+    /// Writes the response to a valid query from this node's registry, or returns the step for
+    /// which a recursor or a Callboard server is needed.
     fn answer(&mut self, request: &Request<'_>, carrier: Carrier, from: IpAddr) -> Step {
         let options = self.options.clone();
         let asked = options.zone.lookup(&request.name);
@@ -208,7 +209,8 @@ impl Responder {
         }
     }
 
-    /// The records of a host name within the zone, and the host names that they refer to.
+    /// Looks up a host name of the zone in this node's registry, for a response that refers to that
+    /// host. The reply is not sent: the caller takes its records, and follows the host names in it.
     pub(super) fn own_records(&mut self, host: &str, record_type: RecordType) -> Reply {
         let options = self.options.clone();
         let asked = options.zone.lookup(host);
@@ -217,6 +219,7 @@ impl Responder {
 
         let asker = Asker {
             agent: options.node.as_ref(),
+            // This node asks for itself, so there is no client to sort by distance from.
             address: None,
         };
         let view = self.rows.view();
@@ -235,6 +238,8 @@ impl Responder {
         let query = Query {
             name: host,
             record_type,
+            // Plain UDP would limit the number of answers. That is left to the response in which
+            // these records are sent.
             transport: Transport::Tcp,
             random,
             serial: serial(),

@@ -50,7 +50,9 @@ pub fn serve(
     })
 }
 
-/// Like [`serve`], with any source of registry states.
+/// Serves DNS on the given sockets until `stop` is cancelled, then gives open queries `DRAIN_MAX`
+/// to finish. `source` returns the present state of the registry, and `remote` looks up the names
+/// for which that does not suffice.
 pub(super) async fn serve_from(
     source: ViewSource,
     remote: Option<Arc<Remote>>,
@@ -73,7 +75,7 @@ pub(super) async fn serve_from(
     let readers = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(READERS_MAX);
-    let ports = Tasks::default();
+    let socket_tasks = Tasks::default();
     for socket in udp {
         // Several tasks read one socket. With SO_REUSEPORT and a socket each, a second process
         // could bind the same port unnoticed.
@@ -82,7 +84,7 @@ pub(super) async fn serve_from(
             let shared = shared.clone();
             let socket = socket.clone();
             let read = move || udp::read(shared.clone(), socket.clone());
-            ports.restarting("DNS over UDP", read);
+            socket_tasks.restarting("DNS over UDP", read);
         }
     }
 
@@ -93,12 +95,12 @@ pub(super) async fn serve_from(
         let listener = Arc::new(listener);
         let slots = slots.clone();
         let accept = move || tcp::accept(shared.clone(), listener.clone(), slots.clone());
-        ports.restarting("DNS over TCP", accept);
+        socket_tasks.restarting("DNS over TCP", accept);
     }
 
     // The sockets end first, so that no query begins while the open ones are awaited.
     stop.cancelled().await;
-    ports.ended().await;
+    socket_tasks.ended().await;
     shared.tasks.close();
     if tokio::time::timeout(DRAIN_MAX, shared.tasks.wait())
         .await

@@ -54,10 +54,11 @@ impl Exec {
         mpsc::channel(CALLS_MAX)
     }
 
-    /// Starts the announced job in a task of its own.
+    /// Starts the job of remote execution (`consul exec`) that an event announces, in a task of its
+    /// own. The job's command and results are keys in the KV store.
     async fn start_job(&self, event: &UserEvent, jobs: &TaskTracker, stop: &CancellationToken) {
-        let call = match read_call(event) {
-            Ok(call) => call,
+        let announcement = match read_call(event) {
+            Ok(announcement) => announcement,
             Err(reason) => {
                 warn!(
                     event = event.id,
@@ -71,7 +72,7 @@ impl Exec {
             self.cluster.clone(),
             self.acl.clone(),
             self.node.clone(),
-            call,
+            announcement,
             stop.clone(),
         );
         // A job that is announced again while it runs must not start a second time.
@@ -83,7 +84,8 @@ impl Exec {
             return;
         };
 
-        // The acknowledgement is written first: a node that has no room still tells the caller so.
+        // The acknowledgement is written before a slot is taken, so that the caller also hears from
+        // a node that runs too many jobs and refuses this one.
         let job = match acknowledge(&store).await {
             Ok(job) => job,
             Err(error) => return log_not_started(&store, &error),

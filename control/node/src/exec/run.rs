@@ -54,7 +54,8 @@ impl From<JobStoreError> for Halt {
     }
 }
 
-/// Runs a job to its end and writes its results.
+/// Runs the program of a remote execution to its end, and writes its output and exit code to the KV
+/// store for the caller. Returns the exit code.
 ///
 /// # Errors
 /// If the results could not be written; the program was stopped.
@@ -63,7 +64,8 @@ pub(super) async fn run(
     job: Job,
     stop: &CancellationToken,
 ) -> Result<i32, JobStoreError> {
-    // The caller gives up on a node that is silent for `wait`, so an empty piece is due by then.
+    // The caller gives up on a node that is silent for `wait`. So a program without output gets an
+    // empty piece of output written after `silence`.
     let wait = Duration::from_nanos(job.wait.max(0).unsigned_abs());
     let silence = wait.clamp(SILENCE_SHORTEST, SILENCE_LONGEST);
     let mut results = ResultWriter {
@@ -117,9 +119,10 @@ fn code(status: ExitStatus) -> i32 {
         .unwrap_or(NO_CODE)
 }
 
-/// Writes the output until the program exits.
-/// It is stored in pieces. One that is not full waits briefly for more, and an empty one is written
-/// after `silence` without output.
+/// Writes the output of a remotely executed program to the KV store until the program exits.
+///
+/// The output is stored in pieces. One that is not full waits briefly for more, and an empty one is
+/// written after `silence` without output.
 async fn write_output(
     program: &mut ChildProcess,
     output: &mut ProcessOutput,
@@ -129,10 +132,10 @@ async fn write_output(
     let mut pending = Pending::new(OUTPUT_MAX);
     let mut buffer = [0; PIECE_MAX];
     // When the output that does not fill a piece is due.
-    let mut flush = None;
+    let mut flush_at = None;
 
     let status = loop {
-        let due = next_deadline(flush, results.last_write + silence);
+        let due = next_deadline(flush_at, results.last_write + silence);
         tokio::select! {
             status = program.wait() => break status.map_err(Halt::ChildProcess)?,
             read = output.next(&mut buffer) => {
@@ -140,16 +143,16 @@ async fn write_output(
                 pending.push(&buffer[..read]);
                 while let Some(piece) = pending.full_piece() {
                     results.write_piece(&piece).await?;
-                    flush = None;
+                    flush_at = None;
                 }
-                if flush.is_none() && !pending.is_empty() {
-                    flush = Some(Instant::now() + FLUSH_AFTER);
+                if flush_at.is_none() && !pending.is_empty() {
+                    flush_at = Some(Instant::now() + FLUSH_AFTER);
                 }
             }
             () = sleep_until(due) => {
                 // An empty piece shows that the program is still running.
                 results.write_piece(&pending.next_piece().unwrap_or_default()).await?;
-                flush = None;
+                flush_at = None;
             }
         }
     };
@@ -265,9 +268,10 @@ fn without_tokens(mut command: Command) -> Command {
     command
 }
 
-/// Starts the program of a job. The file of a script is returned too, and must outlive it.
+/// Starts the program of a remote execution. If it is a script, its temporary file is returned too,
+/// and must be kept until the program has ended.
 async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>), ProgramError> {
-    // A job has arguments, a script or a command for the shell. They count in this order.
+    // Arguments take precedence over a script, and a script over a command for the shell.
     if !job.args.is_empty() || job.script.is_empty() {
         let by_shell = job.args.is_empty();
         let words = if by_shell {

@@ -10,7 +10,8 @@ use std::time::SystemTime;
 use procfs_core::{CpuInfo, FromRead as _, Meminfo, Uptime};
 use serde_json::{Value, json};
 
-/// The host's data under Consul's names.
+/// Collects the memory, processors, disk and operating system of this host, under Consul's field
+/// names. A source that cannot be read is listed in `Errors`.
 #[must_use]
 pub fn read() -> Value {
     let mut errors = Vec::new();
@@ -22,7 +23,7 @@ pub fn read() -> Value {
     let uptime = noting(&mut errors, "/proc/uptime", Uptime::from_file)
         .map_or(0, |up| up.uptime_duration().as_secs());
 
-    let release = release(
+    let os_release = release(
         &noting(&mut errors, "/etc/os-release", std::fs::read_to_string).unwrap_or_default(),
     );
     let system = noting(&mut errors, "uname", |_| nix::sys::utsname::uname());
@@ -37,7 +38,7 @@ pub fn read() -> Value {
     let now = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    let text = |key: &str| release.get(key).cloned().unwrap_or_default();
+    let text = |key: &str| os_release.get(key).cloned().unwrap_or_default();
 
     let disk = noting(&mut errors, "/", nix::sys::statvfs::statvfs).map(|found| {
         disk(

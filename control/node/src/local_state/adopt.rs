@@ -9,8 +9,9 @@ use callboard_registry::Registry;
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
 
-/// The services and checks on a node that were registered with its agent, as far as the rows show
-/// it.
+/// Rebuilds the entries of an agent's local state from the registry, for when its own files are
+/// missing or incomplete. Returns the services and checks on `node` that, as far as their rows
+/// show, were registered with the agent.
 pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, Entry)> {
     let entry = |instance, checks| {
         Entry::Registered(Registered {
@@ -28,7 +29,8 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
             .collect()
     };
 
-    // A service with a check of the catalog was registered there, not with the agent.
+    // A service with a check from the catalog API was itself registered through that API, and not
+    // with the agent.
     let has_catalog_check = |id: &InstanceId| {
         let mut checks = registry.checks_of(node, id);
         checks.any(|check| check.owner == CheckOwner::Catalog)

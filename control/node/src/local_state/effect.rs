@@ -22,14 +22,16 @@ pub(super) fn after(before: &Registry, command: &Command) -> Result<Registry, Re
     }
 }
 
-/// The rows of a command that registers a new service with new checks, if `written` has exactly
-/// these for it. Then `written` can stand for the result of [`after`], which would apply the
-/// command a second time.
-pub(super) fn added(
-    before: &Registry,
-    command: &Command,
-    written: &Registry,
-) -> Option<Registered> {
+/// Returns the entry for the agent's local state after a command has registered a new service, by
+/// taking the service and its checks from the real registry.
+///
+/// This is a shortcut for the most common write. In general, the effect of a command is found with
+/// [`after`], which applies it a second time, to a clone of the registry.
+///
+/// `before` is the state before the command, and `latest` the real registry after it. Returns
+/// `None` unless the service and all its checks are new, and `latest` has them as the command gave
+/// them.
+pub(super) fn added(before: &Registry, command: &Command, latest: &Registry) -> Option<Registered> {
     let Command::Register(registration) = command else {
         return None;
     };
@@ -39,11 +41,12 @@ pub(super) fn added(
         return None;
     }
 
-    // Another write may have changed the rows since the command was applied.
-    let row = written
+    // Another write may have changed the service or its checks since the command was applied, so
+    // both are compared with the command.
+    let row = latest
         .registration(node, &instance.id)
         .filter(|row| row.same_as(instance))?;
-    let mut checks: Vec<_> = written.checks_of(node, &instance.id).cloned().collect();
+    let mut checks: Vec<_> = latest.checks_of(node, &instance.id).cloned().collect();
     let is_new_and_written = |check: &Check| {
         before.check(node, check.id.as_str()).is_none()
             && checks
@@ -59,12 +62,14 @@ pub(super) fn added(
         return None;
     }
 
+    // The local state holds only the checks that were registered with this agent.
     checks.retain(|check| is_of_agent(check));
     checks.shrink_to_fit();
     Some(Registered {
         instance: Some(row.clone()),
         checks,
         newer: Default::default(),
+        // A placeholder: the caller sets the writer of the command.
         writer: Writer::Client,
     })
 }

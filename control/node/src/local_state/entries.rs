@@ -120,7 +120,8 @@ impl Entries {
         changed
     }
 
-    /// The keys of all entries that a write may have changed.
+    /// Returns the keys of all entries of the local state that a write may have changed. An *entry*
+    /// is a service with its checks, or a check of its own.
     fn keys_touched(&self, write: LocalWrite<'_>, effect: &Effect<'_>) -> BTreeSet<Key> {
         let (service, mut checks) = match write {
             LocalWrite::Register(registration) => {
@@ -135,7 +136,8 @@ impl Entries {
         };
 
         // A write of a service can also remove or move checks that it does not name. A check that
-        // stands for an operator's decision is left out: deregistering it would end the decision.
+        // stands for an operator's decision, such as maintenance, is left out: deregistering it
+        // would end the decision.
         let mut keys = BTreeSet::new();
         if let Some(service) = service {
             keys.insert(Key::Service(service.clone()));
@@ -322,7 +324,8 @@ impl Entries {
             .collect()
     }
 
-    /// The commands that give the registry the rows of an entry; none if it has them.
+    /// Returns the commands that bring the registry in line with a service or check that is
+    /// registered with this agent; none if the registry has it as it is.
     fn register(
         &self,
         ours: &Registered,
@@ -364,7 +367,8 @@ impl Entries {
             })));
         }
 
-        // So a status that was reported while there was no leader needs a command of its own.
+        // The registration above changes the status of no known check. A status that was reported
+        // while there was no leader (`newer`) therefore needs a command of its own.
         let newer = ours
             .checks
             .iter()
@@ -380,8 +384,9 @@ impl Entries {
         commands
     }
 
-    /// The rows of this node that the agent does not know, with the commands that remove them.
-    /// Those that applications keep registered are not its own to remove.
+    /// Finds the services and checks that the registry has on this node but that were not
+    /// registered with this agent, and returns the commands that remove them. Those that
+    /// applications keep registered by themselves are left alone.
     pub(super) fn unknown_in(&self, registry: &Registry) -> Vec<(Key, Command)> {
         let is_known = |key: &Key| self.by_key.contains_key(key);
 
@@ -395,8 +400,9 @@ impl Entries {
             .map(|instance| Key::Service(instance.id.clone()))
             .collect();
 
-        // The checks of an unknown service go with it. The leader keeps `SERF_HEALTH`, the bridge
-        // keeps `MASK`, and operators keep the checks that stand for their decisions.
+        // The checks of an unknown service are removed with it. Others are not this agent's to
+        // remove: `SERF_HEALTH` is the leader's, `MASK` belongs to the bridge to Consul, and some
+        // stand for an operator's decision, such as maintenance.
         let known: HashSet<&CheckId> = self
             .registered()
             .flat_map(|(_, entry)| &entry.checks)

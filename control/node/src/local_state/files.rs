@@ -47,7 +47,11 @@ pub(super) struct StoredState {
 }
 
 impl Files {
-    /// Opens the directory or creates it. Damaged files are set aside.
+    /// Opens or creates the directory in which the agent stores its registrations, and reads them
+    /// from its journal. The returned state also tells whether entries may be missing, and whether
+    /// the last run was killed.
+    ///
+    /// A damaged journal is set aside, and rewritten from its readable lines.
     pub(super) fn open(folder: PathBuf) -> io::Result<(Files, StoredState)> {
         DirBuilder::new()
             .recursive(true)
@@ -59,21 +63,24 @@ impl Files {
         let lines = fs::read(&path)?;
         let mut contents = Contents::read(&lines[..])?;
         let is_damaged = contents.damaged > 0;
-        // The mark goes before the journal loses its damaged lines. After a crash in between, the
-        // next start still knows that entries may be missing.
+        // The file `COMPLETE` says that no entry is missing. It is removed before the journal loses
+        // its damaged lines, so that the next start knows of the loss even after a crash in
+        // between.
         let length = if is_damaged {
             set_aside(&path, &lines)?;
             remove(&folder, COMPLETE)?;
             private_files::replace_with(&path, |to| contents.write(to))?
         } else {
-            // What follows the last line is the reserve, or a write that was never acknowledged.
+            // New lines are appended after the last whole one. What follows it is zeros that
+            // reserve disk space, or a write that was never acknowledged.
             lines
                 .iter()
                 .rposition(|byte| *byte == b'\n')
                 .map_or(0, |last| last as u64 + 1)
         };
 
-        // Only a graceful stop leaves its time behind, so none means a kill.
+        // A stored check status may have expired while the agent was down. `stopped` is how long
+        // that was. Only a graceful stop records its time, so none means a kill.
         let stopped = take_stopped(&folder);
         for entry in contents.entries.values_mut() {
             entry.restart(stopped);
@@ -112,8 +119,9 @@ impl Files {
     }
 }
 
-/// Converts the files of version 1, if there are any, to a journal. They stay valid until their
-/// mark is removed, so the next start repeats an interrupted conversion.
+/// Converts the local state from version 1 of its format, which has a file for each entry, to a
+/// journal. The old files stay valid until their mark is removed, so the next start repeats an
+/// interrupted conversion.
 ///
 /// A *mark* is a file whose presence says that no entry is missing. Each version has its own.
 fn convert_version_1(folder: &Path) -> io::Result<()> {

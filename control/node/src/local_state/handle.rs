@@ -103,9 +103,12 @@ pub(super) struct Shared {
 }
 
 impl LocalState {
-    /// Opens the local state. The first time, and after an earlier release ran, it takes over what
-    /// the copy of the registry in the data directory has for this node. The copy may lack the
-    /// last writes, which the first sync adds.
+    /// Opens the local state: the services and checks that are registered with this agent, as
+    /// stored in `folder`.
+    ///
+    /// Entries may be missing there: the first time, after damage, or after a Callboard version
+    /// without local state ran. They are then adopted from this node's copy of the registry. That
+    /// copy may lack the last writes, which the first sync with the leader adds.
     ///
     /// # Errors
     /// If the directory cannot be created or read.
@@ -133,13 +136,14 @@ impl LocalState {
             entries = Entries::new(node.clone(), stored.entries);
 
             if stored.incomplete || outdated {
-                // The mark stays until `complete` has succeeded, even if the agent is killed
-                // before.
+                // This is recorded on disk first, so that the next start adopts again if the agent
+                // is killed before the state is complete.
                 files.set_incomplete()?;
 
                 let registry = cluster.registry();
-                // In a new data directory, nothing was registered, whatever the registry has under
-                // the name of this node.
+                // The leader may have more entries, unless the data directory is new: it had no
+                // entries, and its copy of the registry lacks this node. Nothing was registered
+                // with this agent then.
                 incomplete = stored.used || registry.node(&node).is_some();
                 let adopted = entries.adopt(registered_on(&registry, &node));
                 files
@@ -222,14 +226,19 @@ impl LocalState {
         Arc::new(view)
     }
 
-    /// Writes a registration, a deregistration or the status of a check on this node.
+    /// Writes a registration, a deregistration or the status of a check of this node to the
+    /// registry, and records it in the agent's local state. Without a leader, it is stored only
+    /// locally, and reaches the registry later.
     ///
     /// # Errors
     /// If the registry refuses it, or it is a registration and the data directory cannot be
     /// written.
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let command = Arc::new(command);
-        // The attempt is stored before the registry can have the write.
+        // The start of the write is stored before it is proposed. If the agent is killed before it
+        // has stored the result, the next start knows to look for that in the registry. `answer` is
+        // the right to respond to the client, which `attempt` takes away if the leader stays
+        // silent.
         let write = {
             let local = self.clone();
             let writer = writer.clone();
@@ -305,10 +314,13 @@ impl LocalState {
         }
     }
 
-    /// Returns `None` if the client got a response meanwhile. Takes `begun` if its end is stored
-    /// with the result.
-    /// `begun` is the stored attempt of this write, and `answer` the right to respond to its
-    /// client. The result is recorded in the entries only with that right.
+    /// Proposes a client's command, and records its effect in the agent's local state and on disk.
+    ///
+    /// `answer` is the right to respond to the client. If it is gone, the client got a response
+    /// while this waited for the leader: nothing is recorded then, and the result is `None`.
+    ///
+    /// `begun` identifies the journal record of the write's start. It is taken if the write's end
+    /// is stored here, together with the changed entries.
     async fn write_to_registry(
         &self,
         writer: &Writer,
@@ -327,11 +339,14 @@ impl LocalState {
             return Some(Err(error.into()));
         }
 
-        // An earlier write that may still take effect must not bring back what this one removes.
+        // An earlier write whose client got a response without the leader may still take effect,
+        // and bring back what this one removes. The registry shows the final result only if there
+        // is no such write.
         let settled = self.shared.unsettled.load(Ordering::Acquire) == 0;
         let registry = self.shared.cluster.registry();
 
-        // A new service is the usual case, and needs no second application of the command.
+        // The effect of a command is found by applying it to `before`. A new service, the usual
+        // case, is instead taken from the registry as it is.
         let added = added(&before, command, &registry);
         let is_added = added.is_some();
         let changed = if let Some(key) = added.and_then(|rows| self.add(rows, writer, settled)) {
@@ -350,7 +365,7 @@ impl LocalState {
             self.record(command, &effect, writer)
         };
 
-        // The states are freed before the wait for the disk.
+        // These versions of the registry are freed before the wait for the disk.
         drop((before, registry));
         let ended = begun.take_if(|_| !changed.is_empty());
         self.store(&changed, ended.as_slice(), Space::Reserve).await;
@@ -433,12 +448,12 @@ impl LocalState {
         instance.is_none_or(has_service) && checks.iter().all(has_check)
     }
 
-    /// Runs a write of the registry to its end, also if the client is gone. Returns `None` when
-    /// there is no leader: the write may still take effect, and nothing else is written before
-    /// its end is known.
+    /// Runs a write of the registry to its end, also if the client is gone, but waits for it only
+    /// while there is a leader. Returns `None` when there is none: the write may still take effect,
+    /// and `sync` writes nothing before its end is known.
     ///
-    /// `write` must call [`Answer::take`] before it uses its result, and return `None` if that
-    /// fails.
+    /// The write and this function race for the right to respond to the client. So `write` must
+    /// call [`Answer::take`] before it uses its result, and return `None` if that fails.
     pub async fn attempt<T, F>(&self, write: impl FnOnce(Answer) -> F) -> Option<T>
     where
         T: Send + 'static,
@@ -476,8 +491,9 @@ impl LocalState {
             () = self.leaderless() => {}
         }
 
-        // The write is counted before the right to respond is taken: the task uncounts it as soon
-        // as it finds the right gone.
+        // `unsettled` counts the writes that go on after their client got a response. It is raised
+        // before the right to respond is taken, because the task lowers it as soon as it finds the
+        // right gone.
         self.shared.unsettled.fetch_add(1, Ordering::AcqRel);
         if answer.take() {
             return None;

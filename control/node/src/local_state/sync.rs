@@ -40,7 +40,8 @@ const REFUSED_PAUSE_LAST: Duration = Duration::from_secs(600);
 /// long.
 const REAP_DELAY: Duration = Duration::from_secs(5);
 
-/// Runs until `stop` is cancelled.
+/// Keeps the registry in line with the services and checks that are registered with this agent
+/// (Consul's anti-entropy), until `stop` is cancelled.
 pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let topics = [Topic::Nodes, Topic::Services, Topic::Checks];
@@ -58,6 +59,8 @@ pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()>
 
         loop {
             let mut pause = sync.round().await;
+            // Changes that could not be stored, as on a full disk, are tried again after each
+            // round.
             if !local.store_again().await {
                 pause = pause.min(STORE_RETRY);
             }
@@ -105,7 +108,8 @@ struct RefusedEntry {
 }
 
 impl Sync {
-    /// Compares once and writes what is missing. Returns the pause before the next round.
+    /// Runs one round of anti-entropy: compares this agent's services and checks with the registry,
+    /// and writes what differs. Returns the pause before the next round.
     async fn round(&mut self) -> Duration {
         let local = self.local.clone();
         let cluster = &local.shared.cluster;
@@ -114,7 +118,7 @@ impl Sync {
         }
 
         // A full sync compares all entries, and also removes the rows that this agent does not
-        // know.
+        // know. It is periodic, and also due soon after a server has appeared.
         let members = cluster.members();
         let servers = members
             .iter()
@@ -124,17 +128,21 @@ impl Sync {
             Instant::now(),
             fastrand::f64(),
         );
-        let full = self.full.due() <= Instant::now();
-        self.compared.take_if(|_| full);
+        let is_full_sync = self.full.due() <= Instant::now();
+        // Without the state of the last comparison, the next one covers all entries.
+        self.compared.take_if(|_| is_full_sync);
 
         // Usually this node's copy of the registry shows that there is nothing to do.
         let registry = cluster.registry();
-        let removes = {
+        let has_removals = {
             let entries = local.shared.entries.lock();
-            entries.has_deregistered() || full && !entries.unknown_in(&registry).is_empty()
+            entries.has_deregistered() || is_full_sync && !entries.unknown_in(&registry).is_empty()
         };
-        if self.has_caught_up && !removes && self.compare(|| cluster.registry()).await.is_empty() {
-            if full {
+        if self.has_caught_up
+            && !has_removals
+            && self.compare(|| cluster.registry()).await.is_empty()
+        {
+            if is_full_sync {
                 self.full
                     .done(members.len(), Instant::now(), fastrand::f64());
             }
@@ -160,7 +168,7 @@ impl Sync {
         if cluster.is_leaving() {
             return LEAVING_PAUSE;
         }
-        if full {
+        if is_full_sync {
             if self.remove_unknown(&view.registry).await {
                 self.full
                     .done(members.len(), Instant::now(), fastrand::f64());
@@ -221,7 +229,8 @@ impl Sync {
         pause
     }
 
-    /// Removes what this agent does not know. Returns false if a later attempt may succeed.
+    /// Deregisters the services and checks that the registry has on this node, but that were not
+    /// registered with this agent. Returns false if one failed in a way that a retry may mend.
     async fn remove_unknown(&mut self, registry: &Registry) -> bool {
         let unknown = self.local.shared.entries.lock().unknown_in(registry);
         self.unremovable
@@ -268,17 +277,21 @@ impl Sync {
         complete
     }
 
-    /// Adopts changes from the registry. Returns the writes that the registry lacks and that are
-    /// due.
+    /// Compares this agent's services and checks with the registry, and returns the writes that the
+    /// registry lacks, except those that wait after a refusal.
+    ///
+    /// In the other direction, it adopts and stores what the registry decides: the status of
+    /// checks, and tags that other clients may change.
     async fn compare(&mut self, registry: impl Fn() -> Arc<Registry>) -> MissingWrites {
         let shared = self.local.shared.clone();
         let (changed, missing) = {
             let mut entries = shared.entries.lock();
-            // Within the lock: an earlier state would seem to lack the entries that were recorded
-            // since.
+            // The registry is read within the lock: an earlier state would seem to lack the entries
+            // that were recorded since.
             let registry = &registry();
 
-            // If the last comparison found nothing missing, only what has changed since can be.
+            // `ahead` says that the registry may lack something of the local state. Without it,
+            // only the entries that have changed since the last comparison need another one.
             let mut keys = match self.compared.replace(registry.clone()) {
                 Some(before) if !shared.ahead.load(Ordering::Acquire) => {
                     entries.keys_changed(&before, registry)
@@ -391,8 +404,9 @@ impl Sync {
     /// Forgets services that the leader deregistered because they stayed critical. They would be
     /// registered again otherwise.
     async fn forget_reaped(&mut self, registry: &Registry) {
-        // This node's timers start a little after the leader's, so they are read ahead.
-        let late = Instant::now() + REAP_DELAY;
+        // This node's timers start a little after the leader's, so one that is due within
+        // `REAP_DELAY` counts as due.
+        let soon = Instant::now() + REAP_DELAY;
         let mut reaped = Vec::new();
         {
             let mut entries = self.local.shared.entries.lock();
@@ -410,7 +424,7 @@ impl Sync {
                 // The service is missing. Whether it was reaped or lost shows only in how long it
                 // had been critical.
                 let reaps = self.reaps.remove(key).unwrap_or_default();
-                if reaps.values().any(|reap| reap.is_due(late)) {
+                if reaps.values().any(|reap| reap.is_due(soon)) {
                     info!(
                         instance = %instance.id,
                         "forgetting a service that was deregistered because it stayed critical"

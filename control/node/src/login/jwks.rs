@@ -91,8 +91,9 @@ impl KeySet {
         self.last.lock().clone()
     }
 
-    /// Returns the result of a fetch that is not older than the arrival of a login.
-    async fn refresh(&self, source: &JwksUrl, arrived: Instant) -> Arc<Fetched> {
+    /// Fetches the signing keys of a JWT auth method for a login that `arrived` at the given time,
+    /// unless a fetch since then already has a result. Fetches begin at least `PAUSE` apart.
+    async fn refresh(&self, jwks: &JwksUrl, arrived: Instant) -> Arc<Fetched> {
         // The lock is held during the fetch. The logins that wait for it then share its result.
         let mut next = self.next_fetch.lock().await;
         let last = self.last();
@@ -100,14 +101,15 @@ impl KeySet {
             return last.clone();
         }
 
-        // The pause is set first, so that it also holds if the client leaves during the fetch.
+        // The time of the next fetch is set before this one begins, so that it also holds if the
+        // client leaves meanwhile.
         if let Some(next) = *next {
             sleep_until(next).await;
         }
         let begun = Instant::now();
         *next = Some(begun + PAUSE);
 
-        let fetched = Arc::new(match fetch(source).await {
+        let fetched = Arc::new(match fetch(jwks).await {
             Ok(keys) => Fetched {
                 keys: Arc::new(keys),
                 error: None,
@@ -117,7 +119,7 @@ impl KeySet {
                 // Any client can cause a fetch, so the same failure is logged only once.
                 if last.as_ref().and_then(|last| last.error.as_ref()) != Some(&reason) {
                     warn!(
-                        url = source.url,
+                        url = jwks.url,
                         reason,
                         "fetching the keys of an auth method failed; keeping the known ones"
                     );

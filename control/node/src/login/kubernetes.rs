@@ -195,7 +195,8 @@ impl Kubernetes {
         serde_json::from_slice(&response.body).map_err(|error| Error(format!("{path}: {error}")))
     }
 
-    /// The service account of a token, or why the token is not a valid one of a service account.
+    /// Asks the Kubernetes API server to review a bearer token. Returns its service account, or why
+    /// it is not a valid token of one.
     ///
     /// # Errors
     /// When the API server does not respond, or refuses the question.

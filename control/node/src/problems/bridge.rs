@@ -5,7 +5,8 @@ use super::read_result::ReadResult;
 use super::report::Report;
 use crate::api_shared::bridge::BridgeReport;
 
-/// Adds a problem if a move from Consul needs an operator. Only the first that applies is shown.
+/// Adds a problem if a migration from Consul needs an operator. Only the first that applies is
+/// shown. The *bridge* is the process that connects both clusters during that *move*.
 pub(super) fn judge(report: &mut Report, result: &ReadResult<BridgeReport>) {
     // A denial is not mentioned: the report already names the missing permission for the servers,
     // and few clusters have a move.

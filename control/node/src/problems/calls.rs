@@ -12,20 +12,20 @@ use crate::traffic::{CallProblem, Figures, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";
 
-/// Reads the traffic with its problems, by at most `requests` requests at a time; none if the
-/// leader does not collect it.
+/// Reads the leader's report of calls between services, with the problems found in them; none if
+/// the leader does not collect calls. Sends at most `requests_max` requests at a time.
 ///
 /// # Errors
 /// If the node cannot be reached.
 pub(super) async fn read<S: Source>(
     api: &S,
-    requests: usize,
+    requests_max: usize,
 ) -> Result<Option<ReadResult<TrafficReport>>, S::Error> {
     let mut result: Option<ReadResult<TrafficReport>> =
         api.look_if_known(Target::new(ROUTE)).await?;
 
-    // A leader of an earlier release has the figures, but does not judge them. They are judged
-    // here then, from the details of each service with failures or ejections.
+    // A leader of an earlier Callboard version reports the counts of calls, but no problems. They
+    // are estimated here then, from the details of each service with failures or ejections.
     let Some(traffic) = result
         .as_mut()
         .and_then(ReadResult::value_mut)
@@ -43,7 +43,7 @@ pub(super) async fn read<S: Source>(
         .collect();
     let details = stream::iter(targets)
         .map(|target| api.look::<TrafficReport>(target))
-        .buffered(requests);
+        .buffered(requests_max);
 
     let mut problems = Vec::new();
     for detail in details.try_collect::<Vec<_>>().await? {
@@ -56,7 +56,8 @@ pub(super) async fn read<S: Source>(
     Ok(result)
 }
 
-/// Adds the success rate, and a problem for each service whose calls need attention.
+/// Adds the totals of the calls between services to the status report. Adds a problem for each
+/// service whose own reports of calls are refused, and for each service whose calls need attention.
 pub(super) fn judge(report: &mut Report, result: &ReadResult<TrafficReport>) {
     report.note_optional("calls", result);
     let Some(traffic) = result.value() else {
@@ -116,8 +117,8 @@ fn worst_caller<'a>(traffic: &'a TrafficReport, service: &str) -> &'a str {
         .map_or("CALLER", |edge| &edge.caller)
 }
 
-/// What to do first: by the most frequent cause if that has a known remedy, or else by where the
-/// calls fail.
+/// Tells an operator what to do about the failing calls to a service. The first advice follows from
+/// the most frequent cause if that has a known remedy, or else from where the calls fail.
 fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
     let service = &problem.service;
     let caller = worst_caller(traffic, service);

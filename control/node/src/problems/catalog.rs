@@ -214,7 +214,8 @@ fn instances(registry: &Registry, access: &Access, service: &ServiceName) -> Vec
         .collect()
 }
 
-/// The names of the services to look at. `all` are those of the catalog, if they could be read.
+/// Returns the names of the services that may be unhealthy: those that one of the critical or
+/// warning `checks` concerns. `all` are the services of the catalog, if they could be read.
 async fn fetch_suspects<S: Source>(
     api: &S,
     checks: &[ReadResult<Vec<HealthCheck>>],

@@ -106,7 +106,8 @@ fn link_problem(row: &DatacenterReport) -> Option<(Severity, String, &'static st
             )
         }
 
-        // Its copies still serve callers here, and its own servers report a lasting outage.
+        // This is only a warning: the copies of its services here still serve callers, and its own
+        // servers report a lasting outage.
         LinkState::Leaderless => (
             Severity::Warning,
             "it has no leader".to_owned(),

@@ -137,12 +137,13 @@ impl Member {
     }
 }
 
-/// Reads the facts. `catalog` is that part of them, if the caller has read it from a registry.
+/// Reads from a node's API the state of the cluster in which the status report looks for problems.
+/// `catalog` is the health of the services, if the caller has already read it from a registry.
 ///
 /// # Errors
 /// If the node cannot be reached.
 pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Result<Facts, S::Error> {
-    // An unreachable node fails here, once.
+    // This request goes first and alone, so that an unreachable node causes only one error.
     let leader = leader_after_election(api).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
 

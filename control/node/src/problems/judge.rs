@@ -13,7 +13,8 @@ use super::read_result::ReadResult;
 use super::report::{Report, Server, Voters};
 use super::{bridge, calls, clocks, datacenters, edges, releases, services, upkeep};
 
-/// Judges the facts.
+/// Builds the status report from what was read about the cluster: a summary, and its problems in
+/// the order of their severity.
 pub fn judge(facts: &Facts) -> Report {
     let mut report = Report::default();
     if let Some(node) = facts.node.value() {
@@ -22,7 +23,8 @@ pub fn judge(facts: &Facts) -> Report {
     }
     report.note("the contacted node", &facts.node);
 
-    // Upkeep needs the servers and the leader that these two put into the report.
+    // These two come first: `upkeep::judge` reads the servers and the leader that they put into the
+    // report.
     members(&mut report, facts);
     leader(&mut report, facts);
     if let Some(result) = &facts.datacenters {
@@ -49,10 +51,11 @@ pub fn judge(facts: &Facts) -> Report {
     report
 }
 
-/// Judges the leader and the quorum. This needs only the permission to list members.
+/// Puts the leader and the number of voters into the status report, and adds a problem if there is
+/// no leader or no further server may fail. This needs only the permission to list members.
 fn leader(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
-    let at = |address: &str| {
+    let member_at = |address: &str| {
         members
             .iter()
             .find(|member| member.server_address().as_deref() == Some(address))
@@ -64,7 +67,7 @@ fn leader(report: &mut Report, facts: &Facts) {
     let can_vote = |member: &Member| member.status == ALIVE && servers.cut_off(member).is_none();
     let alive = voters
         .iter()
-        .filter(|voter| at(voter).is_some_and(can_vote))
+        .filter(|voter| member_at(voter).is_some_and(can_vote))
         .count();
     let sees_all = matches!(
         facts.members,
@@ -83,7 +86,7 @@ fn leader(report: &mut Report, facts: &Facts) {
     match &facts.leader {
         ReadResult::Seen { value, .. } if !value.is_empty() => {
             report.leader =
-                Some(at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
+                Some(member_at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
         }
         ReadResult::Seen { .. } => {
             let (text, remedy) = no_leader(&report.voters);
@@ -190,7 +193,8 @@ fn members(report: &mut Report, facts: &Facts) {
     }
 }
 
-/// Adds a problem if a member is cut off, has diverged or has failed. Returns whether it has one.
+/// Adds a problem if a member has failed, has a registry that differs from the leader's, or is *cut
+/// off*: alive in gossip, but unable to reach the servers. Returns whether it has one.
 fn judge_member(report: &mut Report, member: &Member, cut_off: Option<&CutOff>) -> bool {
     let Member {
         name, addr, port, ..

@@ -24,8 +24,9 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
     rejections(report, facts);
 }
 
-/// Judges the CA of the mesh, the certificates that members state in their tags, and those that
-/// the contacted node presents.
+/// Adds a problem for each certificate that expires soon or is not valid: the active root of the
+/// mesh, those whose dates members state in their gossip tags, and those that the contacted node
+/// presents.
 fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
     // A node without a service mesh has no roots.
     let roots = facts
@@ -46,7 +47,7 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
         }
     }
 
-    let mut stated = BTreeSet::new();
+    let mut stated_expiries = BTreeSet::new();
     for member in members
         .iter()
         .filter(|member| matches!(member.status, ALIVE | FAILED))
@@ -55,9 +56,9 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
         let (Some(not_before), Some(not_after)) = (time("cert_from"), time("cert_until")) else {
             continue;
         };
-        stated.insert(not_after);
+        stated_expiries.insert(not_after);
 
-        let own = Certificate {
+        let stated_dates = Certificate {
             not_before,
             not_after,
             ..Certificate::default()
@@ -65,7 +66,7 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
         if let Some(problem) = certificate(
             report,
             &format!("certificate of {}", member.name),
-            &own,
+            &stated_dates,
             facts.now,
             RENEW,
         ) {
@@ -73,11 +74,12 @@ fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
         }
     }
 
-    // A presented certificate that expires with a stated one is taken for the same.
+    // A presented certificate with the same expiry as a stated one is taken to be that one, and is
+    // not reported twice.
     for (address, presented) in &facts.certificates {
         let subject = format!("certificate of {address}");
         match presented {
-            Ok(presented) if stated.contains(&presented.not_after) => {}
+            Ok(presented) if stated_expiries.contains(&presented.not_after) => {}
             Ok(presented) => drop(certificate(report, &subject, presented, facts.now, RENEW)),
             Err(reason) => report.unreadable(Severity::Warning, &subject, reason),
         }
@@ -179,7 +181,7 @@ fn snapshots(report: &mut Report, facts: &Facts) {
         None => format!("{leader} has no snapshot"),
     });
 
-    // A second interval leaves time to write the next one.
+    // A snapshot is overdue only after two intervals, which leaves time to write the next one.
     let is_recent = state
         .age_seconds
         .is_some_and(|seconds| seconds / 2 <= interval);
@@ -241,7 +243,7 @@ fn rejections(report: &mut Report, facts: &Facts) {
             .on_node(node);
     }
 
-    // Rows that the token may not read are rejections too.
+    // A filtered response means that there are further rejections, which the token may not read.
     if *is_filtered {
         let remedy = "use a token with operator:read to see the reasons";
         report.add(

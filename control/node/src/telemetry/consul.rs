@@ -99,7 +99,8 @@ impl Series {
 }
 
 impl Telemetry {
-    /// The present values, by Consul's names without their prefix.
+    /// Returns the present values of the gauges that mirror Consul's metrics, by their names
+    /// without the prefix.
     pub(super) fn gauges(&self, cluster: &Cluster) -> Vec<(&'static str, f64)> {
         let registry = cluster.registry();
         let status = cluster.status();
@@ -149,7 +150,8 @@ impl Telemetry {
         gauges
     }
 
-    /// Samples, then counters.
+    /// Returns the metrics that mirror Consul's and accumulate over time: first the samples, which
+    /// are timings, then the counters.
     pub(super) fn series(&self, cluster: &Cluster) -> (Vec<Series>, Vec<Series>) {
         // Consul counts the calls to its servers as `client.rpc`. Here, those are the requests for
         // the registry.
@@ -230,7 +232,8 @@ impl Telemetry {
         })
     }
 
-    /// The same metrics as Prometheus text; `None` unless it is enabled.
+    /// Renders the metrics that have Consul's names as Prometheus text; `None` unless that format
+    /// is enabled.
     #[must_use]
     pub fn consul_prometheus(&self, cluster: &Cluster) -> Option<String> {
         if !self.naming.prometheus {

@@ -14,7 +14,8 @@ use super::Telemetry;
 /// How often the leader looks at the other servers, as often as Consul's autopilot.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Records the metrics until `stop` is cancelled.
+/// Records the metrics of Raft elections and, on the leader, of the servers' health, until `stop`
+/// is cancelled.
 pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: CancellationToken) {
     let metrics = &telemetry.server;
     let mut status = cluster.subscribe();
@@ -27,7 +28,7 @@ pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: Cancellat
             changed = async { status.wait_for(|status| status.role != role).await.map(|status| status.role) } => {
                 let Ok(now) = changed else { return };
                 role = now;
-                // Only the number of these samples is shown.
+                // These are shown as counters, so the recorded duration does not matter.
                 match role {
                     Role::Leader => metrics.elections_won.record_millis(0.0),
                     Role::Candidate => metrics.candidacies.record_millis(0.0),

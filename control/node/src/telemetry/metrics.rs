@@ -388,8 +388,9 @@ impl StateGauges {
         self.is_leader.set(i64::from(status.ready));
         self.diverged.set(i64::from(cluster.is_diverged()));
 
-        let own = callboard::check::process::read(std::process::id());
-        self.resident.set(own.map_or(0, |own| own.memory as i64));
+        let process_usage = callboard::check::process::read(std::process::id());
+        self.resident
+            .set(process_usage.map_or(0, |usage| usage.memory as i64));
         // 0 where there is no /proc.
         self.open_files
             .set(std::fs::read_dir("/proc/self/fd").map_or(0, |files| count(files.count())));

@@ -51,7 +51,8 @@ impl Dialect<'_> {
 }
 
 impl Telemetry {
-    /// The gauges, and the counters and samples of the last interval.
+    /// Renders the metrics as statsd lines: the gauges, and the counters and samples of the last
+    /// interval.
     pub(super) fn statsd(&self, cluster: &Cluster, dialect: Dialect<'_>) -> Vec<String> {
         let naming = &self.naming;
         let gauge = |name| match dialect {

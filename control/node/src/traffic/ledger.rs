@@ -100,11 +100,12 @@ struct Listener {
 }
 
 impl Ledger {
-    /// Enters the claims of a summary, and takes its served rows. Returns false if they are lost
-    /// for lack of memory.
+    /// Enters one process's summary of calls into the ledger, which keeps a call from counting
+    /// twice when both its caller and its server report it.
     ///
-    /// A *served row* counts calls as their server saw them. A *claim* counts calls as their caller
-    /// saw them, and is later subtracted from the served rows, so that no call counts twice.
+    /// A *served row* counts calls as their server saw them. Such rows are taken out of `summary`,
+    /// and wait here. A *claim* counts calls as their caller saw them, and is later subtracted from
+    /// the served rows. Returns false if served rows are lost for lack of memory.
     pub(super) fn enter(
         &mut self,
         summary: &mut TrafficSummary,
@@ -440,8 +441,9 @@ impl Period {
     }
 }
 
-/// Reduces a row from the `served` calls to those that are `left`. Which calls these were is not
-/// known, so its parts shrink in proportion.
+/// Reduces a server's counts of calls from all that it `served` to those that are `left` after the
+/// calls that callers have reported too. Which calls are left is not known, so the counts by
+/// duration, endpoint, cause and route shrink in proportion.
 fn keep_only(calls: &mut ServiceCalls, served: Credit, left: Credit) {
     let of_calls = |count: &mut u64| *count = scaled(*count, left.calls, served.calls);
     let of_failed = |count: &mut u64| *count = scaled(*count, left.failed, served.failed);

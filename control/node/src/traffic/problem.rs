@@ -146,8 +146,8 @@ pub(super) fn has_failures(calls: Counts) -> bool {
     calls.failed >= WARNING.failed.min(INSTANCE.failed)
 }
 
-/// Judges the calls to a service. Instances on nodes that are not readable count, but are not
-/// named.
+/// Describes the problem with the calls to a service, if too many fail or an instance stands out by
+/// its failures or ejections. Instances on nodes that are not readable count, but are not named.
 pub(super) fn judge(
     service: &str,
     calls: Counts,

@@ -188,7 +188,8 @@ impl TrafficReport {
     }
 }
 
-/// Makes a report of the calls whose caller and service are both readable.
+/// Adds up the processes' summaries of calls into a report by service and by caller, with the
+/// problems that they show. Only selected calls whose caller and service are both readable count.
 ///
 /// `is_out_of_use` tells by node and ID whether the registry keeps callers from an instance. Its
 /// ejection is no problem: it lasts only because the instance gets no call that could end it.
@@ -312,8 +313,8 @@ fn shown_rows(table: &TrafficTable, is_shown: impl Fn(&str, &str) -> bool) -> Ve
     shown
 }
 
-/// Adds the figures and the problems of each service to a report. A selected service also gets the
-/// figures of its instances and routes.
+/// Adds the statistics of the calls to each service, and the problems that they show, to a report.
+/// A selected service also gets the statistics of its instances and routes.
 fn add_services(
     report: &mut TrafficReport,
     services: &ServiceSums<'_>,
@@ -347,7 +348,8 @@ fn add_services(
                 .extend(readable.map(|((id, node), sum)| sum.figures(id, node, is_waiting)));
         }
 
-        // The ejection of an instance that the registry keeps from its callers is no problem.
+        // The ejection of an instance that the registry keeps from its callers is no problem: it
+        // lasts only because the instance gets no call that could end it.
         let instances = endpoints.iter().map(|(&(id, node), sum)| {
             let ejections = sum
                 .ejections

@@ -194,7 +194,8 @@ impl Timelines {
                 let at = points
                     .binary_search_by_key(&step, |(step, _)| *step)
                     .unwrap_or_else(|at| {
-                        // Doubling the capacity would waste up to half of the bound.
+                        // Doubling the capacity would waste up to half of the memory that timelines
+                        // may use.
                         points.reserve_exact(1);
                         points.insert(at, (step, Sample::default()));
                         self.size += size_of::<(u32, Sample)>();

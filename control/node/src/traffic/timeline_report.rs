@@ -70,8 +70,9 @@ struct InstanceLines {
 }
 
 impl TimelineReport {
-    /// Reports the calls of readable callers, and lists the instances on readable nodes that are
-    /// selected by ID and node.
+    /// Builds the report of the calls to one service over time: the total, and the instances with
+    /// the most failures. Only the calls of readable callers count. An instance is listed only if
+    /// its node is readable, and `is_selected` accepts its ID and node.
     pub fn new(
         window: &Window,
         now: SystemTime,

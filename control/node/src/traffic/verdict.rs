@@ -181,33 +181,33 @@ fn judge(
         .filter(|(_, votes)| votes.is_peer())
         .fold(Votes::default(), |sum, (_, votes)| sum.plus(*votes));
 
-    // There is room for only some verdicts, so the most accused instance is judged first.
+    // Only `verdicts_max` instances may be avoided at once, so the most accused is judged first.
     votes.sort_by_key(|(_, votes)| Reverse(votes.accusing));
-    for (instance, own) in votes {
+    for (instance, instance_votes) in votes {
         // An instance is not compared with itself.
         let mut peers = all_peers;
-        if own.is_peer() {
-            peers.accusing -= own.accusing;
-            peers.defending -= own.defending;
+        if instance_votes.is_peer() {
+            peers.accusing -= instance_votes.accusing;
+            peers.defending -= instance_votes.defending;
         }
-        let evidence = own.evidence_against(peers);
+        let evidence = instance_votes.evidence_against(peers);
 
         // A verdict needs strong evidence to begin, but only half of the votes to be extended.
         let holds = if verdicts.contains_key(&instance) {
-            own.accusing >= own.defending
+            instance_votes.accusing >= instance_votes.defending
         } else {
-            let has_quorum = own.accusing.min(peers.defending) >= VOTES_MIN;
+            let has_quorum = instance_votes.accusing.min(peers.defending) >= VOTES_MIN;
             has_quorum && evidence >= ODDS.ln() && verdicts.len() < candidates.verdicts_max
         };
         if holds {
             verdicts.insert(instance, now + VERDICT_DURATION);
-        } else if own.defending >= VOTES_MIN && evidence < 0.0 {
+        } else if instance_votes.defending >= VOTES_MIN && evidence < 0.0 {
             // It ends early if enough callers show that the instance works again.
             verdicts.remove(&instance);
         }
     }
 
-    // The room shrinks when instances leave or become critical.
+    // `verdicts_max` falls when instances leave or become critical.
     while verdicts.len() > candidates.verdicts_max {
         verdicts.pop_last();
     }

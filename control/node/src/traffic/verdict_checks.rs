@@ -47,7 +47,9 @@ pub fn is_critical(registry: &Registry, node: &NodeName, id: &InstanceId) -> boo
     checks.any(|check| check.status == CheckStatus::Critical)
 }
 
-/// Judges the summaries in rounds, and keeps the checks in the registry equal to the verdicts.
+/// Decides in rounds, from the calls that processes report, which instances all callers should
+/// avoid. Each such *verdict* is published as a check in the registry, which is removed when the
+/// verdict ends.
 async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
     let mut verdicts = Verdicts::default();
     // The instances that have or should have a check.
@@ -136,7 +138,10 @@ fn candidates(registry: &Registry, service: &str) -> Candidates {
     }
 }
 
-/// The command that adds or removes the check of an instance, unless the registry is as wanted.
+/// Returns the command that adds or removes the check that tells all callers to avoid an instance;
+/// none if the registry is already as wanted.
+///
+/// The check is passing, so that it changes nothing for DNS or for clients that do not know it.
 fn change(registry: &Registry, (node, instance): &InstanceKey, is_wanted: bool) -> Option<Command> {
     let node = NodeName::parse(node).ok()?;
     let instance = InstanceId::parse(instance).ok()?;
@@ -174,7 +179,8 @@ fn change(registry: &Registry, (node, instance): &InstanceKey, is_wanted: bool) 
         modified: Index::ZERO,
     };
 
-    // Agents of every release leave such a check alone.
+    // An agent removes the checks of its node that it does not know. In every Callboard version, it
+    // leaves those alone that are marked as an application's.
     check.set_of_application();
     Some(Command::Register(Box::new(Registration {
         node: Node {

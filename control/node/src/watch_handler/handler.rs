@@ -102,7 +102,8 @@ async fn run_program(
     }
 }
 
-/// Sends the request as an HTTP check does, with the same roots of trust and the same redirects.
+/// Sends a change that a watch has found to the watch's HTTP handler. The request is run as the
+/// probe of an HTTP check, to have the same roots of trust and the same redirects.
 async fn send(
     mut request: HttpProbe,
     timeout: Duration,

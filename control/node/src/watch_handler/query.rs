@@ -121,7 +121,8 @@ pub enum QueryError {
 }
 
 impl Query {
-    /// The query without its index.
+    /// Returns the path and parameters of the request that this watch repeats, without the index
+    /// that makes it a blocking query.
     pub fn target(&self) -> Result<Target, QueryError> {
         let filter = self.filter.as_deref();
         Ok(match self.kind {

@@ -96,7 +96,11 @@ pub enum Socket {
 }
 
 impl ProxySettings {
-    /// Reads the settings of a proxy in a datacenter.
+    /// Works out the settings of an Envoy proxy from its registration and the config entries that
+    /// apply to it.
+    ///
+    /// A setting that cannot take effect gets a note for the operator. If it may protect traffic,
+    /// the proxy also denies its callers or closes its upstreams.
     #[must_use]
     pub fn read(proxy: &ProxyRequest, entries: &Entries, datacenter: &str) -> ProxySettings {
         let mut merged = json!(proxy);
@@ -117,7 +121,8 @@ impl ProxySettings {
             }
         }
 
-        // Not the merged list, in which a proxy's own extensions hide those of the entries.
+        // All three lists are read. In the merged settings, a proxy's own extensions hide those of
+        // the entries, which may protect traffic too.
         let lists = [
             &proxy.envoy_extensions,
             &entries.proxies["EnvoyExtensions"],
@@ -198,8 +203,8 @@ impl ProxySettings {
         self.ignore("Expose.", expose.rest());
     }
 
-    /// `merged` is the upstream's `Config` with the settings of `service-defaults`. An error says
-    /// why it gets no listener.
+    /// Adds the settings for the listener of one upstream, or says why it gets no listener.
+    /// `merged` is the upstream's `Config` with the settings of `service-defaults` merged in.
     fn read_upstream(
         &mut self,
         upstream: &Upstream,
@@ -210,11 +215,12 @@ impl ProxySettings {
             return Err("prepared queries are not supported".to_owned());
         }
 
-        let mut own = Fields::of(&upstream.config);
+        let mut registered = Fields::of(&upstream.config);
         let mut merged = Fields::of(merged);
-        // These replace a whole resource, and a generated one may lack what they enforce.
+        // These replace a whole listener or cluster of Envoy. A generated one may lack what they
+        // enforce, so the upstream is closed instead.
         for name in ["envoy_listener_json", "envoy_cluster_json"] {
-            if is_set(&own.take(name)) || is_set(&merged.take(name)) {
+            if is_set(&registered.take(name)) || is_set(&merged.take(name)) {
                 return Err(format!("Config.{name} is not supported"));
             }
         }
@@ -223,7 +229,7 @@ impl ProxySettings {
         // spelling, are taken only so that they are not reported as ignored.
         let mut limits = json!({});
         for name in ["connect_timeout_ms", "limits", "passive_health_check"] {
-            limits[name] = own.take(name);
+            limits[name] = registered.take(name);
             while !merged.take(name).is_null() {}
         }
         let limits = from_value(limits, Unknown::Ignore)
@@ -246,7 +252,8 @@ impl ProxySettings {
         }
 
         let place = format!("upstream {service:?}: ");
-        // Listeners for the same service share its clusters.
+        // Listeners for the same service share its Envoy clusters, so the first `Config` applies to
+        // all of them.
         if let Some(first) = self
             .upstreams
             .iter()
@@ -298,7 +305,8 @@ impl ProxySettings {
         }
     }
 
-    /// Notes the fields that never take effect. Without them, the proxy admits no further caller.
+    /// Adds a note for each field that is set but never takes effect. Ignoring these fields lets no
+    /// additional caller in, so nothing is closed.
     fn note_others(&mut self, merged: &Value, entries: &Entries) {
         let unused: [(&str, &Value, &[&str]); 4] = [
             (

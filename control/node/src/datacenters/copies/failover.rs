@@ -37,8 +37,9 @@ impl CopyView {
 }
 
 impl Copies {
-    /// Finds the first datacenter with matching instances. One whose link is down counts only if no
-    /// other has any.
+    /// Finds the first datacenter in the failover order of a prepared query that has matching
+    /// instances. One whose link is down, so that its instances are only the last known ones,
+    /// counts only if no other has any.
     pub async fn fail_over(&self, wanted: &QueryService, token: &Secret) -> Failover {
         let mut last = Failover {
             tried: 0,

@@ -82,8 +82,8 @@ async fn stream(
     Err("the origin has ended the stream".into())
 }
 
-/// Applies an update from the origin to a copy, and marks the copy as live. `is_first` says that
-/// the update begins a stream.
+/// Applies an update to this server's copy of a service of another datacenter, and marks the copy
+/// as live. `is_first` says that the update is the first of its stream.
 fn apply(
     copy: &ServiceCopy,
     Update {

@@ -59,10 +59,12 @@ impl LinkHandler for Origin {
 }
 
 impl Origin {
-    /// Checks the request of another datacenter, and returns the source of its updates.
+    /// Checks the request of another datacenter to keep a copy of one of the services here, and
+    /// returns the feed of updates for that copy.
     async fn open(&self, datacenter: &str, request: &Request<Incoming>) -> Result<Feed, String> {
-        // The other side checks each reader's permissions itself. That is sound only if it has the
-        // same tokens and policies, which the proof shows.
+        // The other datacenter gets all rows, and checks each reader's permissions itself. That is
+        // sound only if it has the same tokens and policies. The proof shows that it replicates the
+        // same primary.
         let proof = self
             .cluster
             .registry()
@@ -84,13 +86,15 @@ impl Origin {
             .map_err(|error| error.to_string())?
             .folded();
 
-        // A server that lags, or has lost its data, must not set a copy back.
+        // The read only waits until this server has caught up with the leader. One that lags, or
+        // has lost its data, would otherwise replace the copy with older rows.
         self.cluster
             .query(Consistency::Leader)
             .await
             .map_err(|error| error.to_string())?;
 
         let origin = self.clone();
+        // The stream counts as a blocked read in the metrics for as long as the feed lives.
         let _waiter = self.telemetry.waiter();
         Ok(Feed {
             origin,
@@ -148,7 +152,8 @@ impl Feed {
         }
     }
 
-    /// What has changed since the last update; none if nothing has, and no heartbeat is due.
+    /// Returns the next update for another datacenter's copy of the service: the rows that have
+    /// changed since the last one. None if there are none, and no heartbeat is due.
     fn update(&mut self, registry: &Registry) -> Option<Update> {
         let index = registry.service_index(&self.service);
         let mesh_index = registry.mesh_index(&self.service);

@@ -85,10 +85,11 @@ fn is_unread(entry: &Entry) -> bool {
             .is_ok_and(|time| time > retention)
 }
 
-/// The datacenters and services that resolvers and prepared queries can lead to.
-fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, String)> {
+/// Lists the pairs of datacenter and service to which resolvers and prepared queries can lead, so
+/// that this server can keep its copies of those services.
+fn named(registry: &Registry, own_datacenter: &str, known: &[String]) -> Vec<(String, String)> {
     let mut named = Vec::new();
-    // The services of a template are known only when it is asked.
+    // A query template is skipped: its service is known only when it is executed.
     for wanted in registry
         .queries()
         .map(|row| &row.definition.service)
@@ -103,7 +104,7 @@ fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, Strin
 
     for row in registry.configs(EntryKind::ServiceResolver) {
         if let ConfigEntry::Resolver(resolver) = &*row.entry {
-            let or_own = |service: String| {
+            let or_resolved_service = |service: String| {
                 if service.is_empty() {
                     resolver.name.clone()
                 } else {
@@ -111,8 +112,11 @@ fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, Strin
                 }
             };
             named.extend(
-                targets(resolver, own).map(|(datacenter, service)| {
-                    (datacenter.to_ascii_lowercase(), or_own(service))
+                targets(resolver, own_datacenter).map(|(datacenter, service)| {
+                    (
+                        datacenter.to_ascii_lowercase(),
+                        or_resolved_service(service),
+                    )
                 }),
             );
         }

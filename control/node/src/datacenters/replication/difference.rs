@@ -88,13 +88,17 @@ impl Difference {
         self.outdated(own).filter_map(name).collect()
     }
 
-    /// The writes that make the `own` entries equal to the primary's. `seen` is the row of the
-    /// primary that the registry has before them.
+    /// Returns the writes that make the replicated entries of this datacenter, `own_rows`, equal to
+    /// the primary's.
     ///
-    /// Each write leaves a valid registry: everything but tokens is in the first.
+    /// Each write also stores the `PrimaryRow`, which names the primary and how far it is
+    /// replicated. It applies only over the row of the write before it; the first one expects
+    /// `seen`.
+    ///
+    /// Only tokens are spread over several writes, so that each write leaves a valid registry.
     pub(super) fn writes(
         self,
-        own: &Rows,
+        own_rows: &Rows,
         mut seen: Option<PrimaryRow>,
         primary: &PrimaryRow,
     ) -> Vec<Replicate> {
@@ -105,7 +109,7 @@ impl Difference {
             _ => self.rows.contains_key(key),
         };
         let mut removed: Vec<GlobalKey> = self
-            .outdated(own)
+            .outdated(own_rows)
             .map(|(key, _)| key.clone())
             .filter(|key| !stays(key))
             .collect();
@@ -113,7 +117,7 @@ impl Difference {
         let rows = self
             .rows
             .into_iter()
-            .filter(|(key, row)| own.get(key) != Some(row))
+            .filter(|(key, row)| own_rows.get(key) != Some(row))
             .map(|(_, row)| row);
         let (mut tokens, mut changed): (Vec<_>, Vec<_>) =
             rows.partition(|row| matches!(row, GlobalRow::Token(..)));

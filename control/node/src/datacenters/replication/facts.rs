@@ -122,7 +122,8 @@ impl Replication {
     /// Expels another datacenter, or admits it again. The others learn of it through the primary.
     ///
     /// # Errors
-    /// Says why not.
+    /// If the datacenter is this one or is unknown, if the primary is to be expelled, or if the
+    /// change cannot be written.
     pub async fn set_expelled(&self, datacenter: &str, is_expelled: bool) -> Result<(), String> {
         if datacenter == self.links.own() {
             return Err(format!(
@@ -149,6 +150,7 @@ impl Replication {
             (FactKey::Expelled(datacenter.into()), is_expelled),
             (admitted, !is_expelled),
         ];
+        // A former primary may replicate without a token. An expelled one loses that right.
         facts.extend(is_expelled.then(|| (FactKey::WasPrimary(datacenter.into()), false)));
         self.federate(Federate::State(facts)).await?;
         info!(
@@ -156,6 +158,7 @@ impl Replication {
             is_expelled, "the list of datacenters has changed"
         );
 
+        // The check sends the new facts to the primary at once, instead of in the next round.
         if self.is_secondary()
             && let Err(reason) = self.check().await
         {

@@ -96,7 +96,8 @@ impl Replication {
         .await
     }
 
-    /// Proposes one write. It fails if the row of the primary is not the one that it has seen.
+    /// Proposes one write of entries that were replicated from the primary datacenter. It fails if
+    /// the stored `PrimaryRow` has changed since the write was planned.
     pub(super) async fn write(&self, write: Replicate) -> Result<(), String> {
         // A server of an earlier release could not apply the command.
         if !self
@@ -116,7 +117,8 @@ impl Replication {
             ));
         }
 
-        // The versions of config entries are needed here after a promotion.
+        // The write gets an author, so that the history of config entries is recorded here too. It
+        // is needed if this datacenter is promoted.
         let description = format!("replication from {}", write.primary.datacenter).into();
         let author = Author {
             time: callboard_cluster::acl::now(),

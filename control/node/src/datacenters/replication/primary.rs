@@ -60,8 +60,12 @@ impl LinkHandler for Replication {
 }
 
 impl Replication {
-    /// Compares the entries and facts of a secondary with those here. If it asks to wait and
-    /// nothing differs, the response is delayed until a change, for at most [`WAIT`].
+    /// Handles one replication request at the primary. Returns the row that names the primary, and
+    /// the entries and facts in which the `secondary` datacenter differs. *Facts* record the
+    /// members of the federation and what was revoked.
+    ///
+    /// If the secondary asks to wait and nothing differs, the response is delayed until a change,
+    /// for at most [`WAIT`].
     async fn answer(
         &self,
         secondary: &str,
@@ -80,7 +84,8 @@ impl Replication {
         let deadline = Instant::now() + WAIT;
 
         loop {
-            // A lagging server would bring back what was deleted.
+            // This server first catches up with the leader. With an older state, its response would
+            // bring deleted entries back at the secondary.
             let view = self
                 .cluster
                 .query(Consistency::Leader)
@@ -89,6 +94,7 @@ impl Replication {
             self.permit(&view.registry, secondary, &ask)?;
             drop(view);
 
+            // The first request of any secondary founds the federation.
             let mut row = self.found_federation().await?;
             self.record_facts([
                 FactKey::Admitted(secondary.into()),
@@ -110,7 +116,8 @@ impl Replication {
 
             let registry = self.cluster.registry();
             row.replicated = registry.global_index();
-            // A secondary with a server of an earlier release could not read the rows of releases.
+            // A secondary with a server of an earlier Callboard version could not read the rows of
+            // guarded releases. It gets their rules as config entries instead.
             let rows = if reads_releases {
                 registry.global_rows()
             } else {

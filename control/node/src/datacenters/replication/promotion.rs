@@ -25,10 +25,13 @@ pub struct Promotion {
 }
 
 impl Replication {
-    /// Leaves the present federation for that of another primary. No entry changes yet.
+    /// Makes this datacenter a secondary of `primary`, and waits for the link to it. If that is
+    /// another primary than before, this datacenter leaves its federation. No replicated entry
+    /// changes yet.
     ///
     /// # Errors
-    /// Says why not.
+    /// If `primary` is this datacenter, is unknown or is a secondary, if the change cannot be
+    /// written, or if the link does not come up.
     pub async fn name_primary(&self, primary: &str) -> Result<(), String> {
         if primary == self.links.own() {
             return Err("a datacenter cannot follow itself; promote it instead".to_owned());
@@ -84,8 +87,9 @@ impl Replication {
     /// secondary. With `force`, the promotion also happens if that fails.
     ///
     /// # Errors
-    /// Says why not.
+    /// If a read or write of the registry fails or, without `force`, there is no handover.
     pub async fn promote(&self, force: bool) -> Result<Promotion, String> {
+        // The read only waits until this server has caught up with the leader.
         self.cluster
             .query(Consistency::Leader)
             .await
@@ -105,8 +109,8 @@ impl Replication {
             return Ok(promoted(Some(reason.to_owned())));
         };
 
-        // The check comes first: once the primary is asked to hand over, it steps down, even if
-        // its entries are then refused here.
+        // `check` tries the replication without a handover first: once the primary is asked to hand
+        // over, it steps down, even if its entries are then refused here.
         let former = FactKey::WasPrimary(present.datacenter.clone());
         let handed_over = async {
             self.check().await?;
@@ -127,6 +131,7 @@ impl Replication {
                     ..present
                 };
                 vec![Replicate {
+                    // `write_over_present_row` fills this in.
                     seen: None,
                     primary,
                     removed: Vec::new(),
@@ -141,6 +146,7 @@ impl Replication {
             }
         };
 
+        // The old and the new primary are recorded, so that each may replicate without a token.
         self.record_facts([former, FactKey::WasPrimary(self.links.own().into())])
             .await?;
         for write in writes {

@@ -72,9 +72,11 @@ impl Comparison {
             .filter(|known| known.federation == *federation)
     }
 
-    /// Fails if the primary has gone back to an earlier state, and entries that are to be kept
-    /// would be erased.
-    fn into_plan(mut self, own: OwnEntries) -> Result<Plan, String> {
+    /// Turns the comparison with the primary into the writes that bring this datacenter up to date.
+    ///
+    /// Fails if the primary has gone back to an earlier state, following it would erase entries
+    /// here, and `own_entries` says to keep them.
+    fn into_plan(mut self, own_entries: OwnEntries) -> Result<Plan, String> {
         // The primary has gone back if it names a new restore, or if its index has fallen without
         // a promotion.
         let restored = self
@@ -87,7 +89,8 @@ impl Comparison {
         });
         let has_gone_back = restored.is_some() || is_older;
 
-        // Otherwise, what the same primary removes was deleted there on purpose, and is no loss.
+        // Entries count as erased only if the primary is new or has gone back. In all other cases,
+        // they were changed or deleted there on purpose.
         let is_new_primary = self
             .membership()
             .is_none_or(|known| known.replicated == Index::ZERO);
@@ -96,7 +99,7 @@ impl Comparison {
         } else {
             Vec::new()
         };
-        if has_gone_back && own == OwnEntries::Keep {
+        if has_gone_back && own_entries == OwnEntries::Keep {
             let name = &self.primary.datacenter;
             let keep = "keep them with `callboard operator datacenter promote -force`";
             refuse_erasing(&erased, name, keep)
@@ -142,8 +145,8 @@ impl Replication {
         })
     }
 
-    /// Replicates once if this server `leads`, or else only tests whether it could. Returns the
-    /// time until the next round; none at the primary.
+    /// Replicates the primary datacenter once if this server `leads`, or else only tests whether it
+    /// could. Returns the time until the next round; none if this datacenter is the primary.
     async fn round(&self, leads: bool) -> Option<Duration> {
         // A promotion elsewhere becomes known through the links. The leader stores it first.
         let stored = self.cluster.registry().primary().cloned();
@@ -165,6 +168,7 @@ impl Replication {
 
         let status = self.status();
         let result = self.replicate_once(leads, &status).await;
+        // The other datacenters are told whether replication works here.
         self.links.state_following(Some(result.clone().map(drop)));
 
         let now = SystemTime::now();
@@ -222,20 +226,28 @@ impl Replication {
         })
     }
 
-    /// Exchanges facts with the primary, and compares the entries. Only facts are written.
+    /// Plans the writes that make the replicated entries here equal to the primary's, without
+    /// applying them.
     ///
-    /// *Facts* record the members of the federation and what was revoked. The request is repeated
-    /// until the primary has all facts of this datacenter.
-    pub(super) async fn plan(&self, mut purpose: Purpose, own: OwnEntries) -> Result<Plan, String> {
+    /// It first exchanges *facts*, which record the members of the federation and what was revoked.
+    /// The primary's facts are stored at once, and the request is repeated until the primary has
+    /// all facts of this datacenter.
+    pub(super) async fn plan(
+        &self,
+        mut purpose: Purpose,
+        own_entries: OwnEntries,
+    ) -> Result<Plan, String> {
         // The facts that the primary's last response lacked.
         let mut offered = Vec::new();
 
         for _ in 0..ROUNDS {
             let mut comparison = self.compare(purpose, std::mem::take(&mut offered)).await?;
 
-            // This refusal precedes the facts, which could themselves delete entries here.
+            // Joining a federation must not erase entries that are to be kept. That is checked
+            // before the primary's facts are merged, because they could themselves delete entries
+            // here.
             let is_member = comparison.membership().is_some();
-            if !is_member && own == OwnEntries::Keep {
+            if !is_member && own_entries == OwnEntries::Keep {
                 let erased = comparison.difference.erased(&comparison.own_rows);
                 refuse_erasing(&erased, &comparison.primary.datacenter, "write them there")?;
             }
@@ -254,7 +266,7 @@ impl Replication {
             // It takes facts only from a member, and not after it has handed over.
             let must_offer_facts = !offered.is_empty() && is_member && purpose != Purpose::TakeOver;
             if !must_offer_facts {
-                return comparison.into_plan(own);
+                return comparison.into_plan(own_entries);
             }
             // The next request must not wait for a change.
             purpose = Purpose::Compare;
@@ -262,7 +274,9 @@ impl Replication {
         Err("the primary does not take over what was revoked here".to_owned())
     }
 
-    /// Sends the primary the hashes of the entries and facts here, with the `offered` facts.
+    /// Asks the primary which of its replicated entries and facts differ from those here, by
+    /// sending it their hashes. *Facts* record the members of the federation and what was revoked;
+    /// `offered` are those that the primary lacks.
     async fn compare(
         &self,
         purpose: Purpose,

@@ -90,7 +90,9 @@ pub(super) fn alias_status(
         let of_node = registry.checks_of(node, &InstanceId::none());
         let of_instance = (!instance.is_none()).then(|| registry.checks_of(node, instance));
         let checks = of_instance.into_iter().flatten().chain(of_node);
-        // A release holds proxies back by itself, and needs to know whether they could be called.
+        // A *hold* is the check by which a guarded release keeps calls from an instance. An alias
+        // ignores it: the release holds proxies back by itself, and must see whether they would be
+        // healthy otherwise.
         for check in checks.filter(|check| !check.is_hold()) {
             let shown = shown && reader.reads(check);
             match target(check) {

@@ -251,7 +251,8 @@ impl Checks {
         }
     }
 
-    /// Records a heartbeat.
+    /// Records a heartbeat of a TTL check: restarts its timer at the leader, and records the status
+    /// and output that result from it.
     ///
     /// # Errors
     /// If the check is unknown (the application should register again), has no TTL, or the registry
@@ -283,7 +284,8 @@ impl Checks {
 
         let (status, output) = self.judge(&registry, &beat)?;
         let known = match renewal {
-            // The registry may be about to record the expiry, so its present status does not count.
+            // The expiry may be about to be written. So the heartbeat is written even if the
+            // registry still shows the same status.
             HeartbeatOutcome::Late => None,
             HeartbeatOutcome::InTime | HeartbeatOutcome::Unknown => Some(&**check),
         };
@@ -366,8 +368,9 @@ impl Checks {
         self.shared.timer_moved.notify_one();
     }
 
-    /// Records a result: writes it at once, delays it, or drops it if nothing has changed. `known`
-    /// is the check's present row in the registry, if it can be relied on.
+    /// Records the result of a check in the registry. A new status is written at once, a new output
+    /// alone is usually delayed, and an unchanged result is dropped. `known` is the check's present
+    /// row in the registry, if it can be relied on.
     pub(super) async fn record_result(
         &self,
         key: Key,

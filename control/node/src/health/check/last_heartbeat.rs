@@ -30,7 +30,9 @@ pub(super) fn remaining(ttl: Duration, silence: Duration) -> Duration {
     ttl.saturating_sub(silence).max(GRACE_MAX.min(ttl / 3))
 }
 
-/// Updates the file after heartbeats, and removes it when other servers can receive them.
+/// Keeps the time of the last TTL heartbeat as the modification time of `file`, so that a single
+/// server knows after a restart how long its checks have been silent. Removes the file when other
+/// servers can receive heartbeats.
 pub(super) async fn keep(file: PathBuf, cluster: &Cluster, heartbeat: &Notify) {
     let mut status = cluster.subscribe();
     let mut has_failed = false;

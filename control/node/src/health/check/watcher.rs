@@ -41,8 +41,11 @@ pub async fn watch(checks: Checks, stop: CancellationToken) {
     watch_with(checks, None, Context::new(), stop).await;
 }
 
-/// As [`watch`], with the file in which a single server keeps the time of the last heartbeat, and
-/// the context of probes.
+/// Runs the health checks until `stop` is cancelled: starts the probes that belong to this node,
+/// and as leader expires TTL checks and deregisters instances that stay critical.
+///
+/// In `file`, a single server keeps the time of the last heartbeat across restarts. `context` is
+/// passed to the probes.
 pub fn watch_with(
     checks: Checks,
     file: Option<PathBuf>,
@@ -51,7 +54,8 @@ pub fn watch_with(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let cluster = checks.shared.cluster.clone();
-        // The file is read before the task that updates it starts.
+        // `silence` is the time since the last heartbeat before this start. It is read before the
+        // task that updates the file starts.
         let mut silence = file.as_deref().map(last_heartbeat::silence);
         if let Some(file) = file {
             let shared = checks.shared.clone();
@@ -100,8 +104,8 @@ pub fn watch_with(
                 now = cluster.leadership_change(leads) => {
                     let Some(now) = now else { return };
                     leads = now;
-                    // The silence counts only in the first leadership, and only if no other server
-                    // could have received heartbeats.
+                    // A new leader restarts all TTL timers. The silence shortens them only in the
+                    // first leadership, and only if no other server could have received heartbeats.
                     if leads {
                         watcher.apply_changes(&stop).await;
                         let silence = silence.take().filter(|_| cluster.status().is_only_voter());
@@ -149,16 +153,18 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Processes the changes since the last state.
+    /// Starts, restarts and ends the probes and timers of the checks that have changed in the
+    /// registry since the last call, and updates alias checks.
     async fn apply_changes(&mut self, stop: &CancellationToken) {
         let now = self.checks.shared.cluster.registry();
         let seen = std::mem::replace(&mut self.seen, now.clone());
 
-        // This check shows that a node has an agent, which decides where its checks run.
-        let mut has_other_agents = false;
+        // A node has the check `SERF_HEALTH` if it has an agent, and that decides where its checks
+        // run. So probes are reassigned when such a check comes or goes.
+        let mut have_agents_changed = false;
         for change in now.checks_since(&seen) {
             if let CheckChange::Added(check) | CheckChange::Removed(check) = &change {
-                has_other_agents |= check.id.as_str() == SERF_HEALTH;
+                have_agents_changed |= check.id.as_str() == SERF_HEALTH;
             }
             match change {
                 CheckChange::Added(check) => self.start_check(check, stop),
@@ -176,7 +182,7 @@ impl Watcher {
             }
         }
 
-        if has_other_agents {
+        if have_agents_changed {
             self.reassign(stop);
         }
         if !self.aliases.is_empty() {
@@ -349,12 +355,13 @@ impl Watcher {
             .min()
     }
 
-    /// Writes expired TTL checks and delayed outputs. Timers count only once they were `restarted`
-    /// for the present leadership: until then, heartbeats went to another node.
+    /// Makes TTL checks critical whose timers have fired, and writes the delayed outputs that are
+    /// due. Timers count only once they were `restarted` for the present leadership: until then,
+    /// heartbeats went to another node.
     async fn write_due(&mut self, restarted: bool) {
         let leads = restarted && self.checks.shared.cluster.is_leader();
         let registry = self.checks.shared.cluster.registry();
-        let (ended, fired, outputs) = {
+        let (process_ended, fired, outputs) = {
             let mut state = self.checks.shared.state.lock();
             let now = Instant::now();
             (
@@ -375,7 +382,7 @@ impl Watcher {
                 let last_output = delayed.map_or(&check.output, |(_, output)| output);
                 expired.push((
                     key.clone(),
-                    log_expiry(key, ended.contains(key), last_output),
+                    log_expiry(key, process_ended.contains(key), last_output),
                 ));
             }
         }

@@ -83,18 +83,19 @@ impl Table {
         self.lost.values().min().copied()
     }
 
-    /// Ends the grace periods that are over. `host_of` returns the address of a dependent's
-    /// process.
+    /// Decides which lost presences have ended for good, and returns their dependents, unless so
+    /// many hosts are affected that the network is the likely cause.
     ///
     /// A *presence* is an open request of a process, and its *dependents* are the checks and
-    /// sessions that end with it. A lost one has a grace period for the next heartbeat.
+    /// sessions that end with it. A lost one has a grace period for the next heartbeat. `host_of`
+    /// returns the address of a dependent's process.
     pub(crate) fn due(
         &mut self,
         now: Instant,
         host_of: impl Fn(&Dependent) -> Option<Text>,
     ) -> Loss {
-        // Heartbeats may still wait in the sockets of a leader that looks this late.
-        // After a stall of this leader, the grace period begins again.
+        // A grace period that ended more than `STALL` ago shows that this leader has stalled.
+        // Heartbeats may still wait in its sockets, so the period begins again.
         for end in self.lost.values_mut().filter(|end| **end + STALL < now) {
             *end = now + GRACE;
         }
@@ -109,8 +110,8 @@ impl Table {
             return Loss::Ended(HashSet::new());
         }
 
-        // All lost presences count, also those that still have time. A process is on one host,
-        // whatever addresses it registers.
+        // Counts the hosts of all lost presences, also of those that still have time. A process may
+        // register several addresses, so only its lowest one counts.
         let host = |presence| {
             self.dependents
                 .get(presence)?
