@@ -118,14 +118,17 @@ impl AuditLog {
         }
     }
 
-    /// Queues a line, or counts it as lost. The receiver completes after the attempt to write it.
+    /// Queues a line for the thread that writes the audit log. The returned receiver completes
+    /// after the attempt to write it. If the queue is full, counts the line as lost and returns
+    /// `None`.
     pub(crate) fn enqueue(&self, line: AuditLine) -> Option<oneshot::Receiver<()>> {
         // An empty queue means that the disk has caught up.
         if self.space.available_permits() == QUEUE_MAX {
             self.is_behind.store(false, Ordering::Relaxed);
         }
 
-        // The size is an estimate: it counts only the texts that a request can make long.
+        // The queue is bounded in bytes, with one permit for each. The size is an estimate: it
+        // counts only the texts that a request can make long.
         let texts = line
             .operations
             .iter()

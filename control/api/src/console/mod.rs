@@ -72,7 +72,7 @@ pub(crate) fn respond(path: &str) -> Response<Bytes> {
     }
 }
 
-/// Serves one file.
+/// Serves a file of the web console. `version` is the console's version that the URL names.
 fn asset(version: &str, name: &str) -> Response<Bytes> {
     let Some(content) = file(name) else {
         return failure(

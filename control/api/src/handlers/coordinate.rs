@@ -69,8 +69,9 @@ fn shown(row: &NodeCoordinate) -> CoordinateShown {
     }
 }
 
-/// The servers of each datacenter. This one is at the origin, and each other one as far away as its
-/// round trip is long. Distances between two others are not measured.
+/// Responds with network coordinates for the servers of each datacenter. This datacenter is at the
+/// origin, and each other one as far away as its round trip is long. Distances between two others
+/// are not measured.
 fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     let links = &call.api.links;
     let others = links

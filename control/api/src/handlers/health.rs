@@ -124,7 +124,9 @@ impl ServiceHealth {
         (!excluded && self.filter.matches(&entry)).then_some(entry)
     }
 
-    /// The rows for a change stream; see [`Query::rows`].
+    /// Passes the rows of the response to `see`, for a change stream to compare: all of them, or
+    /// only those that changed `since` an index. Returns false if it cannot tell them; see
+    /// [`Query::rows`].
     fn rows(
         &self,
         registry: &Registry,
@@ -133,7 +135,8 @@ impl ServiceHealth {
         see: &mut SeeRow<'_>,
     ) -> bool {
         let wanted = &self.selection;
-        // Merged settings and the order by distance can change without the rows.
+        // Merged central settings and the order by distance can change although no row does, so
+        // comparing rows would miss such a change.
         if wanted.central == CentralConfig::Merged || wanted.options.near.is_some() {
             return false;
         }
@@ -256,7 +259,8 @@ impl CheckList {
     }
 }
 
-/// The query for a list of checks.
+/// Builds the query that lists health checks. `which` selects those of a node, of a service, or
+/// with a status.
 fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
     // Changes of nodes matter only to a selection by their metadata.
     let topics = if options.node_meta.is_empty() {
@@ -275,7 +279,7 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
         filter: filter(&options)?,
         options,
     });
-    let rows = list.clone();
+    let stream_list = list.clone();
     let query = Query::json(topics, move |registry, access| {
         let mut checks: Vec<_> = list
             .selected(registry, access)
@@ -285,15 +289,17 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
         checks
     });
 
-    // The query waits on all checks, but may read only those of one node or service.
+    // The query waits on all checks, but may read only those of one node or service. Only those
+    // decide whether its response takes long to make.
     let query = query.large_if(move |registry| registry.is_large(&read_topic));
     Ok(query.with_rows(move |registry, access, since, see| {
-        // The order by distance can change without the rows, and single changes are not tracked.
-        if rows.options.near.is_some() || since.is_some() {
+        // A change stream can compare the checks one by one, except with `?near`, whose order can
+        // change although no check does. Which checks changed `since` an index is not tracked.
+        if stream_list.options.near.is_some() || since.is_some() {
             return false;
         }
-        for check in rows.selected(registry, access) {
-            let encoded = || Some(encode(&rows.show(check)?, false));
+        for check in stream_list.selected(registry, access) {
+            let encoded = || Some(encode(&stream_list.show(check)?, false));
             see(
                 &[check.node.as_str(), check.id.as_str()],
                 check.modified.0,

@@ -106,7 +106,9 @@ pub(crate) const ROUTES: &[Route] = &[
     .returns(schema_of::<bool>()),
 ];
 
-/// Responds with the deletions below a prefix, the purges of a key or entry, or its versions.
+/// Reads the history of keys and config entries. Responds with the deletions below a prefix
+/// (`?deleted`), with the purges of old versions of one key or entry (`?purges`), or else with its
+/// versions.
 async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     kv::exclusive(call, &["deleted", "purges", "version"])?;
     let options = call.read_options()?;
@@ -176,6 +178,7 @@ fn read_versions(
 
 /// Writes an earlier version of a key or entry again: by default the one before the last change.
 async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
+    // If a misspelt `?version=` were ignored, the request would undo the last change instead.
     call.refuse_unknown("undo the last change")?;
     kv::exclusive(call, &["recurse", "cas"])?;
     if call.params.has("recurse") {
@@ -193,7 +196,7 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
             .map(|version| (version.index, version.content.clone()))?,
     };
 
-    // Without `?cas`, the condition is the state in which the version was chosen.
+    // Without `?cas`, the write requires that the key or entry is unchanged since the read above.
     let cas = cas
         .or(indexes(&registry, &subject).map(|(_, modified)| modified))
         .unwrap_or(Index::ZERO);
@@ -359,6 +362,7 @@ fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
 
 /// Removes old versions from the history: those that `?version=` names, or all.
 async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
+    // If a misspelt `?version=` were ignored, the request would purge every old version.
     call.refuse_unknown("purge every old version")?;
     kv::exclusive(call, &["recurse", "version"])?;
     let is_prefix = call.params.has("recurse");

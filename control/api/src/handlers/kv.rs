@@ -291,8 +291,8 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
         // A lock is not proposed from here, because only the leader knows the lock delays.
         let session = session(text);
         let value = call.body(value_max).await?;
-        // Boxed, so that other writes have a small state.
-        let held = Box::pin(call.api.cluster.acquire_by(
+        // Boxed, so that this future does not enlarge that of every other write.
+        let is_acquired = Box::pin(call.api.cluster.acquire_by(
             call.author()?,
             key,
             value[..].into(),
@@ -300,7 +300,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
             session,
         ))
         .await?;
-        return Ok(json(&held, call.pretty()));
+        return Ok(json(&is_acquired, call.pretty()));
     } else if let Some(text) = call.params.get("release") {
         KvCondition::Release(session(text))
     } else {

@@ -221,8 +221,8 @@ fn meta(view: &View, options: &ReadOptions) -> ReadMeta {
     }
 }
 
-/// Runs a prepared query. If this datacenter has no instance, the query may fail over to the copy
-/// of another one.
+/// Runs a prepared query. If this datacenter has no matching instance, the query may fail over to
+/// another one, whose instances are read from the copy that this server keeps of them.
 async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
     let limit = limit(call)?;
     let own_view = call.view(options).await?;
@@ -254,7 +254,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     };
     if found.is_empty() && has_failover(&wanted) {
         if !call.api.cluster.is_server() {
-            // Only servers have copies.
+            // Only servers keep copies of other datacenters. This error has the request forwarded.
             return Err(Failure::Elsewhere(ALL.to_owned()));
         }
         let token = stored_token.as_ref().or(call.token.as_ref());

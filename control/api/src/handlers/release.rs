@@ -162,7 +162,8 @@ async fn action(call: &mut Call<'_>) -> Result<Action, Failure> {
     })
 }
 
-/// Advances the releases while this node leads the primary datacenter, until it stops.
+/// Advances the guarded releases (the stepwise rollouts of new service versions) at a fixed
+/// interval, until this node stops. Only the leader of the primary datacenter does any work.
 pub async fn advance_releases(api: Arc<Api>) {
     let mut failing = BTreeSet::new();
     while api

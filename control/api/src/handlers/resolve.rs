@@ -121,7 +121,8 @@ fn headers<'a>(lines: impl Iterator<Item = &'a str>) -> Result<HeaderMap, Failur
     Ok(headers)
 }
 
-/// Reads the rules and the instances, as far as the caller may.
+/// Collects what is needed to explain a call to `service`: its routing rules, and the instances of
+/// every service that they lead to. What the caller may not read is left out.
 async fn gather(
     call: &Call<'_>,
     registry: &Registry,
@@ -162,7 +163,8 @@ async fn gather(
             continue;
         };
 
-        // A copy whose link is down still shows its last instances.
+        // The instances of another datacenter come from this server's copy of them. If the link is
+        // down, the copy still shows the last ones, and the target is noted as cut off.
         let copy = call.api.copies.read(datacenter, &service, &token).await;
         if copy.as_ref().is_none_or(|copy| !copy.is_live) {
             cut_off.push(name.clone());

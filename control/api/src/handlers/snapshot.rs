@@ -162,8 +162,9 @@ fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sends the state to the log while it arrives. It replaces the registry only after the whole
-/// archive has been verified.
+/// Restores the registry from a snapshot archive. The state is written to the Raft log in pieces
+/// while it arrives, and replaces the registry only after the whole archive has been verified. With
+/// `revives`, what linked datacenters have revoked since the snapshot becomes valid again.
 fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), Failure> {
     let runtime = Handle::current();
     let cluster = &api.cluster;
@@ -171,7 +172,8 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
     let mut has_move = false;
     let read = snapshot::read(archive, |size, state| {
         check_size(cluster, size)?;
-        // The search for a move consumes the first bytes, which are put in front again.
+        // The first bytes tell whether the snapshot may be from the time of a move (a migration)
+        // from Consul. Reading consumes them, so they are put in front again.
         let mut beginning = Vec::new();
         has_move = may_hold_move(state, &mut beginning)?;
         let state = &mut beginning.as_slice().chain(state);
@@ -190,7 +192,8 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
 
     let read = read.and_then(|meta| {
         if has_move {
-            // Only a registry with the row suspends a restored move that is still in keys.
+            // An earlier version of Callboard stored a move in keys. The restore suspends such a
+            // move only if the registry has the row for moves, so `Open` creates that row first.
             let open = Command::Bridge(BridgeCommand::Open { force: true });
             runtime.block_on(cluster.propose(open))?;
         }

@@ -79,6 +79,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
             Some(view) => view.registry.transact(&ops),
             None => call.api.cluster.transact_by(call.author()?, ops).await?,
         };
+        // A fault names its place in `ops`, but the client needs the place in its request.
         for fault in outcome.as_mut().err().into_iter().flatten() {
             fault.op = positions[fault.op];
         }
@@ -135,8 +136,8 @@ fn fault(failure: Failure) -> Result<String, Failure> {
     }
 }
 
-/// The response to a transaction. `view` is the state that a read-only one was served from, whose
-/// freshness is then reported too.
+/// Builds the response to a transaction, with status 409 if it has failed. `view` is the state that
+/// a read-only one was served from; the response then also tells whether a leader is known.
 fn answer(call: &Call<'_>, shown: TxnShown, view: Option<&View>) -> Result<Response, Failure> {
     let failed = shown.errors.is_some();
     let mut response = match view {
@@ -339,13 +340,13 @@ fn node_operation(call: &Call<'_>, request: TxnNodeRequest) -> Result<TxnOp, Fai
 fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnOp, Failure> {
     let node = node_name(&request.node)?;
     let service = request.service;
-    let written = service.service.clone();
-    let asked = if service.id.is_empty() {
+    let new_service = service.service.clone();
+    let given_id = if service.id.is_empty() {
         &service.service
     } else {
         &service.id
     };
-    let id = InstanceId::parse(asked)
+    let id = InstanceId::parse(given_id)
         .map_err(|error| InvalidRequest(format!("Invalid Service ID: {error}")))?;
 
     let index = Index(service.modify_index);
@@ -360,7 +361,8 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
     })?;
     let op = TxnOp::Instance(node.clone(), id.clone(), verb);
 
-    // Both the present service and the new one need permission.
+    // The caller needs permission on the service that the instance belongs to at present, and on
+    // the one that the request names.
     let known = call
         .api
         .cluster
@@ -370,8 +372,8 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
     if let Some(known) = &known {
         call.permit(Resource::Service, known.as_str(), level(&op))?;
     }
-    if !written.is_empty() && known.is_none_or(|known| known.as_str() != written) {
-        call.permit(Resource::Service, &written, level(&op))?;
+    if !new_service.is_empty() && known.is_none_or(|known| known.as_str() != new_service) {
+        call.permit(Resource::Service, &new_service, level(&op))?;
     }
     // A proxy also needs the permission on the service that it stands for.
     if let TxnOp::Instance(_, _, RowVerb::Set(instance, _)) = &op {
@@ -384,12 +386,12 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
 fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, Failure> {
     let check = request.check;
     let node = node_name(&check.node)?;
-    let asked = if check.id.is_empty() {
+    let given_id = if check.id.is_empty() {
         &check.name
     } else {
         &check.id
     };
-    let id = CheckId::parse(asked)
+    let id = CheckId::parse(given_id)
         .map_err(|error| InvalidRequest(format!("Invalid CheckID: {error}")))?;
     let index = Index(check.modify_index);
     let instance = check.service_id.clone();
@@ -400,16 +402,21 @@ fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, F
     let known = registry
         .check(&node, id.as_str())
         .map(|check| check.instance.as_str().to_owned());
-    // Both the present service and the new one need permission.
+    // The caller needs permission for the instance that the check belongs to at present. If the
+    // check is unknown or is written, it also needs that for the instance in the request. An empty
+    // id stands for the node.
     let given =
         (known.is_none() || matches!(op, TxnOp::Check(_, _, RowVerb::Set(..)))).then_some(instance);
-    for about in known.into_iter().chain(given) {
-        match registry.instance(&node, &about) {
+    for instance_id in known.into_iter().chain(given) {
+        match registry.instance(&node, &instance_id) {
             Some(instance) => {
                 call.permit(Resource::Service, instance.service.as_str(), level(&op))?;
             }
-            None if about.is_empty() => call.permit(Resource::Node, node.as_str(), level(&op))?,
-            // The instance can only come from an earlier operation, which was checked.
+            None if instance_id.is_empty() => {
+                call.permit(Resource::Node, node.as_str(), level(&op))?;
+            }
+            // An unknown instance can only come from an earlier operation of this transaction,
+            // whose permissions were checked.
             None => {}
         }
     }

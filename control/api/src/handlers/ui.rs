@@ -220,7 +220,8 @@ fn services(registry: &Registry, access: &Access, datacenter: &Text) -> Vec<Valu
     .collect()
 }
 
-/// Sums up the `members` of a service that the caller may read; `None` if there is none.
+/// Sums up the instances (`members`) of a service and their checks for the UI. Only those that the
+/// caller may read count; `None` if there is none.
 fn service_summary<'a>(
     registry: &'a Registry,
     access: &Access,

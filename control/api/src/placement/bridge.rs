@@ -30,7 +30,9 @@ fn is_moving(call: &Call<'_>, route: &Route) -> bool {
     route.bridged != Bridged::No && api.consul.current(&api.cluster.registry()).is_some()
 }
 
-/// Has Consul respond to a request, refuses it, or runs it `here`.
+/// Serves a request during a move (a migration) from Consul, or after one that was given up: has
+/// Consul respond, refuses the request, or runs it on this node with `here`. `of_path` are all
+/// routes of its path.
 ///
 /// What the move means for a read that runs here is left in `call`, so that the code of reads need
 /// not know the bridge.
@@ -55,8 +57,9 @@ pub(crate) async fn run(
             call.may_have_foreign_index = true;
             here(call, of_path, route).await
         });
-        // A read that waits begins again at the new home. A write may have taken effect, so it is
-        // never repeated.
+        // When the state of the move changes, a blocked read begins again, because the other
+        // cluster may own its data from then on. A write may have taken effect, so it is never
+        // repeated.
         tokio::select! {
             biased;
             () = moving::changed(api, &link), if !route.writes() => {}
@@ -64,7 +67,8 @@ pub(crate) async fn run(
         }
     }
 
-    // This comes last, because the move may have been given up while the request waited above.
+    // After a move is given up, the locks stay with Consul, so none may be taken here. This is
+    // checked last, because the move may have been given up while the request waited above.
     if given_up::may_take_lock(api, route) {
         given_up::refuse_locks(call, route).await?;
     }

@@ -51,8 +51,10 @@ struct Read {
 /// The state of each datacenter that can be shown.
 type Parts = Vec<(CopyView, Arc<Query>)>;
 
-/// Reads a service of `datacenter`, which may be [`ALL`], from this server's copy or from its
-/// origin.
+/// Reads a service of another `datacenter`, or of all for [`ALL`]. Blocking, stale and cached reads
+/// are served from the copy that this server keeps of the service, where that is possible. Other
+/// reads go to that datacenter (the origin), and fall back on the copy unless they must be
+/// consistent.
 pub(crate) async fn read(
     call: &mut Call<'_>,
     route: &Route,
@@ -97,7 +99,7 @@ pub(crate) async fn read(
         return to_datacenter(call, route, datacenter, target).await;
     }
 
-    // A copy has neither coordinates nor config entries.
+    // A copy has neither the coordinates for `?near` nor the config entries to merge.
     let needs_origin = read.options.near.is_some() || call.params.has("merge-central-config");
     let prefers_copy =
         !needs_origin && (index.is_some() || cached || consistency == Consistency::Stale);
@@ -227,8 +229,9 @@ impl Read {
         Ok(parts)
     }
 
-    /// Returns the parts and the sum of their indexes. A blocking read waits for a higher one, or
-    /// until a link fails or returns, or the permissions of the caller change.
+    /// Returns the state of each datacenter that the read covers (its parts), and the sum of their
+    /// indexes. A blocking read first waits until that sum exceeds the caller's index, a link fails
+    /// or returns, the caller's permissions change, or its time is over.
     async fn wait(&self, call: &Call<'_>) -> Result<(Parts, Index), Failure> {
         let api = call.api;
 
@@ -267,8 +270,9 @@ impl Read {
             if index > seen || parts.is_empty() {
                 return Ok((parts, index));
             }
-            // A copy may lag a forwarded response. If it does not catch up, the origin's index has
-            // gone back.
+            // The caller's index may come from a forwarded response, which the copy has not reached
+            // yet. If a live copy does not catch up in time, the index of its datacenter has gone
+            // back, and the caller gets the lower one.
             let is_behind = index < seen && live > 0;
             let has_gone_back = is_over && is_behind && begun.elapsed() > HEARTBEAT;
             let has_link_changed = *were_live.get_or_insert(live) != live;
@@ -283,7 +287,7 @@ impl Read {
                 return Ok((parts, if has_gone_back { index } else { seen }));
             }
 
-            // A blocked reader holds no state.
+            // A blocked reader must not keep old states of the registries in memory.
             drop(parts);
             let mut changes: FuturesUnordered<_> = remote
                 .iter_mut()
@@ -300,7 +304,7 @@ impl Read {
         }
     }
 
-    /// Joins the rows of all parts into one response.
+    /// Joins the rows of all `parts`, one for each datacenter, into one response.
     async fn answer(&self, call: &Call<'_>, parts: &Parts, index: Index) -> Response {
         let mut answers = Vec::with_capacity(parts.len());
         for (view, query) in parts {

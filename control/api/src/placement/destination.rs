@@ -49,7 +49,8 @@ pub(crate) enum Destination {
     Nowhere,
 }
 
-/// Chooses who responds. `link` is set if another datacenter has forwarded the request.
+/// Chooses where a request is served, from the declaration of its route, the state of this node,
+/// and what the request concerns (`scope`). `link` is set if another datacenter has forwarded it.
 pub(crate) fn destination(
     route: &Route,
     node: NodeState,
@@ -79,7 +80,7 @@ pub(crate) fn destination(
         // exception is a global write, which may still go on to the primary.
         _ if route.place == Place::Local && link.is_some() => Destination::Nowhere,
         RequestScope::OtherDatacenter if link.is_some() => Destination::Nowhere,
-        // Only servers have links and copies.
+        // Only servers have links to other datacenters, and copies of their services.
         RequestScope::OtherDatacenter if !is_server => upstream,
         RequestScope::OtherDatacenter if route.is(Mark::Copied) => Destination::Copy,
         RequestScope::OtherDatacenter => Destination::Datacenter,

@@ -45,7 +45,8 @@ const RESTORE_TIME_MAX: Duration = Duration::from_secs(3600);
 /// fail at once.
 const ELECTION: Duration = Duration::from_secs(2);
 
-/// The head of a request that is passed on. `target` is its path and query.
+/// Builds the method, URI and headers with which a request is forwarded to another node. `target`
+/// is its path and query.
 pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Request<()>, Failure> {
     // The token is resolved here, so that this node's default token applies, not the receiver's.
     let mut head = Request::builder()
@@ -70,8 +71,8 @@ pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Reque
         )
         .header(USER_AGENT, if call.is_go_client { GO_CLIENT } else { "" });
 
-    if let Some(asked) = &call.cache_control {
-        head = head.header(CACHE_CONTROL, asked.clone());
+    if let Some(cache_control) = &call.cache_control {
+        head = head.header(CACHE_CONTROL, cache_control.clone());
     }
     // A read can depend on the client's address, as a prepared query sorted by distance does.
     if let Some(from) = call.from.filter(|_| !route.writes()) {
@@ -112,7 +113,8 @@ pub(crate) async fn to_datacenter(
     send(call, route, Some(datacenter), head).await
 }
 
-/// Has the primary make a global write, and waits until this server shows it.
+/// Forwards a write of data that all datacenters share to the primary datacenter, and waits until
+/// replication has brought it back to this server.
 pub(crate) async fn to_primary(
     call: &mut Call<'_>,
     route: &Route,
@@ -189,9 +191,10 @@ pub(super) fn without(target: &str, names: &[&str]) -> String {
     )
 }
 
-/// Translates `?cas` of a config entry for the cluster that owns the entry, because each cluster
-/// has its own indexes. `read` gets a path from that cluster. The result has the owner's index if
-/// the condition holds here and both entries are equal, and otherwise one that fails it.
+/// Returns `target` with the `?cas` of a config entry translated for the cluster that owns the
+/// entry, because each cluster has its own indexes. `read` fetches a path from that cluster. The
+/// result has the owner's index if the condition holds here and both entries are equal, and
+/// otherwise an index that never matches.
 pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, Failure>>>(
     call: &mut Call<'_>,
     target: &str,
@@ -204,7 +207,7 @@ pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, F
         None | Some(Index::ZERO) => return Ok(target.to_owned()),
         Some(seen) => seen,
     };
-    let with = |index: Index| format!("{}&cas={index}", without(target, &["cas"]));
+    let with_cas = |index: Index| format!("{}&cas={index}", without(target, &["cas"]));
 
     // A deletion names the entry in its path, and a write in its body.
     let named = match call.rest.split_once('/') {
@@ -213,27 +216,28 @@ pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, F
             .ok()
             .map(|entry| (entry.kind(), entry.name().to_owned())),
     };
-    let own =
+    let local_row =
         named.and_then(|(kind, name)| call.api.cluster.registry().config(kind, &name).cloned());
-    let Some(own) = own.filter(|own| own.modified == seen) else {
-        return Ok(with(NEVER));
+    let Some(local_row) = local_row.filter(|local_row| local_row.modified == seen) else {
+        return Ok(with_cas(NEVER));
     };
 
     let body = read(format!(
         "/v1/config/{}/{}",
-        own.entry.kind(),
-        escape(own.entry.name())
+        local_row.entry.kind(),
+        escape(local_row.entry.name())
     ))
     .await?;
     let theirs = serde_json::from_slice::<ConfigShown>(&body).ok();
-    Ok(with(
+    Ok(with_cas(
         theirs
-            .filter(|theirs| theirs.entry == *own.entry)
+            .filter(|theirs| theirs.entry == *local_row.entry)
             .map_or(NEVER, |theirs| theirs.modify_index),
     ))
 }
 
-/// Sends a request once: over the link to a datacenter, or else to the leader.
+/// Forwards a request, without retries: to the datacenter that `link` names, or else to the leader.
+/// `head` has its method, URI and headers, and the body is taken from `call`.
 async fn send(
     call: &mut Call<'_>,
     route: &Route,

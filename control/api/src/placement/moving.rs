@@ -39,16 +39,18 @@ struct Subject {
     locks: Vec<(String, u64, usize)>,
 }
 
-/// The move that applies to a request, after a cutover has ended. `None` if this node is to run the
-/// request as if there were no move.
+/// Waits until no cutover is under way, and returns the state of the move (the migration from
+/// Consul) that then applies to a request. `None` if this node is to run the request as if there
+/// were no move. A cutover is the switch of the leading side between Consul and Callboard.
 pub(crate) async fn settled(
     call: &Call<'_>,
     route: &Route,
 ) -> Result<Option<Arc<ConsulLink>>, Failure> {
     let api = call.api;
-    // The bridge's own requests name the side that they are for, and pass during a cutover.
+    // The bridge, which copies data between the two clusters, names in its own requests the side
+    // that they are for. They do not wait for a cutover.
     if let Some(side) = call.params.get(PARAMETER) {
-        // The token may be newer than this server's state.
+        // Catch up with the leader first: the token may be newer than this server's state.
         api.cluster.query(Consistency::Leader).await?;
         call.permit(Resource::Acl, "", Level::Write)?;
         return Ok(api
@@ -61,13 +63,15 @@ pub(crate) async fn settled(
     if call.rest.starts_with(KEYS) {
         return Ok(None);
     }
-    // A write must not go to the side that led before a cutover which this server has missed.
+    // Catch up with the leader before a write. If this server has missed a cutover, the write would
+    // go to the side that led before it.
     if route.writes() {
         api.cluster.query(Consistency::Leader).await?;
     }
 
     let is_settled =
         |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
+    // Routine requests, which applications send every few seconds, do not wait.
     if !route.is(Mark::Routine)
         && timeout(CUTOVER_WAIT, until(api, &board_topics(), is_settled))
             .await
@@ -106,15 +110,18 @@ async fn until(api: &Api, topics: &[Topic], holds: impl Fn(&Registry) -> bool) {
     }
 }
 
-/// Responds to a request, unless this node is to run it.
+/// Decides during a move (a migration) from Consul which side serves a request. Forwards it if
+/// Consul owns what it concerns, refuses it if that is impossible, and returns `None` if this node
+/// is to run it.
 pub(crate) async fn intercept(
     call: &mut Call<'_>,
     route: &Route,
     target: &str,
     link: &ConsulLink,
 ) -> Result<Option<Response>, Failure> {
-    // A stream would outlast a cutover.
+    // No change stream is opened, because it would stay on this side after a cutover.
     call.accept_changes = false;
+    // A request that names its side gets here only if that side is Consul; see `settled`.
     if call.params.has(PARAMETER) {
         return consul::forward(call, route, target, link).await.map(Some);
     }
@@ -149,8 +156,8 @@ pub(crate) async fn intercept(
     )))
 }
 
-/// Finds what a request concerns. A body that cannot be decoded has no subject, and is refused by
-/// the handler.
+/// Finds what a request reads, writes and locks, which decides during a move from Consul which side
+/// serves it. A body that cannot be decoded counts as empty here, and is refused by the handler.
 async fn subject(
     call: &mut Call<'_>,
     route: &Route,
@@ -223,7 +230,8 @@ fn side_of_node(api: &Api, node: &str) -> Side {
     }
 }
 
-/// Has Consul make a write. For a token or a rule, waits until the bridge has copied it here.
+/// Forwards a write to Consul during a move from there. For a token or a rule, also waits until the
+/// bridge has copied the write to Callboard.
 async fn write(
     call: &mut Call<'_>,
     route: &Route,
@@ -236,8 +244,9 @@ async fn write(
         require_bridge(api, "copy this write from Consul")?;
     }
 
-    // A cutover waits only for `DRAIN`. A later success could be missing from its last copy, so it
-    // is not reported as one.
+    // If a cutover begins meanwhile, it waits only `DRAIN` for writes under way before it copies
+    // Consul's data for the last time. A write that ends later could be missing from that copy, so
+    // it is not reported as a success.
     let mut response = std::pin::pin!(consul::forward(call, route, target, link));
     let response = tokio::select! {
         biased;
@@ -256,7 +265,8 @@ async fn write(
         } else {
             Task::CopyRules
         };
-        // The write has happened, and the response may hold a secret that the caller needs.
+        // A failed copy is only logged: the write has happened, and the response may hold a secret
+        // that the caller needs.
         if let Err(error) = ask_bridge(api, &task).await {
             tracing::warn!(
                 route = route.template,
@@ -268,8 +278,9 @@ async fn write(
     Ok(response)
 }
 
-/// Has the bridge claim keys in Consul before they are locked here, so that a lock never has a
-/// holder on each side. Returns the response if one of them is locked there.
+/// Has the bridge block keys in Consul before they are locked here, so that during a move from
+/// Consul a lock never has a holder on each side. Returns the response for the caller if one of
+/// them is locked there. `locks` has each key with its flags and its position in the transaction.
 async fn claim(
     call: &Call<'_>,
     route: &Route,

@@ -55,7 +55,7 @@ pub(crate) async fn read(
     route: &Route,
     target: &str,
 ) -> Result<Response, Failure> {
-    // The server rejects invalid options.
+    // Invalid options are ignored here, because the server rejects them.
     let options = ReadOptions::from_params(&call.params).unwrap_or_default();
     let blocks = options.index.filter(|index| index.0 > 0).is_some();
     let wait = if blocks {
@@ -71,7 +71,7 @@ pub(crate) async fn read(
     let mut failing_since = None;
     loop {
         let left = wait.saturating_sub(begun.elapsed());
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let stale = stale_parameter(call, &options, fallback.age_max);
         let request = forward::head(call, route, &format!("{BETWEEN_NODES}{target}{stale}"))?
             .map(|()| bytes::Bytes::new());
@@ -87,7 +87,7 @@ pub(crate) async fn read(
                 {
                     return Ok(response);
                 }
-                let latest = fallback.record(call, route, received, asked).await?;
+                let latest = fallback.record(call, route, received, sent_at).await?;
 
                 // A server that is cut off ends the wait early, and the read goes on at the next
                 // one. For another datacenter, the early end tells the client that the link is down.
@@ -104,10 +104,10 @@ pub(crate) async fn read(
 
         // If a request fails after a long wait, the outage began at the failure, not at the start
         // of the request.
-        let since = if asked.elapsed() > Duration::from_secs(1) {
+        let since = if sent_at.elapsed() > Duration::from_secs(1) {
             Instant::now()
         } else {
-            asked
+            sent_at
         };
         let since = *failing_since.get_or_insert(since);
         if begun.elapsed() >= wait {

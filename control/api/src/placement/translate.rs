@@ -23,8 +23,9 @@ pub(crate) fn addresses(call: &Call<'_>, route: &Route, mut response: Response) 
     response
 }
 
-/// Translates the rows in a response whose nodes are not in the datacenter `own`. It works on JSON,
-/// because the response may come encoded from another node, and has one of several shapes.
+/// Replaces the addresses in a response by the tagged `wan` addresses, for nodes that are not in
+/// the datacenter `own`. It works on JSON, because the response may come encoded from another node,
+/// and has one of several shapes.
 fn rows(value: &mut Value, own: &str) {
     if let Some(nodes) = value.get_mut("Nodes") {
         return rows(nodes, own);

@@ -127,8 +127,12 @@ impl Feed {
         Some((changes.lines_after(position)?, changes.end()))
     }
 
-    /// As [`Self::read_made`], but makes what is missing. Whole responses are shared through
-    /// `answers`, which is bounded: all feeds together would hold the catalog once more, as JSON.
+    /// Returns the lines that a change stream at `position` has not sent yet, and its new position.
+    /// Unlike [`Self::read_made`], it first brings the feed up to the present state, which
+    /// `registry` returns.
+    ///
+    /// Whole responses are shared through the bounded cache `answers`. If every feed kept its own,
+    /// they together would hold the catalog once more, as JSON.
     pub(crate) async fn read(
         &self,
         position: Position,
@@ -167,7 +171,8 @@ impl Feed {
                 left_out: changes.left_out,
             }
         });
-        // A response without rows may have changed without its index since it was shared.
+        // `last` is set for a query that cannot list its rows. Its response may change while its
+        // index stays the same, so the cache, which goes by the index, is not used for it.
         let whole = if changes.last.is_some() {
             whole.await
         } else {
@@ -210,10 +215,10 @@ impl Changes {
     ) -> Option<Bytes> {
         // The first state, and the first one after a restore, have nothing to be compared with.
         let before = self.age.replace(age);
-        let follows =
+        let has_last_state =
             before.is_some_and(|before| before.restore_generation == age.restore_generation);
         self.round += 1;
-        if !follows {
+        if !has_last_state {
             self.rows.clear();
         }
 
@@ -221,7 +226,7 @@ impl Changes {
         // permissions have ceased to leave any out.
         let mut difference = Difference::new(&mut self.rows, self.round);
         let since = Index(self.checked.load(Ordering::Relaxed));
-        let visited_changed = follows
+        let visited_changed = has_last_state
             && self.left_out.is_none()
             && query.rows(registry, access, Some(since), &mut |id, version, encode| {
                 difference.compare(id, version, encode, Visit::Changed);
@@ -232,14 +237,19 @@ impl Changes {
             });
             // The query cannot list its rows, so responses are compared as a whole.
             if !has_rows {
-                self.advance_whole(age, follows, whole_answer(query, registry, access), access);
+                self.advance_whole(
+                    age,
+                    has_last_state,
+                    whole_answer(query, registry, access),
+                    access,
+                );
                 return None;
             }
             difference.remove_unvisited();
         }
 
         let Difference { set, gone, .. } = difference;
-        if !follows {
+        if !has_last_state {
             // Every row is new, so `set` is the whole response.
             self.restart();
             return Some([&b"["[..], &set.join(&b","[..]), b"]"].concat().into());
@@ -251,8 +261,14 @@ impl Changes {
     }
 
     /// As [`Self::advance`] for a query without rows, whose every line is a whole response.
-    fn advance_whole(&mut self, age: StateVersion, follows: bool, body: Bytes, access: &Access) {
-        if !follows {
+    fn advance_whole(
+        &mut self,
+        age: StateVersion,
+        has_last_state: bool,
+        body: Bytes,
+        access: &Access,
+    ) {
+        if !has_last_state {
             self.restart();
         } else if self.last.as_ref() != Some(&body) {
             self.push(whole_line(age, &body, access.missing()));
@@ -318,7 +334,9 @@ impl<'a> Difference<'a> {
         }
     }
 
-    /// Compares one row. `encode` returns `None` if the response does not show it.
+    /// Compares one row of a response with its last version, and notes it in `set` if it is new or
+    /// changed, or in `gone` if it has left the response. `encode` returns `None` if the response
+    /// does not show the row.
     fn compare(
         &mut self,
         identity: &[&str],

@@ -112,15 +112,16 @@ async fn after_index(
     query.permit(&access)?;
 
     let wait = limited_wait(call, options);
+    // An index that this cluster has never issued is not waited for: respond at once.
     if seen > query.index(&view.registry).on_wire() && is_foreign(api, seen, &wait).await {
         return call.view(options).await;
     }
 
-    // After a restore, the caller's index has no meaning.
+    // A restore ends the wait, because the caller's index has no meaning after it.
     let restore_generation = view.registry.restore_generation();
-    let mut past = seen;
+    let mut index_to_pass = seen;
     while view.registry.restore_generation() == restore_generation
-        && query.index(&view.registry).on_wire() <= past
+        && query.index(&view.registry).on_wire() <= index_to_pass
     {
         let was_absent = query.is_absent(&view.registry);
         // A blocked reader holds no state, so that the registry can be replaced in the meantime.
@@ -142,14 +143,14 @@ async fn after_index(
                 && query.is_absent(&registry)
                 && registry.restore_generation() == restore_generation
             {
-                past = past.max(query.index(&registry));
+                index_to_pass = index_to_pass.max(query.index(&registry));
             } else {
                 break true;
             }
         };
 
-        // The state met the consistency when the request began, so it is a valid response without a
-        // leader, too.
+        // A server that is cut off responds from its own state. That state met the requested
+        // consistency when the request began, so it is a valid response without a leader, too.
         let consistency = if api.cluster.is_cut_off() {
             Consistency::Stale
         } else {
@@ -165,7 +166,7 @@ async fn after_index(
         query.permit(&call.access_in(&view.registry)?)?;
     }
 
-    // The newest state, whose encoding other readers share.
+    // Respond from the newest state, so that the encoded response can be shared with other readers.
     view.registry = api.cluster.registry();
     Ok(view)
 }
@@ -248,7 +249,9 @@ async fn answer(
     Ok(response)
 }
 
-/// Encodes the response from the state of a datacenter, and tells why rows were left out.
+/// Encodes the response to a query from the `registry` of a datacenter, whose version is `age`.
+/// Equal reads with equal permissions share one encoding if the query allows it. Also returns the
+/// permission for lack of which rows were left out, if any.
 pub(crate) async fn encode(
     call: &Call<'_>,
     query: &Query,
@@ -262,7 +265,7 @@ pub(crate) async fn encode(
         let is_large = query.is_large(registry);
         call.api.long_work.run_if(is_large, encode).await
     };
-    // The order by distance can change without the index.
+    // The cache goes by the index, but the order for `?near` can change while the index stays.
     if !query.is_shared || call.params.has("near") {
         return (encoded.await, access.missing());
     }

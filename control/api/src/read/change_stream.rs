@@ -49,7 +49,9 @@ pub(crate) fn is_accepted(header: &HeaderValue) -> bool {
     kinds.any(|kind| kind.trim().eq_ignore_ascii_case(MEDIA_TYPE))
 }
 
-/// Starts a stream. The route, its argument and the parameters identify the query.
+/// Starts a change stream for a query: a response whose first line is the whole result, and whose
+/// later lines tell what has changed. Streams with the same route, argument, parameters and
+/// permissions share their lines.
 pub(crate) async fn open(
     call: &Call<'_>,
     options: &ReadOptions,
@@ -82,6 +84,7 @@ pub(crate) async fn open(
         subscription,
         feed: None,
         sent: now,
+        // A stream ends after a while, so that servers that joined later get their share.
         end: now + LIFE.mul_f64(1.0 + fastrand::f64() / 2.0),
         timer: Box::pin(tokio::time::sleep_until(now + silence_max(&api))),
         stopped: Box::pin(api.stop.child_token().cancelled_owned()),
@@ -194,7 +197,9 @@ impl Lines {
         Some(Wake::Change)
     }
 
-    /// The lines that the client does not have yet. `None` if it may not read any longer.
+    /// Returns the lines of this change stream that the client does not have yet. They come from
+    /// the feed that all streams with the same query and permissions share. `None` if the client
+    /// may not read any longer.
     async fn due(&mut self) -> Option<Vec<Bytes>> {
         let registry = self.api.cluster.registry();
         let access = self.api.access(&registry, self.token.as_ref()).ok()?;
@@ -210,8 +215,8 @@ impl Lines {
             None => (self.api.feeds.get(name), Position::default()),
         };
 
-        // The registry may be replaced while another stream reads it: the feed takes the present
-        // one.
+        // The registry may be replaced while this stream waits for the feed's lock. So the feed
+        // gets a function that returns the present one.
         drop(registry);
         let Api {
             answers, long_work, ..

@@ -107,11 +107,14 @@ impl Call<'_> {
             {
                 access.permit(Resource::Service, instance.service.as_str(), Level::Write)?;
             }
+            // The registration replaces this check, which may belong to another service or the
+            // node.
             if let Some(known) = registry.check(node, new.check.id.as_str()) {
                 write_check(&access, known)?;
             }
 
-            // A client agent sends the token that the check reads with.
+            // An alias check names the token that it reads with. That must be the request's own, or
+            // a caller could read with another token's permissions.
             let reader = new.check.reader();
             if is_alias(&new.check)
                 && !reader.is_empty()

@@ -318,9 +318,10 @@ impl<'a> Call<'a> {
         Ok(self.api.cluster.propose(command.by(self.author()?)).await?)
     }
 
-    /// Writes the change of an agent request. Entries of this agent are also kept in its local
-    /// state, and accepted while there is no leader. Registrations of applications are marked
-    /// as such.
+    /// Writes the change of a request to `/v1/agent/`. `owner` is the party that keeps the service
+    /// or check registered. The agent's own entries are also kept in its local state, and accepted
+    /// while there is no leader. Registrations of applications are marked as such, and go only to
+    /// the registry.
     pub(crate) async fn write_as(
         &self,
         owner: Owner,
@@ -441,7 +442,9 @@ impl<'a> Call<'a> {
         Ok(whole)
     }
 
-    /// The node that an agent request refers to: this one, or the one named by `?node=`.
+    /// Finds the node that an agent request refers to, and the party that keeps its services and
+    /// checks registered. That is this node and its agent, unless an application names a node by
+    /// `?node=`.
     pub(crate) fn scope(&self) -> Result<Scope, Failure> {
         let identity = &self.api.identity;
         let Some(name) = self.params.filled(NODE_PARAM) else {

@@ -68,7 +68,8 @@ impl GzipCache {
             return response;
         }
 
-        // The scripts of the console do not change, so their result is used often.
+        // The console's scripts do not change, so their compressed form is reused from the cache,
+        // and is worth the slower, stronger compression.
         let is_script = headers
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"text/javascript"));

@@ -121,8 +121,9 @@ impl LastResponses {
         (answer.index() == *index && self.scopes(key).iter().all(is_permitted)).then_some(answer)
     }
 
-    /// Records the response to any read. It is kept if the read `may_be_old`, or if it replaces an
-    /// earlier one.
+    /// Records a server's response to a read, so that the cache can serve it while no server
+    /// responds, and never serves one that it contradicts. The response itself is kept if the read
+    /// `may_be_old` (it accepts old data), or if it replaces an earlier one.
     pub(crate) fn record(&self, key: &ReadKey, answer: &LastResponse, may_be_old: bool) {
         let mut facts = self.facts.lock();
         let [token, token_at_rows] = self.scopes(key);
@@ -146,8 +147,8 @@ impl LastResponses {
         // response with another index is outdated, and `get` does not return it.
         let rows = self.hasher.hash_one(&key.rows);
         match facts.indexes.get(&rows) {
-            // Concurrent requests overtook each other. For a later request, a lower index means a
-            // restored registry.
+            // A lower index is ignored if its request was sent before the newest response arrived:
+            // the two overtook each other. For a later request, it means a restored registry.
             Some((index, at)) if answer.index() < *index && answer.asked < *at => return,
             None if !may_be_old => return,
             _ => {}

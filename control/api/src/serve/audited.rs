@@ -40,8 +40,8 @@ pub(crate) struct AuditedRequest<'a> {
 }
 
 impl<'a> AuditedRequest<'a> {
-    /// Notes what the head of a request says. `token` is the one in the headers; `?token=`
-    /// overrides it.
+    /// Begins the audit log's line for a request, from its method, URI and extensions. `token` is
+    /// the one in the headers; `?token=` overrides it.
     pub(crate) fn begin(
         api: &'a Api,
         log: &'a AuditLog,
@@ -50,7 +50,7 @@ impl<'a> AuditedRequest<'a> {
         token: Option<Secret>,
     ) -> AuditedRequest<'a> {
         let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
-        // The dispatcher refuses an invalid query.
+        // An invalid query counts as empty here; the dispatcher refuses it.
         let params = Params::parse(request.uri.query().unwrap_or_default()).unwrap_or_default();
         let token = params.filled("token").map(Secret::new).or(token);
 
@@ -66,7 +66,7 @@ impl<'a> AuditedRequest<'a> {
                 .extensions
                 .get::<FromAgent>()
                 .map(|FromAgent(node)| node.clone()),
-            // Before the request, which may delete the token.
+            // Looked up before the request runs, because it may delete the token.
             accessor: accessor(api, token.as_ref()),
             method: clip(request.method.as_str()),
             route: found.map(|(entry, _)| entry.path),
@@ -220,7 +220,8 @@ fn target(api: &Api, route: &Route, argument: &str) -> String {
     }
 }
 
-/// The type, verb and name of each part of an operation. A valid one has one part.
+/// Describes an operation of a transaction for the audit log: one text with the type, verb and name
+/// for each part that it sets (KV, node, service, check, session). A valid operation sets one.
 fn describe(op: &TxnOpRequest) -> impl Iterator<Item = String> {
     let on_node = |node: &str, id: &str, name: &str| {
         format!("{node}/{}", if id.is_empty() { name } else { id })

@@ -56,7 +56,8 @@ impl Peer {
     };
 }
 
-/// Responds to a request.
+/// Responds to an HTTP request, and does what all routes have in common: the audit log, the unread
+/// rest of the body, the configured headers, compression and the metrics.
 pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) -> Response {
     let started = Instant::now();
     let accepts_gzip = crate::response::gzip::accepts(request.headers());
@@ -64,7 +65,7 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
     let writes = is_write(&parts.method);
     let mut body = RequestBody::of(body, &parts);
 
-    // Boxed, so that a request has a small state while the audit log is off.
+    // Boxed, so that the future of a request stays small while the audit log is off.
     let mut audited = api.audit_log.as_ref().map(|log| {
         let token = token(&parts.headers);
         Box::new(AuditedRequest::begin(api, log, &parts, peer.address, token))

@@ -59,7 +59,8 @@ impl AccessControl for Api {
                 }
             }
 
-            // The agent collects the response, so it has to end.
+            // The agent waits for the whole response, so it must not get a change stream, which
+            // does not end.
             if head
                 .headers
                 .get(ACCEPT)
@@ -94,7 +95,9 @@ impl Api {
     }
 }
 
-/// Checks that an agent on the node `own` may write a command with its token.
+/// Checks that a client agent on the node `own` may write a command. It needs no permission to
+/// report on its own node: the node's row, the results of its checks, and its coordinate. All else
+/// needs the permissions of the token that it sends.
 fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<(), Failure> {
     let is_own = |node: &NodeName| own.is_some_and(|own| own.folded() == node.folded());
 
@@ -117,7 +120,8 @@ fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<
         Command::KvSet { key, .. } | Command::KvDelete { key, .. } => {
             call.permit(Resource::Key, key, Level::Write)
         }
-        // A new command belongs here, unless an arm above checks its permissions.
+        // An agent may not send the other commands. A new kind of command belongs in this list,
+        // unless an arm above checks its permissions.
         Command::DeregisterNode { .. }
         | Command::KvDeletePrefix { .. }
         | Command::ConfigSet { .. }

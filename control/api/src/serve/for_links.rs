@@ -36,7 +36,8 @@ impl LinkHandler for Api {
         };
         request.extensions_mut().insert(link);
 
-        // The default token of this server is for its own clients.
+        // A request without a token is anonymous. It must not get this server's default token,
+        // which is for its own clients.
         if request
             .headers()
             .get(TOKEN)

@@ -204,20 +204,20 @@ async fn accept(
             }
         };
 
-        // Each poll of a token takes its lock, so connections do not share one.
+        // Each poll of a cancellation token takes its lock, so every connection gets its own.
         let api = api.clone();
         let stop = stop.child_token();
         // The descriptor counts against the limit of the process until the task ends.
-        let release = |()| drop(descriptor);
+        let free_descriptor = |()| drop(descriptor);
         match arrived {
             AcceptedStream::Tcp(stream) => {
-                connections.spawn(over_tcp(api, stream, permit, stop).map(release))
+                connections.spawn(over_tcp(api, stream, permit, stop).map(free_descriptor))
             }
             AcceptedStream::Tls(stream, tls) => {
-                connections.spawn(over_tls(api, tls, stream, permit, stop).map(release))
+                connections.spawn(over_tls(api, tls, stream, permit, stop).map(free_descriptor))
             }
             AcceptedStream::Unix(stream) => {
-                connections.spawn(over_unix(api, stream, permit, stop).map(release))
+                connections.spawn(over_unix(api, stream, permit, stop).map(free_descriptor))
             }
         };
     }

@@ -25,7 +25,8 @@ const NAMED: usize = 16;
 /// its mistake with every registration.
 static LOGGED: LazyLock<Cache<(String, String), ()>> = LazyLock::new(|| Cache::new(256));
 
-/// Warns of the mistaken durations in the body of a write that has succeeded.
+/// Warns of durations below a millisecond in the body of a write that has succeeded, because they
+/// are probably a mistake. The warning goes into a header of the response, and into the log.
 pub(super) fn report(call: &Call<'_>, route: &Route, response: &mut Response) {
     let takes_json = matches!(
         route.body,

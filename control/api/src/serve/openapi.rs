@@ -135,7 +135,8 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
             json!({"$ref": format!("#/components/responses/{status}")}),
         );
     }
-    // These statuses have the body of a success, which replaces the common description.
+    // `route.also` lists the error statuses whose body has the form of a success. Their description
+    // replaces the common one.
     for status in route.also {
         let content = content(route.answer, generator);
         responses.insert(
@@ -167,7 +168,7 @@ fn has_change_stream(route: &Route) -> bool {
     parameters.any(|parameter| parameter.name == "index") && route.streams()
 }
 
-/// One line of a change stream.
+/// The JSON schema of one line of a change stream.
 fn change_line() -> Value {
     json!({
         "type": "object",

@@ -46,7 +46,8 @@ pub(crate) async fn run(
     };
 
     loop {
-        // Boxed, because the state of the largest branch is copied for every request.
+        // The branches that forward are boxed. Otherwise the future of every request would be as
+        // large as the largest of them.
         let result = match destination(route, node, scope, call.link) {
             Destination::Here => here(call, of_path, route).await,
             Destination::Bridge => {

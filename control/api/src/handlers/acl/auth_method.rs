@@ -221,7 +221,7 @@ async fn put_method(
         );
         return Err(Failure::Refused(text));
     }
-    // The tokens would never expire.
+    // A negative TTL would be stored as zero below, and the method's tokens would never expire.
     if request.token_ttl_max.is_some_and(|ttl| ttl.0 < 0) {
         let text = "Invalid Auth Method: MaxTokenTTL must not be negative";
         return Err(Failure::Refused(text.to_owned()));

@@ -39,7 +39,8 @@ pub(crate) const ROUTES: &[Route] = &[
     .needs(Right::Agent(Level::Write)),
 ];
 
-/// Creates the first management token. The state machine refuses a second one without a reset.
+/// Creates the first management token. The state machine refuses a second bootstrap, unless an
+/// operator has allowed it by writing the reset file into the data directory.
 async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     if call.api.replication.is_secondary() {

@@ -85,7 +85,8 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
         now(),
     )?;
 
-    // A global token would have to be written in the primary, which does not have this method.
+    // In a secondary datacenter, only a local token can be created. A global one would have to be
+    // written in the primary, which does not have this auth method.
     call.stay_for(Some(&token)).map_err(|_not_primary| {
         Failure::Refused(
             "TokenLocality global needs an auth method of the primary datacenter".to_owned(),

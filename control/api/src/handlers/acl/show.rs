@@ -91,7 +91,8 @@ pub(crate) fn shown_role(registry: &Registry, row: &RoleRow) -> Role {
     }
 }
 
-/// A token. The caller decides what is shown as its `secret`.
+/// Converts a stored token to its form in responses. `secret` is shown as its `SecretID`, so the
+/// caller decides whether the real one is revealed.
 pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token {
     let PolicySources {
         policies,
@@ -187,7 +188,8 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
     services.chain(nodes).chain(templated).collect()
 }
 
-/// A token with its policies and roles in full.
+/// Converts a stored token to its expanded form in responses, which has its policies and roles in
+/// full. `secret` is shown as its `SecretID`.
 pub(crate) fn expanded(api: &Api, registry: &Registry, row: &TokenRow, secret: &str) -> Token {
     let roles: Vec<_> = row
         .roles

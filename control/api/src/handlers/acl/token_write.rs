@@ -132,8 +132,8 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
 
     // Consul's legacy tokens and configured management tokens can have any text as their secret.
-    let is_kept = call.imports() && !["", HIDDEN].contains(&request.secret_id.as_str());
-    let secret = if is_kept {
+    let keeps_given_secret = call.imports() && !["", HIDDEN].contains(&request.secret_id.as_str());
+    let secret = if keeps_given_secret {
         Secret::new(&request.secret_id)
     } else {
         secret(&request.secret_id)?
@@ -281,6 +281,7 @@ async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> 
         ));
     }
 
+    // An empty text asks for a newly generated secret.
     let secret = secret("")?;
     let text = if request.description.is_empty() {
         &*known.description

@@ -189,6 +189,7 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 /// Records a heartbeat of a TTL check. For a check of this agent it succeeds without a leader too.
+/// `figures` are the application's measurements, to which the limits of the check are applied.
 async fn deliver(
     call: &Call<'_>,
     status: CheckStatus,
@@ -196,6 +197,8 @@ async fn deliver(
     figures: Option<Figures>,
 ) -> Result<Response, Failure> {
     let scope = call.scope()?;
+    // The heartbeat may name an open request to `/v1/agent/presence`. The check then becomes
+    // critical when that request ends.
     let presence = presence::named(call)?;
     let beat = Heartbeat {
         node: scope.node.name,
@@ -219,6 +222,7 @@ async fn deliver(
     let sent = beat.clone();
     let delivered = async move |answer: Answer| {
         let result = checks.heartbeat(sent).await;
+        // The result counts only if `attempt` has not yet given up waiting for a leader.
         answer.take().then_some(result)
     };
     match call.api.local.attempt(delivered).await {

@@ -71,6 +71,8 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     // Counted as a blocked read, like every read with an index.
     let _waits = options.index.map(|_| call.api.telemetry.waiter());
     let wait = Wait::begin(call.api, options.wait);
+    // An index that this cluster has never issued says nothing about its certificates, so the
+    // request does not wait with it.
     let seen = match options.index {
         Some(index) if is_foreign(call.api, index, &wait).await => None,
         seen => seen,
@@ -79,6 +81,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     // The permission may have been removed during the wait.
     call.permit(Resource::Service, service, Level::Write)?;
 
+    // The view is needed only for the headers about the leader.
     let view = call
         .api
         .cluster

@@ -102,8 +102,8 @@ async fn maintenance(
     Ok(reply::empty())
 }
 
-/// The maintenance check of an instance, or of the node if the instance is none, with the request's
-/// `?reason=`.
+/// Builds the critical check that puts an instance into maintenance, or the whole node if
+/// `instance` is the empty id. The request's `?reason=` becomes its notes.
 pub(crate) fn maintenance_check(
     call: &Call<'_>,
     node: NodeName,

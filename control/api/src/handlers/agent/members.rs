@@ -60,7 +60,8 @@ fn flag(call: &Call<'_>, name: &str) -> bool {
         .is_some_and(|value| value.is_empty() || value == "1" || value == "true")
 }
 
-/// What a member has announced about itself by gossip, as tags. Defaults are left out.
+/// Adds to a member's `tags` what it has announced about itself by gossip, such as its version of
+/// Callboard (`release`). Values that are at their default are left out.
 fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
     let stated = api
         .cluster
@@ -94,7 +95,8 @@ fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
     }
 }
 
-/// The tags of a member's role, with the names and values that Consul's members have.
+/// Adds to a member's `tags` those of its role, with the names and values that Consul's members
+/// have.
 fn add_role_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
     let (bootstrap, expect) = match info.role {
         MemberRole::Client => {
@@ -176,7 +178,8 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
         .collect()
 }
 
-/// The servers of all datacenters, with their node names. Each is alive or failed.
+/// Lists the servers of all datacenters as members of Consul's WAN pool, each with its plain node
+/// name and its status: alive or failed.
 pub(super) fn wan_servers(api: &Api) -> Vec<(String, MemberInfo, MemberStatus)> {
     let links = &api.links;
     let members = api.cluster.members();
@@ -184,14 +187,14 @@ pub(super) fn wan_servers(api: &Api) -> Vec<(String, MemberInfo, MemberStatus)> 
         .all()
         .into_iter()
         .map(|link| (link.datacenter, link.servers, link.error.is_none()));
-    let own = (links.own().to_owned(), links.own_servers(), true);
+    let own_datacenter = (links.own().to_owned(), links.own_servers(), true);
 
     let mut rows = Vec::new();
-    for (datacenter, servers, is_reached) in std::iter::once(own).chain(others) {
+    for (datacenter, servers, is_reached) in std::iter::once(own_datacenter).chain(others) {
         for server in servers {
             // Only the servers of this datacenter are gossip members here. Of the others, the links
             // know no more than a name, an id and an address.
-            let own = members
+            let gossiped = members
                 .get(&server.name)
                 .filter(|_| datacenter == links.own())
                 .map(|member| &member.info);
@@ -200,15 +203,15 @@ pub(super) fn wan_servers(api: &Api) -> Vec<(String, MemberInfo, MemberStatus)> 
                 node_id: server.id,
                 datacenter: datacenter.clone(),
                 gossip: server.address,
-                rpc: own.map_or(server.address, |own| own.rpc),
+                rpc: gossiped.map_or(server.address, |gossiped| gossiped.rpc),
                 wan_port: server.address.port(),
-                raft_id: own.map_or(0, |own| own.raft_id),
-                role: own.map_or(
+                raft_id: gossiped.map_or(0, |gossiped| gossiped.raft_id),
+                role: gossiped.map_or(
                     MemberRole::Server {
                         bootstrap: false,
                         expect: 0,
                     },
-                    |own| own.role,
+                    |gossiped| gossiped.role,
                 ),
                 incarnation: 0,
             };
@@ -260,8 +263,8 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
         lan_members(call.api)
     };
 
-    // Permissions apply before the filter, so that the header does not reveal what a hidden member
-    // matches.
+    // Permissions apply before the filter. Otherwise the header that reports hidden rows would
+    // reveal whether a hidden member matches the filter.
     let count = rows.len();
     rows.retain(|(node, _)| access.may(Resource::Node, node, Level::Read));
     let left_out = rows.len() < count;

@@ -53,8 +53,11 @@ pub(crate) fn named(call: &Call<'_>) -> Result<Option<PresenceId>, Failure> {
         .transpose()
 }
 
-/// Begins a presence: a response without an end, whose every line names its id.
+/// Opens a presence: a response without an end, by which the cluster learns at once that a client's
+/// process is gone. Heartbeats and session renewals can name its id, which every line repeats. When
+/// the client ends the response, dropping `Presence` tells the leader.
 fn open(call: &Call<'_>) -> Result<Response, Failure> {
+    // No permission is needed, but an unknown token is refused.
     call.access()?;
     if !call.accept_changes {
         return Err(Failure::BadRequest(format!(

@@ -135,8 +135,9 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
         };
         access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
 
-        // The SDK compares this with its definition, and would register again whenever it saw an
-        // operator's weights.
+        // An instance of the SDK is shown as it was registered, without weights that an operator
+        // has set. The SDK compares the response with its own definition, and would otherwise
+        // register again.
         let is_of_sdk = instance.meta.get(STARTED_META).is_some();
         let instance = registry
             .registration(&scope.node.name, &instance.id)

@@ -20,7 +20,9 @@ pub(crate) struct PreparedProxy<'a> {
     _turn: MutexGuard<'a, ()>,
 }
 
-/// Extracts the proxy from a service's registration and assigns a port.
+/// Takes the sidecar proxy out of a service's registration, assigns it a port, and checks its
+/// definition and the caller's permissions. Nothing is written yet. `None` if the request has no
+/// sidecar.
 pub(crate) async fn prepare<'a>(
     call: &Call<'a>,
     request: &mut ServiceRequest,
@@ -45,7 +47,7 @@ pub(crate) async fn prepare<'a>(
         name: node.clone(),
         ..callboard_proto::Node::default()
     };
-    // The service's registration has already written the node.
+    // The service is registered before the proxy, and that writes the node.
     let node_update = NodeUpdate::Skip;
     let mut registration = Registration {
         node,

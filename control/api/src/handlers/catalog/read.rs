@@ -90,7 +90,7 @@ fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
-/// The query for the list of nodes.
+/// Builds the query that lists the nodes of the catalog which the caller selects and may read.
 fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter(&options)?;
     let datacenter = call.api.datacenter().clone();
@@ -103,8 +103,9 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     };
     let show_row = show.clone();
 
-    // The order by distance can change without the rows.
-    let has_rows = options.near.is_none();
+    // With `?near`, the order can change although no node does, so a change stream must compare
+    // whole responses.
+    let can_compare_rows = options.near.is_none();
     let query = Query::json(vec![Topic::Nodes], move |registry, access| {
         let mut nodes: Vec<NodeShown> = registry
             .nodes()
@@ -114,11 +115,12 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
         nodes
     });
 
-    // A change stream compares the nodes one by one. It always visits all of them.
+    // Otherwise a change stream compares the nodes one by one. The query cannot tell which have
+    // changed `since` an index, so it returns false then, and is asked for all of them.
     Ok(query
         .shared()
         .with_rows(move |registry, access, since, see| {
-            if !has_rows || since.is_some() {
+            if !can_compare_rows || since.is_some() {
                 return false;
             }
             for node in registry.nodes() {
@@ -130,7 +132,7 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
         }))
 }
 
-/// The names of the services, each with the tags of all its instances.
+/// Builds the query that lists the names of the services, each with the tags of all its instances.
 fn services(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter(&options)?;
     let datacenter = call.api.datacenter().clone();
@@ -186,8 +188,8 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
     }))
 }
 
-/// A node by its name or id, with its instances as a map or as a list. Only the list supports
-/// merged settings.
+/// Builds the query for a node, by its name or id, with its instances as a map or as a list. Only
+/// the list supports `?merge-central-config`.
 fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, Failure> {
     let name = node_name(call.argument("Missing node name")?)?;
     let central = if as_list {
@@ -197,7 +199,7 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
     };
     let filter = filter(options)?;
     let datacenter = call.api.datacenter().clone();
-    // There are no peers, so no node comes from one.
+    // Callboard has no cluster peering, so a request with `?peer=` finds no node.
     let is_local = options.peer.is_none();
     let of_node = Topic::Node(name.folded());
 
@@ -242,6 +244,7 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
         },
     );
 
-    // The query waits on whole tables, but reads only the rows of one node.
+    // The query waits on whole tables, but reads only the rows of one node. So only these decide
+    // whether its response takes long to make.
     Ok(query.large_if(move |registry| registry.is_large(&of_node)))
 }

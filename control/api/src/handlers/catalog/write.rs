@@ -272,8 +272,9 @@ type Definition = (
     Text,
 );
 
-/// Parses a check definition. With a probe, the control nodes run the check; without one, the
-/// definition is only shown.
+/// Parses the check definition of a catalog registration. Returns the definition to run, the kind
+/// of its probe, and the original JSON for responses. The control nodes run a check only if it has
+/// a probe (such as HTTP or TCP) and an interval; any other definition is only shown.
 fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
     let Some(serde_json::Value::Object(mut shown)) = value.filter(|value| !value.is_null()) else {
         return Ok((None, "", Text::default()));

@@ -91,7 +91,8 @@ impl Selection {
     }
 }
 
-/// Lists changes. With an index, waits until there is a later one.
+/// Responds with the log of the last changes, or streams it if the client accepts that. With an
+/// index, waits until there is a later change.
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let selection = Selection::parse(call)?;
@@ -109,19 +110,19 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 
     let mut changed = log.subscribe();
     let wait = Wait::begin(call.api, options.wait);
-    let mut over = false;
+    let mut is_wait_over = false;
     loop {
         let rows = selection.rows(log, &access, 0);
         // The index of this route is the id of the last row, not one of the registry.
         let last = rows.last().map_or(1, |row| row.id);
-        if options.index.is_none_or(|index| index.0 != last) || over {
+        if options.index.is_none_or(|index| index.0 != last) || is_wait_over {
             let mut response = call.filtered(&rows, &access);
             response
                 .headers_mut()
                 .insert(INDEX, HeaderValue::from(last));
             return Ok(response);
         }
-        over = !wait.until(changed.changed()).await;
+        is_wait_over = !wait.until(changed.changed()).await;
         // The token may have changed during the wait.
         access = call.access()?;
     }

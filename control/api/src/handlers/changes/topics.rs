@@ -42,7 +42,8 @@ struct ChangedTopics {
     freshness: Freshness,
 }
 
-/// Tells which topics changed after `?index=`, and waits if none has yet.
+/// Tells which topics changed after `?index=`, and waits if none has yet, so that a client knows
+/// what to read again. A client that accepts a change stream gets one instead.
 async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let index = options.index.filter(|index| *index > Index::ZERO);

@@ -41,7 +41,8 @@ const COMPILE: &[Parameter] = &[parameter(
     Value::Text,
 )];
 
-/// Responds with the compiled route of a service. A POST may bring overrides in its body.
+/// Responds with the discovery chain of a service: its routing, compiled from the config entries.
+/// The body of a POST may override settings for this compilation.
 async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let body = call.body(BODY_MAX).await?;
@@ -64,7 +65,9 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
         ));
     }
 
-    // The names of targets end with the trust domain, which is empty without a service mesh.
+    // The names of the chain's targets end with the trust domain of the CA. `started` creates the
+    // CA's root on first use, so that the query below finds the domain in the registry. With the
+    // service mesh disabled the domain is empty, which is no error.
     match call.api.authority.started().await {
         Ok(_) | Err(Error::Disabled) => {}
         Err(error) => return Err(error.into()),
@@ -75,6 +78,7 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
         .filled("compile-dc")
         .unwrap_or(call.api.datacenter())
         .to_lowercase();
+    // A blocking query wakes when a config entry of the chain's kinds or the CA's roots change.
     let topics = CHAIN_KINDS
         .into_iter()
         .map(Topic::Config)
@@ -94,6 +98,8 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
         }
     });
 
+    // `needs` repeats the check of the permission, which the token may lose during a blocking
+    // query. `call.rest` is the name of the service.
     let query = query
         .cacheable()
         .needs(Resource::Service, call.rest, Level::Read);

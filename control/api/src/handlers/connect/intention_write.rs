@@ -27,8 +27,9 @@ const KIND: EntryKind = EntryKind::ServiceIntentions;
 /// Changes the sources of an entry.
 type Edit<'a> = dyn Fn(&mut Vec<SourceIntention>) -> Result<(), Failure> + Sync + 'a;
 
-/// Changes the sources in the entry of a destination: reads it, applies `change`, and writes it if
-/// it is unchanged since. Otherwise it begins again, so `change` may run several times.
+/// Edits the intentions of a destination, which are the sources in its `service-intentions` entry.
+/// Reads the entry, applies `change`, and writes the result with check-and-set. If another request
+/// has written in between, it begins again, so `change` may run several times.
 async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(), Failure> {
     for _ in 0..TRIES {
         let registry = call.api.cluster.query(Consistency::Leader).await?.registry;
@@ -43,8 +44,8 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         let before = entry.sources.clone();
         change(&mut entry.sources)?;
 
-        // An unusable intention from an earlier release must not prevent a denial of another
-        // source.
+        // Only new and changed sources are validated. An invalid one that an earlier version of
+        // Callboard has stored must not prevent an edit, such as the denial of another source.
         let changed = entry
             .sources
             .iter()
@@ -55,7 +56,7 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         };
         call.api.heavy(check).await.map_err(Failure::BadRequest)?;
 
-        // Index 0 requires that there is still no entry. An entry goes with its last source.
+        // Index 0 requires that there is still no entry. An entry is deleted with its last source.
         let cas = Some(row.map_or(Index::ZERO, |row| row.modified));
         let command = if !entry.sources.is_empty() {
             Command::ConfigSet {

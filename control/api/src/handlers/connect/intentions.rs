@@ -204,13 +204,14 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
         ));
     }
 
-    // An empty list instead of a refusal would lift the denials of a proxy.
-    let needing =
+    // A token that may not read the intentions of every name is refused. If it got an empty list
+    // instead, a proxy would take that for the absence of denials.
+    let require_read =
         |query: Query, name: &String| query.needs(Resource::Intention, name.as_str(), Level::Read);
     let mut response = read(
         call,
         &options,
-        names.iter().fold(matched(end, names.clone()), needing),
+        names.iter().fold(matched(end, names.clone()), require_read),
     )
     .await?;
 
