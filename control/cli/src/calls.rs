@@ -87,8 +87,8 @@ async fn read(api: &Api, calls: &Calls) -> Result<(SampledCalls, bool), Failure>
     Ok((decode(DOING, &answer)?, is_filtered))
 }
 
-/// The sampled calls as text, or the reason why there are none. `is_filtered` says that access
-/// control has left some out.
+/// Formats the sampled calls to a service as tables, or explains why there are none. `is_filtered`
+/// says that access control has left some out.
 fn screen(sample: &SampledCalls, is_filtered: bool, calls: &Calls) -> String {
     let terminal = calls.shape.terminal();
     let mut parts = Vec::new();

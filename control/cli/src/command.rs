@@ -156,8 +156,9 @@ pub(crate) fn run(
 ) -> CommandResult {
     let Cli { command } =
         Cli::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))?;
-    // Called as `consul`, the binary does not ask here, because Consul's commands do not.
-    // `snapshot restore` replaces all data, so it has a prompt of its own under both names.
+    // The exit codes tell under which name the binary was called. As `consul` it asks for no
+    // confirmation here, because Consul's commands do not. `snapshot restore` replaces all data, so
+    // it has a prompt of its own under both names.
     if exit_codes == ExitCodes::Own {
         confirm::ask_on_terminal(matches)?;
     }

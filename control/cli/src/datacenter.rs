@@ -153,7 +153,8 @@ async fn promote(flags: Promote) -> CommandResult {
     Ok(0)
 }
 
-/// What a promotion of the local datacenter means for the other secondaries.
+/// Returns warnings about what a promotion of the local datacenter to primary means for the other
+/// secondaries: those that cannot be reached, and those whose newer entries would be lost.
 fn promotion_warnings(datacenters: &[DatacenterReport], force: bool) -> Vec<String> {
     let is_up = |row: &DatacenterReport| {
         row.link
@@ -215,7 +216,8 @@ async fn list(List { shape, client }: List) -> CommandResult {
     Ok(0)
 }
 
-/// A datacenter as a row of a table.
+/// Formats a datacenter as a row of a table: its name, its role, the state and round trip of the
+/// link to it, the number of its services that are copied here, and the state of replication.
 pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
     let role = if row.expelled {
         "expelled"

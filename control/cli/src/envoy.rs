@@ -112,12 +112,14 @@ struct Destination {
     instance: Option<String>,
 }
 
-/// Replaces this process by Envoy, or prints the bootstrap file.
+/// Runs `connect envoy`: builds Envoy's bootstrap file for a proxy, and replaces this process by
+/// Envoy. With `-bootstrap`, only prints the file.
 pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     let api = envoy.client.api()?;
     let (id, registration) = proxy(&api, &envoy).await?;
 
-    // Envoy has to start also while the servers are away.
+    // The notes on settings without effect are optional and have a time limit, because Envoy has to
+    // start even while the servers cannot be reached.
     if !matches!(
         tokio::time::timeout(NOTES_MAX, print_notes(&api, &registration)).await,
         Ok(Ok(()))
@@ -147,7 +149,8 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     }
 
     let mut command = Command::new(&envoy.envoy_binary);
-    // The token must not appear in the process list, and nothing would remove a named file, because
+    // The bootstrap file has the token, so it is passed as an unnamed file on standard input. As an
+    // argument it would appear in the process list, and nothing would remove a named file, because
     // Envoy replaces this process.
     command.stdin(unnamed_file(&config.to_string())?).args([
         "--config-path",

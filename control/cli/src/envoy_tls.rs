@@ -87,16 +87,17 @@ impl AgentTls {
             .collect()
     }
 
-    /// Finds the gRPC port. With any TLS setting, it has TLS unless the address says otherwise, or
-    /// the agent is on this host and reports that it has none.
+    /// Finds the address of the agent's gRPC port, and decides whether Envoy uses TLS for it. If
+    /// any TLS setting is given, TLS is used unless the address says otherwise, or the agent is on
+    /// this host and reports that the port has none.
     pub(crate) async fn address(
         &self,
         api: &Api,
         given: Option<&str>,
     ) -> Result<GrpcAddress, Failure> {
-        let is_wanted = self.is_wanted(api);
+        let wants_tls = self.is_wanted(api);
         let found = grpc_address::find(api, given).await?;
-        if found.tls || !is_wanted {
+        if found.tls || !wants_tls {
             return Ok(found);
         }
 
@@ -105,8 +106,8 @@ impl AgentTls {
         let given = grpc_address::configured(given);
         let has_scheme = given.as_ref().is_some_and(|text| text.contains("://"));
         if !has_scheme {
-            // A token need not be allowed to read the ports; the given one is then taken to have
-            // TLS.
+            // The token may lack the permission to read the ports. The port that was found is then
+            // taken to have TLS.
             let ports = grpc_address::ports(api).await.unwrap_or_default();
             if let Some(port) = ports.tls.filter(|_| given.is_none()) {
                 return Ok(GrpcAddress {
@@ -149,7 +150,7 @@ impl AgentTls {
         files.iter().any(|file| file.is_some()) || options.server_name.is_some() || api.uses_https()
     }
 
-    /// The transport socket for an agent at this host.
+    /// Builds Envoy's TLS transport socket for its connection to the agent at `host`.
     pub(crate) fn socket(&self, host: &str) -> Result<Value, Failure> {
         // Older versions of Envoy offer at most TLS 1.2 by default.
         let mut common = json!({

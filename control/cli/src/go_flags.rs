@@ -11,36 +11,38 @@ use std::ffi::OsString;
 use callboard_proto::api::query::parse_bool;
 use clap::{Arg, ArgAction, Command};
 
-/// Converts the arguments after the binary's name.
+/// Converts the arguments after the binary's name from Go's style of flags (`-flag value`), which
+/// Consul's users write, to the style that `clap` parses. `root` defines the commands and flags.
 pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
     let mut command = root;
-    let mut written = Vec::new();
+    let mut converted = Vec::new();
     let mut arguments = arguments.into_iter();
     // After a positional argument, a word is not the name of a subcommand.
     let mut has_positional = false;
     while let Some(argument) = arguments.next() {
         let Some(text) = argument.to_str().map(str::to_owned) else {
-            written.push(argument);
+            converted.push(argument);
             continue;
         };
         if text == "--" {
-            written.push(argument);
+            converted.push(argument);
             break;
         }
 
         if text == "-" || !text.starts_with('-') {
             if !has_positional && let Some(inner) = command.find_subcommand(&text) {
                 command = inner;
-                written.push(argument);
+                converted.push(argument);
                 continue;
             }
             if takes_any_text(command) {
-                // The rest is arbitrary text.
-                written.extend([OsString::from("--"), argument]);
+                // The rest is arbitrary text, such as a command to run. `--` keeps `clap` from
+                // reading flags in it.
+                converted.extend([OsString::from("--"), argument]);
                 break;
             }
             has_positional = true;
-            written.push(argument);
+            converted.push(argument);
             continue;
         }
 
@@ -51,23 +53,23 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
             None => (bare, None),
         };
         match flag(command, name) {
-            Some(known) if is_switch(known) => written.extend(switch(name, value)),
-            Some(known) if known.is_require_equals_set() => written.push(boolean(name, value)),
+            Some(known) if is_switch(known) => converted.extend(switch(name, value)),
+            Some(known) if known.is_require_equals_set() => converted.push(boolean(name, value)),
             Some(known) if known.get_action().takes_values() => {
                 let value = value.map(OsString::from).or_else(|| arguments.next());
-                written.push(with_value(name, value));
+                converted.push(with_value(name, value));
             }
             // A word that looks like a negative number is a value.
             None if has_positional && text[1..].bytes().all(|byte| byte.is_ascii_digit()) => {
-                written.push(argument);
+                converted.push(argument);
             }
             // Short flags, help, and unknown flags.
-            _ if text.len() == 2 => written.push(argument),
-            _ => written.push(format!("--{bare}").into()),
+            _ if text.len() == 2 => converted.push(argument),
+            _ => converted.push(format!("--{bare}").into()),
         }
     }
-    written.extend(arguments);
-    written
+    converted.extend(arguments);
+    converted
 }
 
 /// A flag for which `clap` accepts no value: `-flag=false` is left out.

@@ -74,7 +74,8 @@ impl History {
         }
     }
 
-    /// Lists versions, or prints one.
+    /// Lists the versions of a key or config entry, or with `-deleted` the deletions. With
+    /// `-version`, prints that one version.
     pub(crate) async fn show(&self, listing: &Listing) -> CommandResult {
         let versions = match listing.version {
             // As data, one version is a list of one; as text, it is only its value.
@@ -179,7 +180,8 @@ impl History {
         Ok(0)
     }
 
-    /// Deletes some or all old versions.
+    /// Permanently deletes some or all old versions of a key or config entry, after a confirmation.
+    /// With `is_tree`, it does so for all keys below the prefix.
     pub(crate) async fn purge(&self, is_tree: bool, purge: &Purging) -> CommandResult {
         let of = if is_tree {
             format!("all keys that begin with {:?}", self.name)
@@ -193,7 +195,8 @@ impl History {
             format!("version {}", versions.join(", "))
         };
 
-        // Also fails for a mistyped name, which must not pass for a purged secret.
+        // Reading the versions also fails for a mistyped name. Otherwise the user could believe
+        // that a leaked secret has been purged.
         let has_current = !is_tree && self.versions().await?.iter().any(|version| version.current);
         if has_current && versions.is_empty() {
             print_note(

@@ -51,8 +51,9 @@ pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
     serde_json::from_str(text).map_err(|error| Failure::caused_by(Kind::Usage, doing, &error))
 }
 
-/// Bounds the memory for a JSON document before it is parsed: the number of its rows, which lie
-/// within `depth` lists and objects, and the values of each row.
+/// Refuses a JSON document that would take too much memory to parse: one with too many rows, or
+/// with too many values in one row. The rows are the elements that lie within `depth` lists and
+/// objects.
 pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
     let check = |row: &str| {
         // A short row cannot hold too many lists and objects, so it needs no scan.

@@ -205,6 +205,8 @@ impl Create {
     }
 }
 
+/// Runs `intention create`: writes each intention of the arguments or files. An existing one is an
+/// error unless `-replace` is set.
 async fn put(create: Create) -> CommandResult {
     let bodies = create.bodies()?;
     let api = create.client.api()?;
@@ -213,7 +215,8 @@ async fn put(create: Create) -> CommandResult {
         let target = exact(&row.source_name, &row.destination_name);
         let doing = format!("Error creating intention {:?}", row.line());
 
-        // The write itself would replace an existing intention.
+        // The write would replace an existing intention, so without `-replace` it is looked up
+        // first. A write with metadata needs the look-up too, for the ID.
         let has_meta = body["Meta"]
             .as_object()
             .is_some_and(|meta| !meta.is_empty());
@@ -232,7 +235,8 @@ async fn put(create: Create) -> CommandResult {
         let (method, target) = match existing {
             _ if !has_meta => (Method::PUT, target),
             None => (Method::POST, Target::new("/v1/connect/intentions")),
-            // Deleting it here would change the decision until the new one is written.
+            // Deleting and creating it again would give it an ID, but calls in between would be
+            // decided without it.
             Some(known) if known.id.is_empty() => {
                 let text = format!("{doing}: the existing one has no ID, which metadata needs");
                 let hint = "leave out the metadata, or delete the intention first";
@@ -290,6 +294,7 @@ async fn get(pair: Pair) -> CommandResult {
     Ok(0)
 }
 
+/// Runs `intention list`: prints all intentions.
 async fn show(list: List) -> CommandResult {
     let api = list.client.api()?;
     let target = Target::new("/v1/connect/intentions");

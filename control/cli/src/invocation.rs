@@ -97,6 +97,7 @@ fn split(mut arguments: Vec<OsString>) -> (ExitCodes, OsString, Vec<OsString>) {
     (exit_codes, program, arguments)
 }
 
+/// Handles a command line that `clap` did not turn into a command, and returns the exit code.
 /// Prints the help to standard output, or a usage error to standard error.
 fn report(
     error: &clap::Error,
@@ -121,7 +122,7 @@ fn report(
         return exit_codes.report(Err(failure));
     }
 
-    // The parser's tips get the word that the other errors use.
+    // `clap` writes "tip:" where the other errors of this binary write "hint:".
     output::print_note(
         error
             .to_string()

@@ -37,7 +37,7 @@ pub(crate) struct Keyring {
     client: ClientFlags,
 }
 
-/// Runs the requested operation.
+/// Runs `keyring`: lists the gossip encryption keys, or installs, uses or removes one.
 pub(crate) async fn run(keyring: Keyring) -> CommandResult {
     let lists = keyring.list || keyring.list_primary;
     let writes = [

@@ -136,7 +136,8 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     let client = api.client;
 
     lock.print_step(&format!("Setting up lock at path: {}", lock.prefix));
-    // The handlers come before the lock, so that a signal never ends the process while it holds it.
+    // The signal handlers are installed before the lock is taken, so that a signal never ends the
+    // process while it holds the lock.
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     let taking = take(&client, &lock, settings);

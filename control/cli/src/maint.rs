@@ -29,7 +29,8 @@ pub(crate) struct Maint {
     client: ClientFlags,
 }
 
-/// Runs `maint`.
+/// Runs `maint`: enables or disables maintenance mode for the agent's node or one of its instances,
+/// or lists what is in maintenance.
 pub(crate) async fn run(maint: Maint) -> CommandResult {
     let api = maint.client.api()?;
     api.require_own_datacenter("maint").await?;

@@ -36,7 +36,7 @@ pub(crate) struct Members {
     client: ClientFlags,
 }
 
-/// Prints one line per member.
+/// Runs `members`: prints one line for each member whose status matches `-status`.
 pub(crate) async fn run(members: Members) -> CommandResult {
     // The expression must match the whole status, as in Consul.
     let status = Regex::new(&format!("^(?:{})$", members.status));

@@ -151,22 +151,23 @@ fn show(changes: &[(Change, RowId)], all: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Runs `export`.
+/// Runs `export`: writes the cluster's contents as a document that `import` reads, to a file or to
+/// standard output.
 pub(crate) async fn export(export: Export) -> CommandResult {
     let api = export.client.api()?;
     let portable = callboard_migrate::export(&api.remote(), &export.prefix).await?;
     let document = portable.document();
     let document = document
         .map_err(|error| Failure::caused_by(Kind::Failed, "writing the document", &error))?;
-    for left in portable.omissions() {
-        print_note(format!("not exported: {left}"));
+    for omission in portable.omissions() {
+        print_note(format!("not exported: {omission}"));
     }
 
     let Some(path) = &export.file else {
         print_line(document)?;
         return Ok(0);
     };
-    // The document can contain the secrets of tokens.
+    // The file is private, because the document can contain the secrets of tokens.
     let written = private_files::create(path).and_then(|mut file| {
         file.write_all(document.as_bytes())?;
         file.write_all(b"\n")?;

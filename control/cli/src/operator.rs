@@ -353,10 +353,11 @@ fn lines(object: &Value, depth: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Changes the given settings, unless the configuration was changed in the meantime.
+/// Changes the autopilot settings that the flags give, unless the configuration was changed in the
+/// meantime.
 async fn set_config(flags: SetConfig) -> CommandResult {
     let api = flags.client.api()?;
-    // The configuration stays JSON, so that the fields of another release are written back.
+    // The configuration stays JSON, so that fields that this binary does not know are written back.
     let mut config: Value = api.json(READING_CONFIG, Target::new(CONFIG)).await?;
 
     let changes = [

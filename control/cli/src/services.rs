@@ -148,7 +148,7 @@ fn pair<'a>(flag: &str, text: &'a str) -> Result<(&'a str, &'a str), Failure> {
         .ok_or_else(|| Failure::usage(format!("{flag} {text:?} is invalid; accepted: KEY=VALUE")))
 }
 
-/// Builds a definition from flags.
+/// Builds the JSON body that registers a service from the flags of `services register`.
 fn from_flags(flags: &Register) -> Result<Value, Failure> {
     let mut body = Map::new();
     let texts = [

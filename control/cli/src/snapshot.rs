@@ -194,7 +194,8 @@ struct Restore {
     saved: Saved,
 }
 
-/// Verifies a file, shows what linked datacenters would lose, asks, and sends it to the servers.
+/// Runs `snapshot restore`: verifies the file, shows what linked datacenters would lose, asks for
+/// confirmation, and sends the file to the servers.
 async fn restore(
     Restore {
         dry_run,
@@ -213,7 +214,8 @@ async fn restore(
         .await?;
     if dry_run || datacenters.len() > 1 {
         let answer = upload(&api, &file, Target::new("/v1/snapshot/check"), "checking").await?;
-        // Release 0.3.1 cannot check.
+        // A server of Callboard 0.3.1 has no such check and responds with 404. That fails only a
+        // dry run.
         if dry_run || answer.status != http::StatusCode::NOT_FOUND {
             print_effect(&decode(DOING, &success(DOING, answer)?)?, revive)?;
         }

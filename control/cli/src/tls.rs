@@ -233,7 +233,8 @@ fn create_cert(
     Ok(lines)
 }
 
-/// Writes the key first, so that an existing certificate always has its key.
+/// Saves a certificate and its key as new files named after `stem`, and returns the lines to print.
+/// The key is written first, so that an existing certificate always has its key.
 fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Error> {
     let write = |name: String, content: &str, mode: u32| {
         let path = folder.join(&name);
@@ -251,7 +252,8 @@ fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Erro
             .map_err(|source| Error::Write { path, source })
     };
 
-    // Otherwise a new key would be left beside the certificate of another key.
+    // An existing certificate is refused before the key is written. Otherwise the new key would be
+    // left beside the certificate of another key.
     let certificate = folder.join(format!("{stem}.pem"));
     if certificate.exists() {
         let source = io::Error::from(io::ErrorKind::AlreadyExists);

@@ -40,7 +40,9 @@ pub(crate) fn print(
     Ok(true)
 }
 
-/// The lines of a unified diff; none if both are equal.
+/// Compares two values of a key or config entry, and returns the lines of a unified diff, or a
+/// summary for large or binary values. `None` if they are equal. A side that is `None` does not
+/// exist.
 fn difference(old: Option<&Compared>, new: Option<&Compared>) -> Option<String> {
     let [before, after] = [old, new].map(|side| side.map_or(&[][..], |(value, _)| value));
     let mut text = match (std::str::from_utf8(before), std::str::from_utf8(after)) {

@@ -25,7 +25,9 @@ pub(super) async fn live(position: &Position<'_>) -> Vec<String> {
     names
 }
 
-/// The request, and the fields that lead to the names in its response.
+/// Chooses where shell completion finds the names for the argument at the cursor: the request to
+/// send, and the fields that lead to the names in its response. `None` if the cluster has no names
+/// to offer for that argument.
 fn source(position: &Position<'_>) -> Option<(Target, &'static [&'static str])> {
     // The first element is the command, and the second the id of the argument at the cursor.
     let (path, fields): (&str, &[&str]) =

@@ -55,7 +55,8 @@ impl<'a> Position<'a> {
             }
         }
 
-        // The last word is the value of a flag, a positional argument, or neither.
+        // The last word is the value of a flag, a positional argument, or neither. `-flag=value` is
+        // split into `lead`, up to the `=`, and `begun`, the part to complete.
         if let Some((flag, value)) = at.flag_with_value(&at.begun) {
             at.lead = at.begun[..at.begun.len() - value.len()].to_owned();
             at.argument = Some(flag);

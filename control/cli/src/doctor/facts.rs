@@ -23,7 +23,9 @@ pub(super) struct Facts {
     pub(super) service: Option<ServiceFacts>,
 }
 
-/// Examines everything.
+/// Gathers the facts that `doctor` judges: the client's settings, each configured address, the
+/// first node that responds, its cluster, and the `service` if one is named. It stops at the first
+/// step that leaves nothing more to examine.
 ///
 /// # Errors
 /// If the node stops during the examination.
@@ -48,7 +50,7 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
     for address in api.client.servers() {
         facts.servers.push(server::examine(flags, address).await);
     }
-    let Some(answers) = facts
+    let Some(responding) = facts
         .servers
         .iter()
         .find(|server| matches!(server.answer, Some(Ok(_))))
@@ -57,7 +59,7 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
     };
 
     // The rest is examined at the first address that responds.
-    let address = answers.address.clone();
+    let address = responding.address.clone();
     let flags = flags.at(&address);
     let api = flags.api()?;
     // The DNS server listens beside the API.

@@ -91,7 +91,8 @@ pub(super) struct NodeFacts {
     pub(super) dns: Option<(DnsServer, Result<Reply, String>)>,
 }
 
-/// Reads the facts.
+/// Reads the facts about the contacted node: its configuration, the token, its services, its host
+/// and its metrics. If `host` names the node's host, its DNS server is tried too.
 ///
 /// # Errors
 /// If the node cannot be reached any more.

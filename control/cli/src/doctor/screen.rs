@@ -6,7 +6,8 @@ use crate::terminal::{Terminal, Tone};
 /// The column at which the text of a finding begins.
 const INDENT: usize = 8;
 
-/// The findings as text, by part.
+/// Formats the findings of `doctor` under a heading for each examined part, with their remedies and
+/// a conclusion.
 pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
     let mut out = String::new();
     let mut last = None;

@@ -52,7 +52,8 @@ pub(super) struct Instance {
     pub(super) connected: Option<io::Result<()>>,
 }
 
-/// Reads the facts, and connects to the addresses that the registry lists for the service.
+/// Reads the facts about the service `name` that `doctor` judges: its routing rules, its instances
+/// and its name in DNS. Also connects to the addresses that the registry lists for it.
 ///
 /// # Errors
 /// If the node cannot be reached any more.
@@ -62,7 +63,8 @@ pub(super) async fn examine(
     dns_server: Option<&dns::DnsServer>,
 ) -> Result<ServiceFacts, Failure> {
     let (entries, _) = rule_entries(api).await?;
-    // The name only tells which targets are remote, and a node without servers may not know it.
+    // The datacenter's name only tells which targets are remote. A node without servers may not
+    // know it, so a failure is ignored.
     let datacenter = api.asked_datacenter().await.unwrap_or_default();
     let rules = compile(&entries.into_iter().collect(), name, &datacenter);
 

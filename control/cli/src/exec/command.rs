@@ -64,7 +64,8 @@ pub(crate) struct Exec {
 }
 
 impl Exec {
-    /// The job to run.
+    /// Builds the job for the remote nodes: a script from standard input, a line for their shell,
+    /// or a program with its arguments.
     fn job(&self) -> Result<Job, Failure> {
         let by_shell = self.shell.by_shell()?;
         let wait = i64::try_from(time("-wait", &self.wait)?.as_nanos()).unwrap_or(i64::MAX);
@@ -116,7 +117,8 @@ impl Exec {
     }
 }
 
-/// Runs the command, prints its output, and deletes its keys.
+/// Runs `exec`: has other nodes run a command, and prints their output. The job and its results
+/// pass through keys, which are deleted at the end.
 pub(crate) async fn run(exec: Exec) -> CommandResult {
     exec.validate()?;
     let job = exec.job()?;
@@ -286,7 +288,8 @@ impl RemoteJob<'_> {
         }
     }
 
-    /// Processes a new key and returns the output to print.
+    /// Handles a key that a node has written for the job: its acknowledgement, a piece of output,
+    /// or its exit code. Updates the `tally`, and returns the output to print.
     async fn process(
         &self,
         result: &NodeResult,

@@ -58,7 +58,8 @@ impl Addition {
         self.commit(|path| directory::write(path, files)).await
     }
 
-    /// Creates the tokens, has `write` store their files in the part, and returns its path.
+    /// Creates the tokens in the cluster, and then has `write` store the files that contain them in
+    /// the new subdirectory, whose path is returned. If a step fails, the tokens are deleted again.
     pub(super) async fn commit(
         self,
         write: impl FnOnce(&Path) -> Result<(), Failure>,
@@ -66,7 +67,8 @@ impl Addition {
         let mut sent = 0;
         let created = async {
             for token in &self.tokens {
-                // A request that fails may still have taken effect.
+                // Counted before it is sent, because a request that fails may still have taken
+                // effect.
                 sent += 1;
                 self.api
                     .put_json(

@@ -190,7 +190,8 @@ fn absolute(text: &str) -> Result<String, String> {
 /// Runs `init` in one of its three forms: it changes a running cluster, adds servers to one, or
 /// creates the directory of a new one.
 pub(crate) async fn run(mut init: Init) -> CommandResult {
-    // Where no service needs a command, `--` only ends the flags.
+    // The words after `--` are usually the command of a service. If no service needs one, `--` only
+    // ends the flags, and a single word after it is the directory.
     let has_port = |(_, port): &(String, Option<u16>)| port.is_some();
     let needs_command = !init.host.is_empty() || !init.service.iter().all(has_port);
     if !needs_command && init.folder.is_none() && init.command.len() == 1 {
@@ -202,9 +203,10 @@ pub(crate) async fn run(mut init: Init) -> CommandResult {
     }
 
     // Without a name, the directory is the current one if it is that of a cluster.
-    let changes = !init.client.is_empty() || !init.host.is_empty() || init.prometheus || init.renew;
+    let changes_cluster =
+        !init.client.is_empty() || !init.host.is_empty() || init.prometheus || init.renew;
     let here = Path::new(".");
-    let is_here = if changes {
+    let is_here = if changes_cluster {
         here.join(MANAGEMENT_TOKEN).exists()
     } else {
         // With -primary, a second directory is what the user asks for.
@@ -214,8 +216,8 @@ pub(crate) async fn run(mut init: Init) -> CommandResult {
     let default = if is_here { "." } else { "cluster" };
     let folder = init.folder.take().unwrap_or_else(|| default.into());
 
-    check_names(&init, &folder, changes)?;
-    if changes {
+    check_names(&init, &folder, changes_cluster)?;
+    if changes_cluster {
         change(init, &folder).await
     } else if init.primary.is_none() && directory::is_of_a_cluster(&folder) {
         grow(&init, &folder, is_chosen).await

@@ -40,7 +40,9 @@ struct RoleParts {
 }
 
 impl Cluster {
-    /// The paths and contents of all files.
+    /// Generates the files of a new cluster's directory, as relative paths with their contents: the
+    /// common ones, and a subdirectory for each server. The keys and tokens in them are created
+    /// here.
     pub(super) fn files(&self) -> Result<Vec<(String, String)>, Failure> {
         // A secondary shares the CA and the management token with its primary.
         let (ca, management_token) = if let Some(primary) = &self.primary {
@@ -67,7 +69,7 @@ impl Cluster {
                 .servers
                 .iter()
                 .filter(|other| other.name != server.name);
-            let own = NodeFiles {
+            let server_files = NodeFiles {
                 node: server,
                 names: &self.names,
                 role: Role::Server,
@@ -79,14 +81,15 @@ impl Cluster {
                 dns_token: &dns_token.to_string(),
             }
             .make(&ca, self.days)?;
-            for (name, text) in own {
+            for (name, text) in server_files {
                 files.push((format!("{}/{name}", server.name), text));
             }
         }
         Ok(files)
     }
 
-    /// A primary gets the management token in its configuration. A secondary gets a link to the
+    /// Generates the parts of the files in which a primary and a secondary datacenter differ. A
+    /// primary gets the management token in its configuration. A secondary gets a link to the
     /// primary and a replication token, which `finish.sh` creates there.
     fn role_parts(&self, management_token: &str) -> RoleParts {
         let Some(Directory {
@@ -140,7 +143,9 @@ pub(super) struct NodeFiles<'a> {
 }
 
 impl NodeFiles<'_> {
-    /// The names and contents of the files, with a new key and its certificate.
+    /// Generates the files that install one node, as names with their contents: its configuration,
+    /// a new key with a certificate for `days` days, the CA's certificate, a systemd unit and a
+    /// script.
     pub(super) fn make(&self, ca: &Issued, days: u32) -> Result<Vec<(String, String)>, Failure> {
         let issued = issue(
             self.node,

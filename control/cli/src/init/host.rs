@@ -35,7 +35,9 @@ pub(super) struct Host {
 }
 
 impl Host {
-    /// Creates the files, the tokens and, with `allow`, the intentions. Prints the next steps.
+    /// Adds a host with a client agent, and perhaps a sidecar, to a running cluster. Creates its
+    /// files, its tokens and, with `allow`, the intentions for its upstreams. Prints the next
+    /// steps.
     pub(super) async fn add(&self, cluster: &Directory, allow: bool) -> CommandResult {
         joining::check_address(cluster, &self.node)?;
         self.check_ports()?;
@@ -48,8 +50,8 @@ impl Host {
         let mut parts = "a client agent".to_owned();
         let mut units = "callboard";
         if let Some(service) = &self.service {
-            let own = self.sidecar_files(service, cluster, &mut addition);
-            files.extend(own.map(|(name, text)| (name.to_owned(), text)));
+            let sidecar_files = self.sidecar_files(service, cluster, &mut addition);
+            files.extend(sidecar_files.map(|(name, text)| (name.to_owned(), text)));
             parts += &format!(" and a sidecar for {}", service.name);
             units = "callboard callboard-sidecar";
         }

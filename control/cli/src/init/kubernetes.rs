@@ -96,7 +96,9 @@ fn with_certificate(
     Ok(format!("{secret:#}\n"))
 }
 
-/// Creates the directory. The certificate has the names of the `release`, and the `added` ones.
+/// Creates the directory of a new cluster on Kubernetes, with its CA, its tokens and the manifest
+/// of the servers' Secret, and prints the next steps. The servers' certificate has the names of the
+/// Helm `release`, and the `added` ones.
 pub(super) fn create(
     datacenter: &str,
     days: u32,
@@ -156,8 +158,8 @@ Created {folder}, readable only by you. Keep {CA_KEY} and management.token like 
     Ok(0)
 }
 
-/// Replaces the certificate in the manifest. It keeps its names, and gets those of a `release` that
-/// is given, and the `added` ones.
+/// Renews the servers' certificate in the manifest of their Kubernetes Secret. It keeps its names,
+/// and gets the `added` ones, and those of the Helm `release` if flags name one.
 pub(super) fn renew(days: u32, release: &Release, added: Names, folder: &Path) -> CommandResult {
     let path = folder.join(SECRET);
     let read = |name: &str| file_text(&folder.join(name).to_string_lossy());
@@ -180,7 +182,7 @@ pub(super) fn renew(days: u32, release: &Release, added: Names, folder: &Path) -
         key: read(CA_KEY)?,
     };
 
-    // The directory of an earlier release keeps no names.
+    // A directory that an earlier version of Callboard created has no file with the names.
     let mut names = Names::read(folder)?.unwrap_or_else(|| release.names());
     if release.is_given() {
         names.add(release.names());

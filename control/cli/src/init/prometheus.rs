@@ -16,7 +16,8 @@ node_prefix "" { policy = "read" }
 service_prefix "" { policy = "read" }
 "#;
 
-/// Creates the files and the token, and returns the next steps.
+/// Adds a subdirectory with the configuration of Prometheus to a cluster's directory, and creates
+/// the policy and the token that it scrapes with. Returns the text with the next steps.
 pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
     let mut addition = Addition::begin(cluster, "prometheus").await?;
 

@@ -13,8 +13,8 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::input::file_text;
 use crate::output::{print_line, print_note};
 
-/// Renews every certificate. A node that fails does not stop the others. The servers' get the
-/// `added` names too.
+/// Renews the certificate of every node of a running cluster for `days` days. A node that fails
+/// does not stop the others. The servers' certificates get the `added` names too.
 pub(super) async fn run(cluster: &Directory, days: u32, added: Names) -> CommandResult {
     let mut names = Names::read(&cluster.path)?.unwrap_or_default();
     if !added.is_empty() {

@@ -18,8 +18,9 @@ use crate::output::{print_error, print_note};
 /// time.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 
-/// Calls `each` with every response. Once the first read has succeeded, only a refused token is an
-/// error: the agent may restart.
+/// Repeats a blocking query for `target`, and calls `each` with every response, until a signal ends
+/// the command. Once the first read has succeeded, only a refused token is an error. Other failed
+/// reads are retried, because the agent may restart.
 pub(super) async fn follow<T: DeserializeOwned>(
     api: &Api,
     target: Target,

@@ -93,8 +93,8 @@ impl Which {
         };
         consent.require(&format!("{question} {id} on {node}?"))?;
 
-        // The handlers come before the maintenance, so that an interrupted drain always says what
-        // it has left.
+        // The signal handlers are installed before the maintenance begins, so that an interrupted
+        // drain always says in which state it has left the instance.
         let mut terminate = listen(SignalKind::terminate())?;
         let mut interrupt = listen(SignalKind::interrupt())?;
         instance.subject().start(DRAINED, expiry).await?;
@@ -124,14 +124,14 @@ impl Which {
             client: self.client.clone(),
         };
         match same.find().await {
-            Ok(now) if status(&now.node.checks_of(id)) != "maintenance" => {
+            Ok(current) if status(&current.node.checks_of(id)) != "maintenance" => {
                 return Err(Failure::new(
                     Kind::Conflict,
                     format!("{id} was put back into use during the drain"),
                 ));
             }
-            Ok(now) if now.would_return() => {
-                let owner = if now.owner == Owner::Application {
+            Ok(current) if current.would_return() => {
+                let owner = if current.owner == Owner::Application {
                     "its application"
                 } else {
                     "the agent of its node"
@@ -141,7 +141,7 @@ impl Which {
                 ));
                 return print_line(format!("{id} is drained"));
             }
-            Ok(now) => now.deregister().await?,
+            Ok(current) => current.deregister().await?,
             // The instance has deregistered itself.
             Err(failure) if failure.kind == Kind::NotFound => {}
             Err(failure) => return Err(failure),
@@ -195,7 +195,8 @@ impl Which {
         }
     }
 
-    /// Finds the one instance that the arguments name.
+    /// Finds the one instance that the arguments name, who keeps it registered, and whether it is
+    /// the last usable one of its service.
     pub(super) async fn find(&self) -> Result<Instance, Failure> {
         let api = self.client.api()?;
         let id = self.instance.clone();
@@ -351,8 +352,8 @@ impl Instance {
         Ok(())
     }
 
-    /// Changes the weight in the registration itself, for a cluster that cannot store decisions
-    /// yet.
+    /// Changes an instance's weights by registering it again. This is the fallback for a cluster
+    /// that cannot yet store an operator's weights apart from the registration.
     async fn register_with_weight(
         &self,
         doing: &str,

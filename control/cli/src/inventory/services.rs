@@ -128,7 +128,8 @@ impl Entry {
     }
 }
 
-/// Runs one of these commands.
+/// Runs a subcommand of `services` that shows services, or changes the maintenance or the weight of
+/// an instance.
 pub(crate) async fn run(operation: Operation) -> CommandResult {
     match operation {
         Operation::List(listing) => {

@@ -98,7 +98,7 @@ pub(crate) async fn run(put: Put) -> CommandResult {
     let done: Value = decode(&doing, &api.put(&doing, target, value).await?)?;
 
     // The response is only `true` or `false`, so the flags decide what it means.
-    let (good, bad) = match (&how.cas, &how.acquire, &how.release) {
+    let (success_text, failure_text) = match (&how.cas, &how.acquire, &how.release) {
         (_, Some(_), _) => (
             "Success! Lock acquired on:",
             "Error! Did not acquire lock".to_owned(),
@@ -117,7 +117,7 @@ pub(crate) async fn run(put: Put) -> CommandResult {
         ),
     };
     if done != Value::Bool(true) {
-        return Err(Failure::new(Kind::Conflict, bad));
+        return Err(Failure::new(Kind::Conflict, failure_text));
     }
     print_line(format!("{good} {key}"))?;
     Ok(0)

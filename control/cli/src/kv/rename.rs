@@ -81,7 +81,8 @@ pub(super) async fn run(flags: Move) -> CommandResult {
     Ok(0)
 }
 
-/// Reads the keys, and rejects a move that is certain to fail before anything changes.
+/// Plans the renaming of a key, or with `-recurse` of all keys below a prefix: one step for each
+/// key. A move that is certain to fail is rejected here, before anything changes.
 async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
     let from = without_leading_slash(&flags.key);
     let to = without_leading_slash(&flags.other);

@@ -247,7 +247,8 @@ async fn clear(OfRelease { only, of }: OfRelease) -> CommandResult {
     Ok(0)
 }
 
-/// Starts a release, and follows it to its end unless `-detach` is set.
+/// Starts a release, the stepwise rollout of a new version of a service, and follows it to its end
+/// unless `-detach` is set.
 async fn start(flags: Start) -> CommandResult {
     let Start {
         new,

@@ -41,7 +41,8 @@ pub(super) async fn follow(
     Ok(code)
 }
 
-/// Polls a release and shows its progress until it ends. Only a promotion has exit code 0.
+/// Polls a release (the rollout of a new service version) and shows its progress until it ends. The
+/// exit code is 0 only if the new version is promoted.
 async fn until_end(
     api: &Api,
     mut report: ReleaseReport,
@@ -49,9 +50,9 @@ async fn until_end(
 ) -> CommandResult {
     let began = Instant::now();
     let mut progress = Progress::default();
-    let mut is_away = false;
+    let mut last_read_failed = false;
     loop {
-        if !is_away {
+        if !last_read_failed {
             progress.show(&report)?;
         }
         match report.current.state {
@@ -70,7 +71,7 @@ async fn until_end(
         match read_again(api, &report).await {
             Ok(Some(present)) => {
                 report = present;
-                is_away = false;
+                last_read_failed = false;
             }
             Ok(None) => {
                 let text = "the release was removed, or replaced by another";
@@ -78,7 +79,7 @@ async fn until_end(
             }
             Err(failure) if failure.kind == Kind::Denied => return Err(failure),
             Err(failure) => {
-                if !std::mem::replace(&mut is_away, true) {
+                if !std::mem::replace(&mut last_read_failed, true) {
                     print_note(format!("{}; retrying", failure.line()));
                 }
             }

@@ -86,7 +86,8 @@ fn headline(
     format!("{service} {} is {}{share}", current.label, current.state)
 }
 
-/// Prints the state of a release, the figures of its two versions, and its decisions so far.
+/// Prints the state of a release (the rollout of a new service version), the instances and calls of
+/// the new and the old version, and the decisions so far.
 pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
     let id = report.current.release;
     print_line(format!("{} (id {id})", headline(report)))?;

@@ -67,7 +67,8 @@ pub(crate) async fn missing_permission(api: &Api, service: &str) -> Result<Strin
     Ok(named.unwrap_or(READ_INSTANCES).to_owned())
 }
 
-/// Reads the facts, and what is missing in them because the token may not read it.
+/// Reads what is needed to explain a call to `service`: its routing rules, and the instances of
+/// every service that they lead to. Also returns what is missing because the token may not read it.
 ///
 /// # Errors
 /// If the service is unknown, or its rules cannot be followed.

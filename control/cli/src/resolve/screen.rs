@@ -4,7 +4,8 @@ use callboard_node::catalog::explain::{Explanation, Instance, percent};
 
 use crate::terminal::{Cell, Terminal, Tone};
 
-/// The instances as text; all of them, with the rules and reasons, if `explains`.
+/// Formats the instances that a call can go to as a table. With `explains`, also shows the rules
+/// that were applied, and the other instances with the reason why they are not called.
 pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Terminal) -> String {
     let mut out = String::new();
     if explains {

@@ -9,7 +9,8 @@ use crate::terminal::{Cell, Terminal, Tone};
 /// The maximum number of rows of a table, so that everything fits on a screen.
 const ROWS_MAX: usize = 12;
 
-/// The report as text.
+/// Formats the output of `status`: a headline, a summary, and sections for problems, servers,
+/// datacenters, unhealthy services, releases of services, and what the token may not see.
 pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
     let mut out = headline(report, terminal);
     out.push('\n');

@@ -121,7 +121,8 @@ async fn read_calls(
     })
 }
 
-/// Draws until the user ends it. While reads fail, the last metrics stay with their age.
+/// Runs the live screen of `top`: reads the metrics again and again, and redraws until the user
+/// quits. While reads fail, the last metrics stay, with their age in the footer.
 async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> Result<(), Failure> {
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;

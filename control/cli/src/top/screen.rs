@@ -83,9 +83,9 @@ pub(super) fn screen(reading: &Reading, view: View, terminal: &Terminal) -> Stri
     ];
     // The tables share the lines that are left. One with only its heading is not shown, and each
     // gets at least three lines.
-    let mut left = tables.iter().filter(|rows| rows.len() > 1).count();
+    let mut tables_left = tables.iter().filter(|rows| rows.len() > 1).count();
     for mut rows in tables.into_iter().filter(|rows| rows.len() > 1) {
-        let room = (view.lines.saturating_sub(out.lines().count()) / left)
+        let room = (view.lines.saturating_sub(out.lines().count()) / tables_left)
             .saturating_sub(1)
             .max(3);
         let more = if rows.len() > room {
@@ -97,7 +97,7 @@ pub(super) fn screen(reading: &Reading, view: View, terminal: &Terminal) -> Stri
         if more > 0 {
             out += &(terminal.paint(Tone::Faint, &format!("{more} more; -once prints all")) + "\n");
         }
-        left -= 1;
+        tables_left -= 1;
     }
     out
 }
@@ -118,7 +118,7 @@ fn totals(report: &TrafficReport) -> String {
     )
 }
 
-/// What the figures leave out.
+/// Returns the notes that tell which calls are missing from the metrics of `top`, and why.
 fn notes(reading: &Reading) -> Vec<(Tone, String)> {
     let report = &reading.report;
     let mut notes = Vec::new();
@@ -289,7 +289,8 @@ fn routes(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
     rows
 }
 
-/// The ejected endpoints first, then by success rate.
+/// Builds the table of the called instances: the ejected ones first, then those with the highest
+/// share of errors.
 fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
     let mut sorted: Vec<_> = report.endpoints.iter().collect();
     sorted.sort_by(|a, b| {

@@ -23,7 +23,8 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&R
     dns(findings, node);
 }
 
-/// Judges the token by the response to a read of itself. `now` is in seconds since 1970.
+/// Judges the client's token by the response to `/v1/acl/token/self`. `now` is in seconds since
+/// 1970.
 fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
     let source = node.token_source.as_deref();
     match (&node.token, source) {

@@ -35,7 +35,10 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
     }
 }
 
-/// Says which calls are known. A success rate must not stand for calls that are not reported.
+/// Adds findings on how far the reported calls show that services work: calls that never end, the
+/// success rate, and services whose calls are not reported. A good rate must not hide the latter.
+/// `service` is the one that the user has named, and `is_well` says that the cluster reports no
+/// problem with calls.
 fn coverage(findings: &mut Findings, calls: &Calls, service: Option<&str>, is_well: bool) {
     let is_asked = |name: &&String| service.is_some_and(|asked| asked.eq_ignore_ascii_case(name));
     if let Some(name) = calls.waiting.iter().find(is_asked) {

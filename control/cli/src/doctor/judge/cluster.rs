@@ -19,7 +19,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         match problem.area {
             _ if problem.kind == Kind::Clock => add(findings, Part::Clock, problem),
             Area::Cluster => add(findings, Part::Cluster, problem),
-            // The connection has a finding for the certificate that it meets.
+            // The contacted address's own certificate is judged with the connection.
             Area::Tls if problem.node.is_empty() && problem.service.is_empty() => {}
             Area::Tls | Area::Mesh => add(findings, Part::Tls, problem),
             // Those of services follow below, and calls have a part of their own.
@@ -27,7 +27,8 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         }
     }
 
-    // A service fails the examination only when it is named.
+    // Problems of services are only warnings here: a service fails `doctor` only if the user has
+    // named it.
     let mut of_services = report
         .problems
         .iter()
@@ -58,7 +59,8 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
     compare(findings, &views);
 }
 
-/// Notes the leader, the links and the snapshots, as far as they are in order.
+/// Adds findings for what works: the leader, the links to other datacenters, replication, and the
+/// scheduled snapshots.
 fn note_what_works(findings: &mut Findings, report: &Report) {
     if let Some(leader) = &report.leader {
         let voters = &report.voters;
@@ -107,8 +109,8 @@ fn add(findings: &mut Findings, part: Part, problem: &Problem) {
     }
 }
 
-/// Compares how the nodes see the members. A member that only some of them reach has a port that is
-/// closed for the others.
+/// Compares the member lists that several addresses report, to find separate clusters and closed
+/// gossip ports. A member that only some of them reach has a port that is closed for the others.
 fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
     let Some(((first, reference), others)) = views.split_first() else {
         return;
@@ -132,9 +134,9 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
         let ids: BTreeSet<&str> = known.keys().chain(theirs.keys()).copied().collect();
         for id in ids {
             let status = |view: &Statuses<'_>| view.get(id).map_or("unknown", |(_, status)| status);
-            let ours = status(&known);
-            let theirs_say = status(&theirs);
-            if ours != theirs_say {
+            let first_status = status(&known);
+            let other_status = status(&theirs);
+            if first_status != other_status {
                 agree = false;
                 let name = known
                     .get(id)
@@ -142,7 +144,7 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
                     .map_or(id, |(name, _)| name);
                 findings.warning(
                     Part::Cluster,
-                    format!("{name} is {ours} for {first}, but {theirs_say} for {other}"),
+                    format!("{name} is {first_status} for {first}, but {other_status} for {other}"),
                     "open the gossip port (8301, TCP and UDP) between all nodes",
                 );
             }

@@ -24,7 +24,8 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts) {
     }
 }
 
-/// Services that the agent has, but the registry does not: callers cannot find them.
+/// Reports the instances that the agent has but the registry lacks, because callers cannot find
+/// them.
 fn services(findings: &mut Findings, node: &NodeFacts) {
     let (Some(registered), Some(Some(listed))) = (
         node.registered.value(),
