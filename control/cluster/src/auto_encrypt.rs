@@ -73,8 +73,9 @@ impl AutoEncrypt {
             .await;
     }
 
-    /// Asks for a certificate while there is none or it is due, and otherwise whether its root is
-    /// still the active one.
+    /// Keeps this client agent supplied with a TLS certificate from the servers (`auto_encrypt`).
+    /// Requests one while there is none or its renewal is due, and otherwise polls whether its root
+    /// CA is still the active one.
     async fn keep(&self, cluster: &Cluster) {
         // The root of the present certificate, and when to renew it. Certificates expire by the
         // wall clock, which also runs while a host is suspended.
@@ -84,12 +85,12 @@ impl AutoEncrypt {
         let mut attempt = 1_u32;
 
         loop {
-            let longest = if held.is_some() {
+            let pause_max = if held.is_some() {
                 POLL_INTERVAL
             } else {
                 RETRY_INTERVAL
             };
-            tokio::time::sleep(backoff::doubling(FIRST_PAUSE, longest, attempt)).await;
+            tokio::time::sleep(backoff::doubling(FIRST_PAUSE, pause_max, attempt)).await;
 
             let members = cluster.members();
             let servers = members
@@ -128,8 +129,9 @@ impl AutoEncrypt {
         }
     }
 
-    /// Requests a certificate for a new key, and presents and stores it. `None` if the root
-    /// `unless_root` is still active.
+    /// Requests a certificate for a new key from a server, uses it for TLS from then on, and stores
+    /// it. Returns `None`, and changes nothing, if the root CA `unless_root` is still the active
+    /// one.
     async fn ask(
         &self,
         cluster: &Cluster,
@@ -146,7 +148,8 @@ impl AutoEncrypt {
             unless_root,
         };
 
-        // The gossip key shows that this agent belongs to the cluster; it may have no certificate.
+        // This agent may have no certificate yet, so it proves that it belongs to the cluster by
+        // encrypting the request with the gossip key.
         let body = cluster.gossip().keyring().encrypt_secret(&encode(&request));
         let client =
             RpcClient::new(Arc::new(TcpDialer), Some(self.rpc.of_applicant())).of_agent(&self.node);

@@ -79,8 +79,9 @@ impl Cluster {
                 stop.clone(),
             );
 
-            // The statement is complete before any task joins other members. A client agent without
-            // a copy of the registry has nothing that binds it to a cluster.
+            // What this node announces about itself in gossip is set here, before any task joins
+            // other members. An observer, which is a client agent without a copy of the registry,
+            // stores no cluster id: it has no data that binds it to a cluster.
             let id_file = options
                 .data_dir
                 .as_deref()
@@ -186,7 +187,8 @@ impl Cluster {
             "leadership log",
             operator_log::run(self.clone(), expect, stop()),
         );
-        // A job, not a duty: it ends when the cluster has started.
+        // A `duty` must run until the node stops. This is a `job`, because it ends when the cluster
+        // has started.
         if let Some(expect) = expect {
             tasks.job("bootstrap", bootstrap::run(self.clone(), expect, stop()));
         }
@@ -207,7 +209,8 @@ struct OpenLog {
 }
 
 impl OpenLog {
-    /// Rebuilds the registry from the data directory, and starts Raft.
+    /// Rebuilds the registry from the data directory, and starts Raft. An observer, which is a
+    /// client agent, has no log: it gets a `Feed`, which fetches its rows from the servers.
     async fn open(
         options: &ClusterOptions,
         tasks: &Tasks,

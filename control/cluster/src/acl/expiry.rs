@@ -50,6 +50,7 @@ pub async fn delete_expired_tokens(
 ) {
     let mut status = cluster.subscribe();
     loop {
+        // `ready` means that this node leads and has applied the writes of all earlier leaders.
         tokio::select! {
             () = stop.cancelled() => return,
             ready = status.wait_for(|status| status.ready) => if ready.is_err() { return },
@@ -57,8 +58,8 @@ pub async fn delete_expired_tokens(
 
         // Subscribe before reading, so that a token that is created in between is not missed.
         let mut tokens = cluster.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
-        let (accessors, next) = due(&cluster.registry(), clock());
-        let mut pause = next.unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
+        let (accessors, until_next_expiry) = due(&cluster.registry(), clock());
+        let mut pause = until_next_expiry.unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
 
         if !accessors.is_empty() {
             pause = PAUSE;

@@ -26,13 +26,14 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
             (status.ready, status.leader.clone())
         };
 
-        let answer = match (leads, &leader) {
+        let leader_rules = match (leads, &leader) {
             (true, _) => Some(LeaderRules::Own),
             (false, None) => None,
-            // The first response makes unknown tokens count as invalid, so the registry must be
-            // current by then.
+            // Once `acl` knows the settings of the leader, it refuses a token that the registry
+            // lacks. So the registry must catch up before they are set for the first time.
             (false, Some(_)) if !acl.is_informed() && !has_caught_up(&cluster, &stop).await => None,
             (false, Some(_)) => match cluster.leader_access_rules().await {
+                // A leader of release 0.3.0 tells no settings, so those of this node apply.
                 Ok(rules) => Some(rules.map_or(LeaderRules::Own, LeaderRules::Are)),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
@@ -44,7 +45,7 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
                 }
             },
         };
-        if let Some(rules) = answer {
+        if let Some(rules) = leader_rules {
             acl.set_leader_rules(rules);
         }
 
@@ -55,7 +56,7 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
                     return;
                 }
             }
-            () = tokio::time::sleep(if answer.is_some() { INTERVAL } else { RETRY }) => {}
+            () = tokio::time::sleep(if leader_rules.is_some() { INTERVAL } else { RETRY }) => {}
         }
     }
 }

@@ -454,8 +454,8 @@ impl Acl {
         }
     }
 
-    /// The permissions of the token with a hash, from the cache if nothing has changed that they
-    /// depend on.
+    /// Returns the permissions of the token whose secret has `hash`. They come from the cache if
+    /// nothing that they depend on has changed.
     fn access_at(
         &self,
         registry: &Registry,
@@ -463,8 +463,8 @@ impl Acl {
         now: Duration,
     ) -> Result<Access, UnknownToken> {
         let rules = self.rules();
-        // Everything besides the token's own row that its rights depend on. A restore may bring
-        // other rows with the same indexes.
+        // The stamp covers everything besides the token's own row that its rights depend on. It
+        // counts snapshot restores, because those may bring other rows with the same indexes.
         let stamp = StateVersion {
             rules,
             restore_generation: registry.restore_generation(),
@@ -475,7 +475,8 @@ impl Acl {
         let token = registry
             .acl_token_of(&hash)
             .filter(|token| same(&token.secret, &hash));
-        // Unknown secrets are refused before the cache, so that they cannot fill it.
+        // Unknown secrets are refused before the cache, so that they cannot fill it. A few tokens,
+        // such as the recovery token, are valid without a row.
         if token.is_none() && !self.has_no_row(&hash) {
             return Err(UnknownToken);
         }

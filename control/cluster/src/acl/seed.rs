@@ -15,7 +15,8 @@ use uuid::Uuid;
 
 use super::{Secret, digest};
 
-/// The command that creates the built-in rows that are missing.
+/// Builds the command that creates the built-in ACL rows that are missing: two policies, the
+/// anonymous token and, if its secret is given, the initial management token.
 #[must_use]
 pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand {
     let policies = [

@@ -118,7 +118,8 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
         .await?
         .log_index;
     let begun = Instant::now();
-    let Ok(Some(own)) = tokio::time::timeout(INTERVAL, cluster.shared.hashes.at(log_index)).await
+    let Ok(Some(own_hash)) =
+        tokio::time::timeout(INTERVAL, cluster.shared.hashes.at(log_index)).await
     else {
         return Ok(false);
     };
@@ -148,18 +149,18 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
             Report::Unknown if member.votes => silent += 1,
             _ => {}
         }
-        if ![Report::Unknown, Report::Hash(own)].contains(report) {
+        if ![Report::Unknown, Report::Hash(own_hash)].contains(report) {
             differing.push(&member.peer);
 
-            // A member that has stopped already may get a copy from Raft at any moment. Telling it
-            // again would stop it a second time.
+            // A member that has stopped serving already may get a correct registry from Raft at any
+            // moment. An order to stop could arrive after that, and would stop it a second time.
             if *report != Report::Diverged {
                 still_serving.push(&member.peer);
             }
         }
     }
 
-    match count_votes(own, &hashes, silent) {
+    match count_votes(own_hash, &hashes, silent) {
         _ if differing.is_empty() => return Ok(!reports.contains(&Report::Unknown)),
         // The silent voters could still outvote this leader, so no registry is replaced yet.
         Majority::Open => warn!(

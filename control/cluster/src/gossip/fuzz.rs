@@ -41,11 +41,13 @@ fn local() -> MemberInfo {
     }
 }
 
-/// Reads any bytes as gossip. The first byte selects the kind of message.
+/// Fuzz target: feeds arbitrary bytes to the decoders of gossip, none of which may panic. The first
+/// byte selects the kind of message.
 pub fn gossip(input: &[u8]) {
     let Some((kind, bytes)) = input.split_first() else {
         return;
     };
+    // A leading 0 marks a message as not encrypted.
     let plain = [&[0], bytes].concat();
 
     match kind % 6 {
@@ -77,6 +79,7 @@ pub fn gossip(input: &[u8]) {
             // Only a panic is a fault.
             let _ = push_pull::decode::<Response>(&PLAIN, &Statements::new(1, 1), &plain);
         }
+        // What members state about themselves, received and then passed on to another member.
         4 => {
             let statements = Statements::new(1, 1);
             statements.receive(bytes);

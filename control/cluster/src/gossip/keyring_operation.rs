@@ -24,13 +24,13 @@ pub struct KeyReport {
 }
 
 impl Gossip {
-    /// Applies an operation to the keyring of this node, then, unless `local_only`, to those of all
-    /// members that are up.
+    /// Applies an operation to the gossip keyring of this node, then, unless `local_only`, to those
+    /// of all members that are up. Returns a report of their results.
     pub async fn keys(&self, operation: KeyOperation, key: &str, local_only: bool) -> KeyReport {
         let mut report = KeyReport::default();
-        let own = apply(&self.keyring, operation, key);
+        let local_result = apply(&self.keyring, operation, key);
         if local_only {
-            report.add(&self.name, own);
+            report.add(&self.name, local_result);
             return report;
         }
 
@@ -43,9 +43,9 @@ impl Gossip {
             .find(is_own)
             .is_some_and(|member| member.info.is_server())
         {
-            servers.add(&self.name, own.clone());
+            servers.add(&self.name, local_result.clone());
         }
-        report.add(&self.name, own);
+        report.add(&self.name, local_result);
 
         let others = members
             .iter()

@@ -84,14 +84,15 @@ impl Obstacle {
         Some(Self::new(*cause, remedy))
     }
 
-    /// What keeps this node from connecting to any of `servers`, judged by what each node states
-    /// about its TLS in the gossip.
+    /// Finds the TLS problem, if any, that makes every one of `servers` unreachable for this node.
+    /// It is judged by what each node announces about itself in gossip; `own` is from this node.
     fn between(own: &Statement, servers: &[Statement], now: i64) -> Option<Self> {
         if servers.is_empty() {
             return None;
         }
 
-        // A cause is named only if it holds for all servers, because any one of them would do.
+        // A cause is named only if it holds for all servers, because one reachable server is
+        // enough.
         let uses_tls = own.rpc_tls?;
         if servers.iter().all(|it| it.rpc_tls == Some(!uses_tls)) {
             let cause = if uses_tls {

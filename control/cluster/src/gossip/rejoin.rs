@@ -17,9 +17,10 @@ const EXCHANGES_PER_PERIOD: usize = 32;
 /// The time between two periodic exchanges.
 const PERIOD: Duration = Duration::from_secs(15);
 
-/// Runs until stopped. Exchanges lists at once with a member that is up again, and periodically
-/// with a failed member and with one that is up. The failed one matters when all others are down:
-/// foca then contacts none of them.
+/// Heals partitions and missed gossip by exchanging full member lists, until stopped: at once with
+/// a member that is up again, and periodically with a failed member and with one that is up. Trying
+/// a failed one matters when all others are down, because foca (the SWIM library) then contacts
+/// none of them.
 pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
     let mut members = gossip.subscribe();
     let mut failed = BTreeSet::new();
@@ -33,16 +34,16 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
                 if changed.is_err() {
                     return;
                 }
-                let now = members.borrow_and_update().clone();
+                let current = members.borrow_and_update().clone();
 
                 // A member that was listed as failed and is up again may mark the end of a
                 // partition. One exchange is enough to catch up.
-                let returned = now
+                let returned = current
                     .iter()
                     .filter(|member| member.is_up() && failed.contains(member.name.as_str()));
                 let returned = fastrand::choice(returned.collect::<Vec<_>>())
                     .map(|member| member.info.clone());
-                let down = now.iter().filter(|member| member.status == MemberStatus::Failed);
+                let down = current.iter().filter(|member| member.status == MemberStatus::Failed);
                 failed = down.map(|member| member.name.as_str().to_owned()).collect();
                 returned.into_iter().collect()
             }

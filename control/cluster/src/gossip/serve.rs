@@ -28,7 +28,8 @@ const HOLDER_RESPONSE_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: CancellationToken) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        // Silent connections can hold all permits for seconds, which must not delay a stop.
+        // The wait for a permit is raced against `stop` too, because silent connections can hold
+        // all permits for seconds.
         let admitted = async {
             let accepted = listener.accept().await;
             (accepted, permits.clone().acquire_owned().await)
@@ -43,7 +44,8 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
 
         match accepted {
             Ok((stream, from)) => {
-                // Without a descriptor the connection is dropped; `Descriptor::take` logs that.
+                // If the budget of file descriptors is used up, the connection is dropped;
+                // `Descriptor::take` logs that.
                 let Ok(descriptor) = Descriptor::take(Purpose::FromNode) else {
                     continue;
                 };
@@ -110,7 +112,8 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
         .then_some(holder)
 }
 
-/// Responds to the request of another member.
+/// Responds to a gossip request over TCP: merges the member list of the caller and returns that of
+/// this node, or applies an operation to the keyring.
 async fn answer(gossip: &Gossip, request: Request) -> Response {
     match request {
         Request::PushPull(theirs) => {
@@ -126,7 +129,8 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
                 Response::Refused(reason)
             };
 
-            // A copied data directory would let two nodes vote as one.
+            // A second node with the identity of a running member is refused: a copied data
+            // directory would otherwise let two nodes vote as one.
             if let Some(holder) = identity_holder(gossip, &theirs.sender).await {
                 return refused(format!(
                     "{DUPLICATE}, {}, is in use by member {} at {}; if its data directory is a \

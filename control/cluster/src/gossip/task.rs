@@ -177,7 +177,8 @@ impl GossipTask {
                     ),
                 },
                 () = sleep_until(due) => self.fire_timers(),
-                // Refutes an order to leave; see `receive_broadcast`.
+                // Another member has announced that this node leaves (`receive_broadcast`). It is
+                // still running, so it announces that it stays.
                 () = sleep_until(self.stay_at) => {
                     self.stay_at = None;
                     self.broadcast(Broadcast::Stay { name: self.foca.identity().name.clone() });
@@ -193,7 +194,8 @@ impl GossipTask {
                 _ = removal.tick() => self.remove_expired_members(),
             }
 
-            // foca only records what it wants done; nothing is sent or scheduled before this.
+            // foca, the SWIM library, only records what it wants done; nothing is sent or scheduled
+            // before this.
             self.flush().await;
         }
     }
@@ -220,7 +222,8 @@ impl GossipTask {
             .retain(|id| members.by_raft_id(id).is_some());
     }
 
-    /// Passes a datagram to the part that its first byte names.
+    /// Decrypts a datagram and dispatches it by its first byte: to foca (SWIM), to the store of
+    /// what members state about themselves, or to the probe that measures network coordinates.
     fn receive(&mut self, datagram: &[u8], from: SocketAddr) {
         let Some(plain) = self.keyring.decrypt(datagram) else {
             debug!(%from, "dropped a gossip datagram that no key of this node decrypts");
@@ -245,7 +248,7 @@ impl GossipTask {
                 return;
             }
 
-            // A kind of a later release.
+            // An unknown kind of message, as a later Callboard release may send, is ignored.
             _ => return,
         };
 
@@ -301,7 +304,8 @@ impl GossipTask {
         }
     }
 
-    /// Handles a request. A sender that no longer waits for its response is ignored.
+    /// Carries out a request that the `Gossip` handle has sent to this task. If the requester no
+    /// longer waits, the response is dropped.
     fn handle(&mut self, request: TaskRequest) {
         match request {
             TaskRequest::GetState(answer) => {
@@ -313,7 +317,8 @@ impl GossipTask {
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
             TaskRequest::SendStatement => {
-                // A server tells every member; a client agent only the servers.
+                // The statement is what this node announces about itself. A server sends it to
+                // every member; a client agent only to the servers.
                 let members = self.foca.iter_members().map(|it| it.id());
                 let is_server = self.foca.identity().is_server();
                 self.statement_to.extend(
@@ -370,7 +375,8 @@ impl GossipTask {
         }
     }
 
-    /// Takes over the view of another node, unless that node must not be a member here.
+    /// Merges the member list and the user events of another node into those of this node. Refuses
+    /// a node of another datacenter or cluster, or one whose name another member has.
     fn merge(&mut self, state: ClusterState) -> Result<(), String> {
         let ClusterState {
             sender,
@@ -512,7 +518,8 @@ impl GossipTask {
                 OwnedNotification::MemberUp(member) => {
                     info!(member = member.name, address = %member.gossip, "member is up");
                     self.members.member_up(&member, now);
-                    // Servers and their peers need each other's statements at once.
+                    // If either side is a server, the member gets the statement of this node (what
+                    // it announces about itself) at once.
                     if member.is_server() || self.foca.identity().is_server() {
                         self.statement_to.push(member.gossip);
                     }

@@ -34,8 +34,9 @@ pub(super) struct Greeting {
 }
 
 impl Greeting {
-    /// Checks that the sender of another greeting may be linked with the sender of this one.
-    /// Datacenters of one federation may differ about the primary, after a promotion.
+    /// Checks that the server that sent `other` may be linked with the server that this greeting
+    /// describes. `is_federated` says that `other` has proved to be of the same federation. The two
+    /// may then name different primary datacenters, as happens after one was promoted.
     pub(super) fn admits(&self, other: &Greeting, is_federated: bool) -> Result<(), String> {
         let ours = &self.datacenter;
         let theirs = &other.datacenter;
@@ -51,7 +52,8 @@ impl Greeting {
             ));
         }
 
-        // Otherwise the side without access control would be a way into the other.
+        // Both sides must agree on access control, or the side without it would be a way into the
+        // other.
         if self.access_control != other.access_control {
             let (on, off) = if self.access_control {
                 (ours, theirs)

@@ -152,7 +152,8 @@ pub(super) struct Shared {
 }
 
 impl Links {
-    /// Reads the known datacenters. Nothing is connected before [`Self::run`].
+    /// Creates the handle for the links to other datacenters, with the datacenters that an earlier
+    /// run has stored. Nothing is connected before [`Self::run`].
     #[must_use]
     pub fn new(cluster: Cluster, options: LinkOptions) -> Self {
         let file = options
@@ -160,7 +161,8 @@ impl Links {
             .as_ref()
             .filter(|file| options.disabled.is_none() && file.exists());
 
-        // An unreadable file does not stop the start: greetings bring the datacenters back.
+        // An unreadable file does not stop the start, because other servers name the datacenters
+        // again in their greetings.
         let directory = file.and_then(|file| {
             let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
             read.inspect_err(|error| {
@@ -321,7 +323,7 @@ impl Links {
         let mut changed = self.subscribe();
         let deadline = Instant::now() + SILENCE_MAX;
         // A link without a sender and without an error is being connected, which is worth a wait.
-        let (sender, requests) = loop {
+        let (sender, permits) = loop {
             self.0
                 .directory
                 .borrow()
@@ -336,7 +338,7 @@ impl Links {
                 )
             };
             match self.with_link(datacenter, state) {
-                (Some(sender), _, requests) => break (sender, requests),
+                (Some(sender), _, permits) => break (sender, permits),
                 (None, true, _) => return Err(LinkError::Down),
                 (None, false, _) => {
                     // The channel stays open as long as `self`, so only the timeout can fail.
@@ -348,7 +350,7 @@ impl Links {
         };
 
         // A slow datacenter must not collect waiting requests without a limit.
-        let _permit = requests
+        let _permit = permits
             .try_acquire()
             .map_err(|_no_permit| LinkError::Busy)?;
         sender
@@ -493,7 +495,9 @@ impl Links {
         Ok(())
     }
 
-    /// Checks the greeting of another server, and learns from it.
+    /// Checks the greeting by which a server of this or another datacenter introduces itself, and
+    /// records what it tells: its servers, further datacenters, and a newly promoted primary. An
+    /// error is the reason for refusing the link.
     pub(super) fn hear(
         &self,
         theirs: &Greeting,
@@ -509,7 +513,8 @@ impl Links {
             ));
         }
 
-        // Only a proof in this greeting counts, not the sender's own claim to have one.
+        // The record says that the sender's servers prove the gossip key only if this greeting has
+        // proved it. The sender's claim alone is not enough.
         let stated = Record {
             proves_key: self.check_key(theirs)? && theirs.own.proves_key,
             ..theirs.own.clone()
@@ -535,19 +540,19 @@ impl Links {
         }
 
         // What they know of third datacenters is taken over only if they were accepted themselves.
-        let mut met = Ok(());
+        let mut accepted = Ok(());
         self.0.directory.send_if_modified(|directory| {
             let before = directory.clone();
-            met = if is_sibling {
+            accepted = if is_sibling {
                 Ok(())
             } else {
                 directory.meet(&theirs.datacenter, &stated)
             };
-            if met.is_ok() {
+            if accepted.is_ok() {
                 directory.merge(&theirs.others, self.own());
             }
             *directory != before
         });
-        met
+        accepted
     }
 }

@@ -120,8 +120,8 @@ impl Links {
         }
     }
 
-    /// Keeps one task running for each known datacenter that is not expelled, and stores the
-    /// directory, so that the next start finds them again.
+    /// Keeps one link task running for each known datacenter that is not expelled. Stores the
+    /// directory, which is the list of known datacenters, so that the next start finds them again.
     async fn follow_directory(&self) {
         let mut changes = self.0.directory.subscribe();
         let mut tasks = BTreeMap::new();
@@ -351,7 +351,8 @@ impl Links {
         }
     }
 
-    /// Exchanges greetings until the connection fails, and returns the reason.
+    /// Exchanges greetings, the heartbeats of a link, with a server of another datacenter, and
+    /// records the state of the link from each. Returns the reason when the connection fails.
     async fn greet_regularly(&self, datacenter: &str, connection: &Connection) -> String {
         loop {
             let begun = Instant::now();

@@ -58,7 +58,8 @@ struct Caller {
 }
 
 impl Links {
-    /// Serves other datacenters until stopped.
+    /// Accepts connections from the servers of other datacenters and serves each in a task of its
+    /// own, until stopped.
     pub fn serve(
         self,
         listener: Box<dyn Listener>,
@@ -86,7 +87,7 @@ impl Links {
                     }
                 };
 
-                let (Some(place), Ok(descriptor)) = (
+                let (Some(address_slot), Ok(descriptor)) = (
                     clients.enter(from.ip(), PER_ADDRESS_MAX),
                     Descriptor::take(Purpose::FromNode),
                 ) else {
@@ -101,7 +102,7 @@ impl Links {
                 let port = port.clone();
                 tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
                     // The connection counts against both limits until it ends.
-                    let _held = (place, descriptor);
+                    let _held = (address_slot, descriptor);
                     if let Err(error) = port.connection(stream, from.ip()).await {
                         debug!(%error, %from, "a connection from another datacenter failed");
                     }
@@ -112,7 +113,9 @@ impl Links {
 }
 
 impl Port {
-    /// Serves one connection until it ends, falls silent, or its datacenter is expelled.
+    /// Serves the HTTP/2 connection of a server of another datacenter. Ends when the connection
+    /// does, when the periodic greetings of the caller stay away, or when its datacenter is
+    /// expelled.
     async fn connection(
         self: Arc<Self>,
         mut stream: Box<dyn Stream>,
@@ -167,8 +170,8 @@ impl Port {
         let _close = closed.drop_guard();
         builder.initial_stream_window_size(SETTINGS.stream_window);
         builder.initial_connection_window_size(SETTINGS.connection_window);
-        // Bodies that do not end come in addition to the waiting requests, and all of these may be
-        // cancelled at once.
+        // The limit on streams is above that on waiting requests, because responses that stream
+        // without end count too. The caller may cancel all its waiting requests at once.
         builder
             .max_concurrent_streams(4 * REQUESTS_MAX as u32)
             .max_pending_accept_reset_streams(REQUESTS_MAX);

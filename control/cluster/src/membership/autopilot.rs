@@ -28,8 +28,9 @@ pub(crate) enum Action {
     Remove(u64),
 }
 
-/// Returns the next change, on the leader. `replaced` are the voters that [`replaced_voters`]
-/// found.
+/// Decides the next change to the Raft voters, on the leader: to promote a learner, or to remove a
+/// voter. `replaced` are the voters whose nodes have returned under another identity, as
+/// [`replaced_voters`] finds them.
 pub(crate) fn next_action(
     status: &Status,
     members: &MemberList,
@@ -53,7 +54,8 @@ pub(crate) fn next_action(
             continue;
         };
         let matched = status.matched.get(&learner.id).copied().unwrap_or(0);
-        // In a short log, even a server that the leader has never reached is close to the end.
+        // `matched` must be above 0: in a short log, even a server that the leader has never
+        // reached is close to the end.
         let caught_up =
             matched > 0 && matched.saturating_add(settings.trailing_max) >= status.last_log;
         let eligible = member.status == MemberStatus::Alive && member.info.is_server();
@@ -65,7 +67,8 @@ pub(crate) fn next_action(
     if !settings.cleanup {
         return None;
     }
-    // A failed server still states the number from before the cluster was scaled down.
+    // Only the `bootstrap_expect` of running voters counts, because a failed server still states
+    // the number from before the cluster was scaled down.
     let running = status.voters.iter().filter(|voter| is_up(voter.id));
     let expected = running.filter_map(|voter| match members.by_raft_id(voter.id)?.info.role {
         MemberRole::Server { expect, .. } => Some(u64::from(expect)),

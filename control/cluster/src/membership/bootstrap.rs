@@ -37,7 +37,8 @@ impl Cluster {
         self.shared.bootstrap_promise.give(voters)
     }
 
-    /// The first `expect` servers by identity; `None` until so many are up.
+    /// Chooses the voters of a new cluster (`bootstrap_expect`): the `expect` live servers with the
+    /// lowest Raft ids. Returns `None` until so many are up, or if a server expects another number.
     fn expected_servers(&self, expect: u32) -> Option<Vec<(InitialVoter, SocketAddr)>> {
         let members = self.members();
         let own_role = MemberRole::Server {
@@ -82,8 +83,9 @@ impl Cluster {
     /// Has every server promise to start a cluster with this list of voters and no other, then
     /// starts it.
     async fn start_with(&self, voters: Vec<(InitialVoter, SocketAddr)>) -> Result<(), String> {
-        let list: Vec<InitialVoter> = voters.iter().map(|(voter, _)| voter.clone()).collect();
-        self.promise_bootstrap(list.clone())
+        let initial_voters: Vec<InitialVoter> =
+            voters.iter().map(|(voter, _)| voter.clone()).collect();
+        self.promise_bootstrap(initial_voters.clone())
             .map_err(|error| error.to_string())?;
 
         for (voter, address) in voters
@@ -96,7 +98,7 @@ impl Cluster {
                     *address,
                     Lane::General,
                     "/internal/begin",
-                    encode(&list),
+                    encode(&initial_voters),
                     RESPONSE_MAX,
                 )
                 .await;
@@ -106,7 +108,7 @@ impl Cluster {
         }
 
         // Only with every promise is it certain that no other list starts a second cluster.
-        let voters: Vec<Peer> = list.iter().map(Peer::from).collect();
+        let voters: Vec<Peer> = initial_voters.iter().map(Peer::from).collect();
         self.forwarder
             .raft
             .initialize(&voters)

@@ -48,15 +48,20 @@ pub(crate) fn stored(path: &Path) -> String {
         .unwrap_or_default()
 }
 
-/// Keeps the id equal to that of the leader, until stopped.
+/// Keeps this node's cluster id equal to that of the leader, and stores it at `path`, until
+/// stopped. By this id, servers of different clusters refuse each other. The first leader makes it.
 pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: CancellationToken) {
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
     let mut pause = INTERVAL_MIN;
     loop {
         leadership.borrow_and_update();
-        let own = cluster.id();
-        if let Some(id) = wanted(&cluster, &own).filter(|id| *id != own) {
-            info!(cluster = id, before = own, "this node belongs to a cluster");
+        let own_id = cluster.id();
+        if let Some(id) = wanted(&cluster, &own_id).filter(|id| *id != own_id) {
+            info!(
+                cluster = id,
+                before = own_id,
+                "this node belongs to a cluster"
+            );
             cluster.gossip.set_cluster(&id).await;
             if let Some(path) = &path
                 && let Err(error) = private_files::replace_aside(path, id.into_bytes()).await
@@ -69,15 +74,15 @@ pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
             }
         }
 
-        // A leader that has an id keeps it. Any other node polls, because statements send no
-        // signal.
+        // A leader that has an id keeps it. Any other node polls, because nothing wakes this task
+        // when gossip brings the id of the leader.
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => match changed {
                 Ok(()) => pause = INTERVAL_MIN,
                 Err(_) => return,
             },
-            () = tokio::time::sleep(pause), if own.is_empty() || !cluster.is_leader() => {
+            () = tokio::time::sleep(pause), if own_id.is_empty() || !cluster.is_leader() => {
                 pause = INTERVAL.min(pause * 2);
             }
         }

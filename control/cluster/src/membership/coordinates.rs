@@ -52,7 +52,8 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         let registry = cluster.registry();
         let known = registry.coordinate_of(&node).map(|row| row.coordinate);
         let is_known = known.is_some();
-        // A node alone measures nothing: it stays where it began.
+        // The first write waits for a measurement. A node that is alone never has one, so after a
+        // while its initial coordinate counts.
         let measured = current != Coordinate::default()
             || (begun.elapsed() >= INTERVAL_MIN && cluster.members().len() == 1);
 

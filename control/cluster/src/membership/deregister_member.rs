@@ -52,14 +52,16 @@ struct Removal {
     last: Command,
 }
 
-/// Plans the removal of a node, or of only its agent's part if applications keep rows on it.
+/// Plans the commands that remove a member's node from the catalog. If applications have registered
+/// rows on the node that they keep up themselves, only the rows of the agent go.
 fn removal(registry: &Registry, name: &NodeName) -> Removal {
     // The rows of applications do not depend on the agent, so they outlast it.
-    let (stay, go): (Vec<_>, Vec<_>) = registry
+    let (instances_stay, instances_go): (Vec<_>, Vec<_>) = registry
         .instances_on(name)
         .partition(|instance| instance.is_of_application());
-    // Maintenance mode, a check that is not run, ends with the agent, unless it is an operator's
-    // decision.
+    // Maintenance mode is a check without a definition, and ends with the agent. A check that
+    // stands for an operator's decision is left out of both lists, because deregistering it would
+    // end the decision.
     let (checks_stay, checks_go): (Vec<_>, Vec<_>) = registry
         .checks_of(name, &InstanceId::none())
         .filter(|check| !registry.is_decided(name, &check.id))
@@ -68,7 +70,7 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
     // If nothing stays, one command removes the node with all its rows.
     let known = registry
         .node(name)
-        .filter(|_| !stay.is_empty() || !checks_stay.is_empty());
+        .filter(|_| !instances_stay.is_empty() || !checks_stay.is_empty());
     let Some(known) = known else {
         return Removal {
             first: Vec::new(),
@@ -78,7 +80,7 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
 
     let node = || name.clone();
     let missing = Missing::Ignore;
-    let instances = go.into_iter().map(|instance| {
+    let instances = instances_go.into_iter().map(|instance| {
         let id = instance.id.clone();
         Command::DeregisterInstance {
             node: node(),

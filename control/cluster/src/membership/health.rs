@@ -24,7 +24,7 @@ fn assess(
     settings: &AutopilotSettings,
 ) -> Vec<ServerHealth> {
     let row = |server: ServerInfo| {
-        let own = server.raft_id == status.node_id;
+        let is_leader = server.raft_id == status.node_id;
         let follower = followers
             .iter()
             .find(|follower| follower.id == server.raft_id);
@@ -33,12 +33,12 @@ fn assess(
             .map(|member| member.status);
 
         // The leader does not replicate to itself, so its own values come from its status.
-        let last_contact = if own {
+        let last_contact = if is_leader {
             Some(Duration::ZERO)
         } else {
             follower.and_then(|follower| follower.silence)
         };
-        let last_term = if own {
+        let last_term = if is_leader {
             status.term
         } else {
             follower.map_or(0, |follower| follower.matched_term)
@@ -50,7 +50,7 @@ fn assess(
             && last_contact.is_some_and(|time| time <= settings.contact_max);
         let caught_up = last_term == status.term
             && server.last_index.saturating_add(settings.trailing_max) >= status.last_log;
-        let healthy = own || (responds && caught_up);
+        let healthy = is_leader || (responds && caught_up);
         ServerHealth {
             server,
             member,
@@ -112,7 +112,8 @@ impl Cluster {
             settings,
         );
 
-        // A diverged server responds and stores entries, but serves nothing.
+        // A server whose registry has diverged from that of the leader still responds and stores
+        // entries. But it serves nothing, so it is not healthy.
         for row in &mut servers {
             row.healthy &= !self
                 .gossip

@@ -191,8 +191,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes a member from the Raft cluster, and its node, given by name and id, from the
-    /// catalog. On the leader.
+    /// Removes a member, on the leader: marks it as leaving in gossip, removes it from the Raft
+    /// cluster, and deregisters its node from the catalog if `node` gives its name and node id.
     pub(crate) async fn remove_member(
         &self,
         raft_id: u64,
@@ -228,7 +228,7 @@ impl Cluster {
             return Ok(());
         };
         let registry = self.registry();
-        // Another node may have taken the name.
+        // The id is compared, because another node may have taken the name.
         if registry.node(&node).is_some_and(|row| *row.id == *id) {
             self.deregister_member(&node).await?;
         }

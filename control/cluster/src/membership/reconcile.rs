@@ -109,7 +109,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Takes every step that the member list calls for. Returns whether nothing is left to do.
+/// Runs one round in which the leader brings the Raft cluster and the catalog in step with the
+/// member list of gossip. Returns whether nothing is left to do.
 async fn round_as_leader(
     cluster: &Cluster,
     members: &MemberList,
@@ -171,7 +172,8 @@ async fn run_autopilot(
     let Some(row) = registry.autopilot() else {
         return false;
     };
-    // Records since when each server has had its status, also when no operator asks for it.
+    // Assessing the health also records since when each server has had its status. So it is done in
+    // every round, although the report is not needed here.
     if cluster.local_health().is_err() {
         return false;
     }
@@ -276,7 +278,7 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
     let info = &member.info;
     let stated = cluster.gossip.statement(info.raft_id);
     if stated.as_ref().is_some_and(|statement| statement.observes) {
-        // The member was a learner before its upgrade.
+        // A client agent gets no log, but it may have been a learner before its upgrade.
         let removed = cluster.remove_from_raft(info.raft_id).await;
         return succeeded(
             removed,
@@ -284,7 +286,9 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         );
     }
 
-    // The statement may arrive after gossip reports the member. Release 0.3.0 sends none.
+    // Only its statement (what a member announces about itself) tells whether a member needs the
+    // log, and it may arrive after gossip reports the member. The wait is limited, because
+    // Callboard 0.3.0 sends none.
     if stated.is_none() && !info.is_server() && seen_for < STATEMENT_WAIT {
         return false;
     }
@@ -292,7 +296,8 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         return update_address(cluster, info).await;
     }
 
-    // Each of two such servers has begun a log of its own, and the two cannot be merged.
+    // Two servers with `bootstrap` have each begun a log of their own, and the two cannot be
+    // merged.
     let own_role = cluster.local_member().role;
     if let (
         MemberRole::Server {
@@ -385,8 +390,8 @@ fn updated(written: Result<(), Error>) -> bool {
     written.is_ok()
 }
 
-/// Registers the node, the `serfHealth` check and, for a server, the service `consul`. Returns
-/// whether nothing is left to do.
+/// Registers a live member in the catalog: its node, a passing `serfHealth` check and, for a
+/// server, the service `consul`. Returns whether nothing is left to do.
 async fn register(cluster: &Cluster, member: &Member) -> bool {
     let name = &member.name;
     let info = &member.info;

@@ -92,9 +92,10 @@ fn refused(path: &Path, reason: &str) -> Error {
     }
 }
 
-/// The voters that a file names. `own` is the identity of this node, `known` are the members in its
-/// log.
-fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
+/// Parses the recovery file, in which an operator lists the servers that are to form the cluster,
+/// and returns its voters. `own_id` is the Raft id of this node, which must be one of them; `known`
+/// are the members in its log.
+fn voters(text: &str, own_id: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
     let rows: Vec<Row> = serde_json::from_str(text).map_err(|error| {
         format!("expected a list of servers, each with \"id\" and \"address\": {error}")
     })?;
@@ -123,13 +124,13 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
             .iter()
             .find(|peer| id.eq_ignore_ascii_case(&node_uuid(peer.id)));
         let Some(peer) = by_id.or_else(|| known.iter().find(|peer| peer.address == address)) else {
-            let list: Vec<String> = known
+            let logged_servers: Vec<String> = known
                 .iter()
                 .map(|peer| format!("{} at {}", node_uuid(peer.id), peer.address))
                 .collect();
             return Err(format!(
                 "no server {id:?} at {address} is in the log, which contains {}",
-                list.join(", ")
+                logged_servers.join(", ")
             ));
         };
         if voters.iter().any(|voter| voter.id == peer.id) {
@@ -144,12 +145,12 @@ fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
         }
     }
 
-    if voters.iter().any(|voter| voter.id == own) {
+    if voters.iter().any(|voter| voter.id == own_id) {
         Ok(voters)
     } else {
         Err(format!(
             "this server, {}, is not among the voters of the list",
-            node_uuid(own)
+            node_uuid(own_id)
         ))
     }
 }

@@ -50,6 +50,7 @@ impl ReadBarriers {
 
     /// Waits until this node shows every write that was acknowledged before the call.
     pub(crate) async fn wait(&self, guarantee: ReadGuarantee) -> Result<(), Error> {
+        // A deliberate bug, which the simulator switches on to show that it finds stale reads.
         #[cfg(feature = "bugs")]
         if callboard_consensus::bugs::Bug::StaleRead.is_on()
             && self.forwarder.raft.quorum_silence().is_some()

@@ -50,7 +50,7 @@ const XDS: &str = "/envoy.service.discovery.v3.";
 /// A response: whole, or a stream.
 pub(super) type Body = Either<Full<Bytes>, tonic::body::Body>;
 
-/// Responds to a request. A refusal is logged.
+/// Responds to an RPC request of another node, and logs it if it is refused.
 pub(super) async fn handle(
     cluster: &Cluster,
     handlers: &RpcHandlers,
@@ -93,7 +93,8 @@ pub(super) async fn handle(
     };
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
     *response.status_mut() = status;
-    // The agent names this index in its next request, whichever server gets that.
+    // The agent names the index of this response in its next request, so that it gets no older
+    // state from any server.
     if shown.is_some() {
         response
             .headers_mut()
@@ -204,7 +205,8 @@ async fn answer(
             .map_err(|error| failed(&error));
     }
 
-    // The term in the path lets the sender conclude that a later leader has not taken the entry.
+    // The entry is written only in the term that the path names. So a sender that gets no response
+    // can be sure that no later leader accepts it.
     if let Some(term) = path.strip_prefix("/internal/write/") {
         let term = term
             .parse()
@@ -215,7 +217,7 @@ async fn answer(
     answer_by_path(cluster, handlers, caller, agent, path, body).await
 }
 
-/// Responds to a request whose path has no variable part.
+/// Dispatches an RPC request whose path has no variable part, and returns the encoded response.
 async fn answer_by_path(
     cluster: &Cluster,
     handlers: &RpcHandlers,
@@ -372,7 +374,8 @@ fn malformed(reason: String) -> (StatusCode, String) {
     (StatusCode::BAD_REQUEST, reason)
 }
 
-/// Writes a log entry, if this node leads, and in the given term if there is one.
+/// Appends the log entry that another node has forwarded, if this node leads, and only in `term` if
+/// that is given. The commands of a client agent, `agent`, are checked against its permissions.
 async fn write(
     cluster: &Cluster,
     handlers: &RpcHandlers,
@@ -390,8 +393,9 @@ async fn write(
         return Ok(encode(&Err::<CommittedWrite, _>(RequestError::from(error))));
     }
 
-    // Only the leader may know that every member reads the form that keeps virtual addresses. The
-    // suffix stays, because the sender recognizes its entry by it.
+    // Commands are converted to the form in which mesh services keep their virtual addresses. That
+    // needs every member to read the form, which the sender may not know. The suffix stays, because
+    // the sender recognizes its entry in the log by it.
     let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
         let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();
         [
@@ -403,12 +407,12 @@ async fn write(
         entry.to_vec()
     };
 
-    // A planned stop waits for the write.
+    // While this guard lives, a planned stop of this node waits, so that the write can finish.
     let _in_progress = cluster.shared.forwarded_writes.begin();
     let written = match cluster.forwarder.leader() {
-        Leader::Local(now) if term.is_none_or(|term| term == now) => cluster
+        Leader::Local(own_term) if term.is_none_or(|term| term == own_term) => cluster
             .forwarder
-            .propose(entry, now)
+            .propose(entry, own_term)
             .await
             .map_err(|error| RequestError::from(&error)),
         _ => Err(RequestError::Retry(
@@ -482,13 +486,14 @@ async fn read_frames(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
     }
 }
 
-/// Receives a checkpoint: the length of its header, the header, the length of the data, the data.
+/// Streams a checkpoint (a Raft snapshot) from the body of a request into Raft. The body has the
+/// length of the header in 4 bytes, the header, the length of the data in 8 bytes, and the data.
 async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
     // The frames have any size, so they are collected until the header and the length after it are
     // complete.
-    let mut first = BytesMut::new();
+    let mut buffer = BytesMut::new();
     let head = loop {
-        if let [a, b, c, d, rest @ ..] = &first[..] {
+        if let [a, b, c, d, rest @ ..] = &buffer[..] {
             let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
             if length > HEAD_MAX {
                 return Err((
@@ -498,21 +503,21 @@ async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
             }
             // The length of the data has 8 bytes.
             if rest.len() >= length + 8 {
-                first.advance(4);
-                break first.split_to(length);
+                buffer.advance(4);
+                break buffer.split_to(length);
             }
         }
-        first.extend_from_slice(&next_data(&mut body).await?.ok_or_else(truncated)?);
+        buffer.extend_from_slice(&next_data(&mut body).await?.ok_or_else(truncated)?);
     };
 
-    let total = first.get_u64();
+    let total = buffer.get_u64();
     let mut receiver = raft
         .receive_checkpoint(&head, total)
         .map_err(|error| failed(&error))?;
     // The rest of those frames is the beginning of the data.
-    if !first.is_empty() {
+    if !buffer.is_empty() {
         receiver = receiver
-            .write(first.freeze())
+            .write(buffer.freeze())
             .await
             .map_err(|error| failed(&error))?;
     }

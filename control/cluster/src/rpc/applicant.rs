@@ -97,8 +97,8 @@ impl Applicant<'_> {
             .issue(agent.unwrap_or_default(), request)
             .await?;
 
-        // The root of the mesh may also be in `ca_file`. A certificate with the servers' name would
-        // then let its owner send Raft messages.
+        // The issuing CA, that of the mesh, may also be trusted in `ca_file`. A certificate with
+        // the name of the servers would then let its owner send Raft messages, so it is withheld.
         let leaf = issued
             .as_ref()
             .and_then(|issued| CertificateDer::from_pem_slice(issued.chain.as_bytes()).ok());

@@ -181,14 +181,16 @@ impl RpcClient {
         }
     }
 
-    /// Names the sender, the receiver and the cluster of a Raft message.
+    /// Adds a header to a Raft message that names its sender, its receiver, its cluster, and how
+    /// far both logs reach. By it the receiver detects a misdirected message or outdated data.
     fn address<B>(&self, request: &mut Request<B>, to: &Peer) {
         let Some((status, gossip)) = self.identity.get() else {
             return;
         };
         let (from, last, acknowledged) = {
             let status = status.borrow();
-            // A committed entry is never truncated from a log that contains it.
+            // Only committed entries count as acknowledged, because a follower may rightly truncate
+            // the others.
             let acknowledged = status
                 .matched
                 .get(&to.id)
@@ -321,7 +323,8 @@ impl RpcClient {
             .await
     }
 
-    /// Sends one request on a connection, and returns that to the pool if it stays open.
+    /// Sends one request on a connection and reads the whole response. The connection goes back to
+    /// the pool if it stays open.
     async fn exchange(
         &self,
         mut connection: PooledConnection,
@@ -416,8 +419,9 @@ impl RpcClient {
             .retain(|(address, _), _| addresses.contains(address));
     }
 
-    /// Sends a checkpoint on a new connection: the length of its header, the header, the length of
-    /// the data, the data.
+    /// Streams a checkpoint (a Raft snapshot) to a peer on a new connection, and fails if that
+    /// stalls. The body has the length of the header, the header, the length of the data, and the
+    /// data.
     async fn send_stream(
         &self,
         peer: &Peer,
@@ -457,19 +461,19 @@ impl RpcClient {
         let mut request = message(to, "/internal/checkpoint", body)?;
         self.address(&mut request, peer);
         let mut sent = std::pin::pin!(self.exchange(connection, to, lane, request, unlimited));
-        let mut seen = 0;
+        let mut pieces_before = 0;
         loop {
             match tokio::time::timeout(STALL_MAX, sent.as_mut()).await {
                 Ok(result) => return successful(to, result?),
                 Err(_) => {
-                    let now = pieces.load(Ordering::Relaxed);
-                    if now == seen {
+                    let pieces_now = pieces.load(Ordering::Relaxed);
+                    if pieces_now == pieces_before {
                         return Err(RpcError::NoResponse {
                             to,
                             reason: format!("no progress for {STALL_MAX:?}"),
                         });
                     }
-                    seen = now;
+                    pieces_before = pieces_now;
                 }
             }
         }

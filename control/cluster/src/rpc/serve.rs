@@ -119,7 +119,7 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
 
         match accepted {
             Ok((stream, from)) => {
-                let Some(place) = clients.enter(from.ip(), per_address) else {
+                let Some(address_slot) = clients.enter(from.ip(), per_address) else {
                     let reason = format!(
                         "more than {per_address} connections (limits.rpc_max_conns_per_client)"
                     );
@@ -131,13 +131,14 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
                     continue;
                 };
 
-                // Thousands of client agents may begin a TLS handshake at the same moment.
+                // Thousands of client agents may begin a TLS handshake at the same moment. They get
+                // the general runtime, so that they do not delay Raft.
                 let runtime = if service.tls.is_some() && purpose != Purpose::FromServer {
                     &service.general_runtime
                 } else {
                     &service.consensus_runtime
                 };
-                let limits = (place, permit, descriptor);
+                let limits = (address_slot, permit, descriptor);
                 service.spawn(runtime, open(service.clone(), stream, from, limits));
             }
             Err(error) => {
@@ -196,7 +197,8 @@ async fn open(service: Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr, 
     });
 }
 
-/// Serves the requests of a connection, with the rights that its handshake has shown.
+/// Serves the RPC requests on a connection from another node, with the rights that its TLS
+/// handshake has established.
 async fn connection(
     service: &Arc<Service>,
     stream: Box<dyn Stream>,
@@ -230,7 +232,8 @@ async fn connection(
     let has_request = Arc::new(AtomicBool::new(false));
     let is_used = has_request.clone();
     let answer = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
-        // An issued certificate decides which agent calls.
+        // A certificate from `auto_encrypt` names the node of the agent. That name replaces the one
+        // that the caller claims in the header.
         if let Some(node) = &node {
             request.headers_mut().insert(AGENT, node.clone());
         }
@@ -262,7 +265,8 @@ async fn connection(
         .keep_alive_interval(IDLE_MAX)
         .max_concurrent_streams(REQUESTS_MAX);
 
-    // No time limit for headers covers a caller that stops within the preface of HTTP/2.
+    // The time limit for headers does not cover a caller that stops within the preface of HTTP/2.
+    // So a connection without any request is closed after `IDLE_MAX`.
     let silent = async {
         tokio::time::sleep(IDLE_MAX).await;
         if is_used.load(Ordering::Relaxed) {

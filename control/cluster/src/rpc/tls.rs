@@ -95,7 +95,9 @@ pub(super) async fn accept(
     accepted.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
-/// Accepts a connection with the configuration that its ALPN protocol asks for.
+/// Performs the TLS handshake of an incoming RPC connection, and determines the rights of the
+/// caller. Its first ALPN protocol selects the configuration: `APPLICANT` to ask for a certificate
+/// (`auto_encrypt`), `ISSUED` to show such a certificate, any other for the usual one.
 async fn handshake(
     RpcTls { tls, name, .. }: &RpcTls,
     issuer: Option<&dyn CertificateIssuer>,

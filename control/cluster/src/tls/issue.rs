@@ -135,7 +135,8 @@ pub fn certificate(
     )
 }
 
-/// As [`certificate`], for an existing key in PEM.
+/// Creates a certificate for an existing key in PEM, signed by the CA `authority`. Unlike
+/// [`certificate`], it generates no key.
 ///
 /// # Errors
 /// As [`certificate`], and if the key is invalid.
@@ -167,9 +168,9 @@ pub fn certificate_for(
     params.subject_alt_names = names
         .map(|name| Ok(SanType::DnsName(name.try_into()?)))
         .collect::<Result<_, _>>()?;
-    let local = (options.role != Role::Cli).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let loopback = (options.role != Role::Cli).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
     params.subject_alt_names.extend(
-        local
+        loopback
             .into_iter()
             .chain(options.addresses.iter().copied())
             .map(SanType::IpAddress),

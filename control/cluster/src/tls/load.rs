@@ -36,7 +36,8 @@ pub(super) struct Material {
     pub(super) fingerprint: u64,
 }
 
-/// Reads every file that the settings name. `issued` takes the place of `cert_file` and `key_file`.
+/// Reads the trusted CAs and this node's certificate and key from the files that the settings name.
+/// `issued`, a certificate from the servers, takes the place of `cert_file` and `key_file`.
 pub(super) fn read(
     purpose: Purpose,
     settings: &TlsSettings,
@@ -51,7 +52,7 @@ pub(super) fn read(
     // The hash covers every byte that is read, so that a reload notices any change.
     let mut hasher = XxHash3_64::default();
     let mut roots = Vec::new();
-    let folder = settings
+    let ca_path_files = settings
         .ca_path
         .iter()
         .map(|folder| files(folder))
@@ -60,7 +61,7 @@ pub(super) fn read(
         .ca_file
         .iter()
         .cloned()
-        .chain(folder.into_iter().flatten())
+        .chain(ca_path_files.into_iter().flatten())
     {
         roots.extend(certificates(&path, &mut hasher)?);
     }
@@ -237,7 +238,7 @@ fn failed(purpose: Purpose, error: &dyn std::fmt::Display) -> TlsError {
     }
 }
 
-/// The configuration for accepted connections.
+/// Builds the rustls configuration for the connections that this node accepts on one interface.
 pub(super) fn server(
     purpose: Purpose,
     settings: &TlsSettings,
@@ -249,9 +250,10 @@ pub(super) fn server(
         .with_protocol_versions(versions(settings))
         .map_err(|error| failed(&error))?;
 
-    // Servers show by their certificates that they are servers, also where client agents need none.
-    let asks = purpose == Purpose::InternalRpc && settings.verifies_server_names();
-    let builder = if settings.verify_incoming || asks {
+    // A calling server proves by its certificate that it is a server. So the port between nodes
+    // asks for a certificate even without `verify_incoming`, but then does not require one.
+    let identifies_servers = purpose == Purpose::InternalRpc && settings.verifies_server_names();
+    let builder = if settings.verify_incoming || identifies_servers {
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots(purpose, material)?, provider());
         let verifier = if settings.verify_incoming {

@@ -24,7 +24,8 @@ pub async fn check_clock(cluster: Cluster, stop: CancellationToken) {
     stop.run_until_cancelled(Box::pin(follow(&cluster))).await;
 }
 
-/// Measures by how many seconds this clock is ahead of the leader's, and reports each change.
+/// Periodically measures by how many seconds this node's clock is ahead of the leader's. Logs each
+/// change that matters, and announces it in gossip.
 async fn follow(cluster: &Cluster) {
     let mut stated_s = 0;
     let mut pause = RETRY;

@@ -32,15 +32,19 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
         report_leader(&cluster, &members, &before, &now);
 
         let present = status.borrow_and_update().voters.clone();
-        // A voter may only have moved to another address.
+        // Only the ids are compared, because a voter that has moved to another address is no change
+        // of the voters.
         if !present
             .iter()
             .map(|peer| peer.id)
             .eq(voters.iter().map(|peer| peer.id))
         {
-            let list = names(&members, &present);
+            let present_names = names(&members, &present);
             let before = names(&members, &voters);
-            info!(voters = list, before, "the voters of the cluster changed");
+            info!(
+                voters = present_names,
+                before, "the voters of the cluster changed"
+            );
         }
         voters = present;
         before = now;
@@ -108,7 +112,8 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
     }
 }
 
-/// Logs what this node waits for, if it does.
+/// Warns an operator if this node has no cluster or no leader, and says what it waits for. `expect`
+/// is the number of servers with which this node starts a cluster.
 fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
     // An agent that is cut off logs the cause itself.
     let own = cluster.gossip().statement(cluster.node_id());

@@ -39,13 +39,16 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 }
 
 impl Cluster {
-    /// Checks that neither the sender nor this node lacks entries that it stated to keep. Stops
-    /// this node if it does.
+    /// Checks, for a Raft message, that neither its sender nor this node has lost log entries that
+    /// it has acknowledged, as after a data directory was restored from a copy. If this node has,
+    /// it is stopped.
     pub(crate) fn check_data(&self, parties: &Parties) -> Result<(), String> {
-        // A node with a damaged log knows what it lacks, and does not vote.
-        // One that has taken the leader's history may have stated more of its former one.
+        // Two cases excuse missing entries. A node that repairs a damaged log knows what it lacks,
+        // and does not vote. A node that has replaced its history with that of the leader may have
+        // acknowledged more entries of its former history.
         let is_excused = self.is_repairing() || self.forwarder.raft.has_discarded_history();
-        // The status may lag behind what this node has just acknowledged.
+        // Raft is asked directly, because the status may lag behind what this node has just
+        // acknowledged.
         let own = self.forwarder.raft.last_index();
         if !is_excused && is_outdated(own, parties.receiver_kept) {
             let reason = format!(

@@ -282,8 +282,9 @@ impl Forwarder {
         }
     }
 
-    /// Writes a log entry. Its effect is visible on this node when this returns. The leader checks
-    /// the token, if any.
+    /// Writes a log entry through the leader, which may be this node, and retries across elections
+    /// until a deadline. Its effect is visible on this node when this returns. `commands` are the
+    /// decoded `entry`. The leader checks the token, if any.
     pub(crate) async fn write(
         &self,
         entry: &[u8],
@@ -324,7 +325,8 @@ impl Forwarder {
                     Effect::Applied(AppliedWrite { answer, log_index }) => {
                         return Ok(CommittedWrite { answer, log_index });
                     }
-                    // A leader that had the write is replaced and cannot accept it later.
+                    // `bound`: the entry could be accepted only in `term`, which is over. So it can
+                    // be sent again without being applied twice.
                     Effect::NotApplied if bound => continue,
                     Effect::NotApplied | Effect::Unknown => {
                         return Err(Error::Forwarded(reason.into()));
@@ -405,7 +407,7 @@ impl Forwarder {
         }
     }
 
-    /// Tries to write an entry at another node, which leads.
+    /// Makes one attempt to write a log entry at the leader, which is another node.
     async fn attempt_at(
         &self,
         leader: RemoteLeader,
@@ -433,7 +435,8 @@ impl Forwarder {
             }
         };
 
-        // A node with a log sees the outcome there. A client agent has only the response.
+        // A lost response is harmless for a node with a log, which sees the outcome there. A client
+        // agent, the only node with a `feed`, has only the response.
         let loss = LostResponse::harmless_if(self.feed.is_none());
         let response = self.while_leading(leader, loss, response).await;
         let bound = bound.into_inner();

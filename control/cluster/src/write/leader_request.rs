@@ -226,7 +226,8 @@ impl Cluster {
         }
     }
 
-    /// Executes a request of this or another node, on the leader.
+    /// Executes a request that only the leader can serve, for this or another node. `memory` has
+    /// the TTL timers of checks and sessions, which are not in the log.
     pub(crate) async fn execute(
         &self,
         memory: LeaderMemory<'_>,
@@ -361,8 +362,8 @@ impl Cluster {
         mut ops: Vec<TxnOp>,
     ) -> Result<TxnOutcome, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
-            // The index is read before the lock delays: the registry detects a lock that is lost in
-            // between.
+            // A key gets a lock delay when its lock is lost. The index is read before the delays
+            // are checked and goes into the transaction, so that the registry detects a later loss.
             let seen = self.registry().index();
             let now = Instant::now();
             let delayed = |key: &&Text| self.lock_delays.is_delayed(key, now);

@@ -144,29 +144,34 @@ fn may_take_long(command: &Command) -> bool {
     }
 }
 
-/// Applies entries in order and returns their encoded outcomes. An entry whose application panics
-/// is refused as a whole: the panic depends on the state and the entry only, so every node refuses
-/// it. After an error the registry is unchanged.
+/// Applies committed log entries to the registry in order. Returns the encoded outcomes of each
+/// entry, and the topics whose readers must be woken. `local_writes` has the commands that this
+/// node has proposed, which saves decoding them.
+///
+/// An entry whose application panics is refused as a whole: the panic depends on the state and the
+/// entry only, so every node refuses it. After an error the registry is unchanged.
 fn apply_all(
     registry: &mut Registry,
     entries: &[Committed<'_>],
-    own: &WriteOutcomes,
+    local_writes: &WriteOutcomes,
     hashes: &StateHashes,
     apply: impl Fn(&mut Registry, Command, &mut ChangedTopics) -> Outcome,
 ) -> Result<(Vec<Vec<u8>>, ChangedTopics)> {
     let before = registry.clone();
     let mut refused = BTreeSet::new();
-    // After a panic the registry may be half changed, so all entries are applied again.
+    // After a panic the registry may be half changed. So it is reset to `before`, and all entries
+    // are applied again, except those in `refused`.
     loop {
         let mut answers = Vec::with_capacity(entries.len());
         let mut changed = ChangedTopics::default();
         let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
             for entry in entries {
-                // The comparison needs the state at exactly this entry, which a clone keeps.
+                // At this entry every node hashes its registry, so that the leader can find one
+                // that differs. The clone keeps the state while later entries are applied.
                 if entry.data == log_entry::COMPARE {
                     hashes.request(entry.log_index, registry.clone());
                 }
-                let batch = read(entry, own)?.into_iter();
+                let batch = read(entry, local_writes)?.into_iter();
                 let outcomes: Vec<Outcome> = if refused.contains(&entry.log_index) {
                     batch
                         .map(|_| Outcome::Refused(Refusal::Inapplicable))
@@ -188,7 +193,8 @@ fn apply_all(
                 return Err(error);
             }
             Err(_) => {
-                // Each entry before the one that panicked has added its response.
+                // Each entry before the one that panicked has added one element to `answers`, so
+                // their number is its position.
                 let log_index = entries[answers.len()].log_index;
                 error!(
                     log_index,
@@ -202,8 +208,11 @@ fn apply_all(
 }
 
 impl Machine for RegistryMachine {
+    /// Applies committed entries to the registry, publishes the new state, wakes its readers, and
+    /// returns the encoded outcomes of each entry.
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
         let apply = |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| {
+            // A command that may touch the whole state must not hold up the heartbeats of Raft.
             if may_take_long(&command) {
                 long_work(|| registry.apply(command, changed))
             } else {
@@ -218,13 +227,15 @@ impl Machine for RegistryMachine {
             &self.hashes,
             apply,
         )?;
-        // A node that has lost a piece of a restore stops before it publishes a differing state.
+        // A snapshot that is being restored arrives in pieces, which the spool keeps. A node that
+        // has lost one stops here, before it publishes a state that differs from the others.
         self.spool.check()?;
 
         // The order matters: note the log index, publish the state, wake its readers, and only then
         // tell the writers.
         self.outcomes.note_applied(entries);
-        // The pieces of a restore touch no topic, but their sender follows the progress.
+        // The pieces of a restore change no topic. The state is published for them too, because
+        // their sender reads the progress from it.
         if !changed.is_empty()
             || self.registry.restore_progress() != self.published.load().restore_progress()
         {

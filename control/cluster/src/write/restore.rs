@@ -73,7 +73,8 @@ impl Restore {
         Ok(())
     }
 
-    /// Replaces the registry, and wakes every blocked reader.
+    /// Completes the restore of a snapshot: replaces the registry by the state that was sent in
+    /// pieces, and wakes every blocked reader.
     ///
     /// # Errors
     /// [`Error::Refused`] if the state is malformed or another restore has begun: then nothing was
@@ -83,7 +84,9 @@ impl Restore {
         let generation = self.cluster.registry().restore_generation();
         let id = self.id.clone();
 
-        // The newer ways to finish need servers that can read them, as those of a federation can.
+        // `FinishAbove` keeps the indexes rising, which blocking queries rely on. `FinishReviving`
+        // also makes valid again what linked datacenters have revoked since the snapshot. Every
+        // server must be able to read these commands, as those of a federation can.
         let is_federated = self.cluster.registry().federation().is_on();
         let finish = if is_federated && self.revives {
             RestoreCommand::FinishReviving { id }
@@ -99,7 +102,8 @@ impl Restore {
 
         let finished = self.step(finish).await;
         if let Err(Error::Behind | Error::Forwarded(_)) = finished {
-            // Decoding a large state takes longer than a forwarded write may.
+            // Decoding a large state takes longer than a forwarded write may, so the restore can
+            // succeed despite this error. The registry shows when it has ended.
             let deadline = Instant::now() + DECODE_MAX;
             let is_pending = || {
                 self.cluster

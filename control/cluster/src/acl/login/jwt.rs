@@ -83,7 +83,8 @@ impl JwtMethod {
             .map_err(|error| format!("Config: {}", error.detail()))
     }
 
-    /// Validates the settings for a write. Those that an earlier release has stored may fail this.
+    /// Validates the settings of a JWT auth method before they are written. Settings that an
+    /// earlier Callboard release has stored may fail this check.
     ///
     /// # Errors
     /// Names the setting and what is accepted.
@@ -123,7 +124,7 @@ impl JwtMethod {
             }
         }
 
-        // Fails on an unknown name.
+        // Parsing the signing algorithms fails on an unknown name; the list is not needed here.
         self.algorithms().map(drop)
     }
 
@@ -152,8 +153,8 @@ impl JwtMethod {
         Ok(PublicKeys::from_pem(&self.keys))
     }
 
-    /// Returns the claims of a JWT that one of the keys has signed, and that is valid for this
-    /// audience at this time.
+    /// Verifies the JWT of a login, `proof`, and returns its claims. One of `keys` must have signed
+    /// it, and it must be valid at `now` for the issuer and audience of this auth method.
     ///
     /// # Errors
     /// See [`LoginError`].
@@ -190,7 +191,8 @@ impl JwtMethod {
                 Err(error) => error,
             };
 
-            // The claims are validated only after the signature.
+            // `decode` validates the claims only after the signature. So an error about a claim
+            // means that this key has signed the token, and no other key needs to be tried.
             match error.kind() {
                 ErrorKind::InvalidIssuer => return Err(refused("BearerToken has another issuer")),
                 ErrorKind::InvalidAudience => {

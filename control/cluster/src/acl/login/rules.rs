@@ -100,10 +100,11 @@ fn selector(
     Filter::bind(&expression).map_err(|error| format!("Selector: {error}"))
 }
 
-/// The rights that the binding rules grant to a login, with the ids of its roles.
+/// Applies the binding rules of an auth method to the claims of a login. Returns the policies and
+/// identities that the matching rules grant, and the ids of the roles that they grant.
 ///
 /// # Errors
-/// When they grant nothing, or would bind an invalid name.
+/// When the rules grant nothing, or would bind an invalid name.
 pub(super) fn bound(
     registry: &Registry,
     settings: &AclSettings,
@@ -120,7 +121,8 @@ pub(super) fn bound(
     // The error if nothing is granted. An invalid rule explains that better than no match.
     let mut refusal = LoginError::NoRule;
     for rule in rules {
-        // An earlier release may have stored the rule, or the method may have lost a mapping since.
+        // A stored rule can be invalid: an earlier Callboard release may have accepted it, or the
+        // auth method may have lost a claim mapping that the rule uses.
         let checked =
             check_name(rule, variables.as_ref()).and_then(|()| selector(rule, variables.as_ref()));
         match checked {

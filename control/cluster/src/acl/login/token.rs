@@ -14,7 +14,8 @@ use crate::acl::{AclSettings, Secret, seed};
 /// The longest description built from a login's metadata.
 const META_MAX: usize = 2048;
 
-/// Creates the token of a login.
+/// Builds the ACL token for a verified login, with the rights that the binding rules grant to its
+/// claims. The token is not stored yet.
 ///
 /// # Errors
 /// See [`LoginError`].

@@ -15,7 +15,9 @@ use crate::rpc::{InitialVoter, RequestError};
 /// The longest time that a request may wait.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Waits until something has changed for the agent of a node, or its time is over.
+/// Responds to a client agent's long poll for its excerpt: the part of the registry that concerns
+/// its node and the tokens in use there. Waits until the excerpt, the term or the leader differs
+/// from what the agent has seen, or until the requested wait is over.
 pub(crate) async fn answer(
     cluster: &Cluster,
     node: &NodeName,
@@ -28,7 +30,8 @@ pub(crate) async fn answer(
         version,
     } = request;
     let deadline = Instant::now() + wait.min(WAIT_MAX);
-    // An agent must never go back to an older state than it has shown.
+    // An agent must never go back to an older state than it has shown to its clients, so this
+    // server first applies the log up to that state.
     if !cluster.forwarder.catches_up(seen.log_index).await {
         return Err(RequestError::Retry(
             "this server is behind the one that the agent asked before".to_owned(),
@@ -60,12 +63,12 @@ pub(crate) async fn answer(
             .map_or(0, |leader| leader.id);
 
         let registry = cluster.registry();
-        let (changes, needed) =
+        let (changes, excerpt_nodes) =
             registry.excerpt_changes(node, &tokens, version.unwrap_or_default());
-        // 0 stands for no excerpt. A new term may have another history, with other rows at the same
-        // indexes.
+        // The digest is at least 1, because 0 stands for no excerpt. It includes the term, because
+        // a new term may have another history, with other rows at the same indexes.
         let digest = changes.digest().wrapping_add(status.term).max(1);
-        let now = KnownState {
+        let current = KnownState {
             log_index: status.applied,
             digest,
             term: status.term,
@@ -75,7 +78,7 @@ pub(crate) async fn answer(
         // A restore, too, can bring other rows with the same indexes.
         let is_restored = registry.restore_generation() != generation;
         let is_news =
-            is_restored || (digest, now.term, leader) != (seen.digest, seen.term, seen.leader);
+            is_restored || (digest, current.term, leader) != (seen.digest, seen.term, seen.leader);
         if is_news || Instant::now() >= deadline {
             let voter = |peer: &Peer| InitialVoter {
                 id: peer.id,
@@ -86,11 +89,11 @@ pub(crate) async fn answer(
             // otherwise all of them.
             let (rows, changes) = match version {
                 _ if digest == seen.digest && !is_restored => (None, None),
-                Some(_) if now.term == seen.term && !is_restored => (None, Some(changes)),
+                Some(_) if current.term == seen.term && !is_restored => (None, Some(changes)),
                 _ => (Some(encode(&registry.excerpt(node, &tokens))), None),
             };
             return Ok(encode(&ExcerptResponse {
-                seen: now,
+                seen: current,
                 voters,
                 silence,
                 rows,
@@ -100,8 +103,8 @@ pub(crate) async fn answer(
 
         drop((registry, changes));
         // The subscription must cover every node of the excerpt before this waits.
-        if needed != nodes {
-            nodes = needed;
+        if excerpt_nodes != nodes {
+            nodes = excerpt_nodes;
             continue;
         }
         tokio::select! {

@@ -116,14 +116,15 @@ impl Cluster {
         Ok(response.into_body())
     }
 
-    /// Sends a request with the log index that this agent has shown, and records that of the
-    /// response. A server that is behind refuses the request.
+    /// Sends a request to a server, whose response must not be older than what this agent has
+    /// already shown to its clients. The request names the log index of that state, and a server
+    /// that is behind refuses it. The index in the response is kept for later requests.
     async fn ask_in_order(
         &self,
         mut request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<(SocketAddr, Response<Bytes>), Error> {
-        // A read replica has no server of its own.
+        // Only a client agent has a chosen server. A read replica asks the leader instead.
         let leader = || {
             Some(
                 self.forwarder

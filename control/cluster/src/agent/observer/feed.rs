@@ -94,7 +94,8 @@ pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationTok
 }
 
 impl Feed {
-    /// Waits for changes at a server, and moves to another server when it fails or is cut off.
+    /// Keeps this client agent's excerpt (its part of the registry) current by long polls to one
+    /// server. Moves to another server when that one fails or is cut off from the leader.
     async fn follow(&self, cluster: &Cluster) {
         let mut state = FollowState {
             failures: 0,
@@ -113,7 +114,8 @@ impl Feed {
                 None => Err("no server is known".to_owned()),
             };
 
-            // A failure says something about this agent only if gossip finds a server up.
+            // `reach` reports when this agent is cut off from the servers. If gossip finds none of
+            // them up, a failure is no sign of that, so it is not counted.
             let failure = asked.as_ref().err().filter(|_| !up.is_empty());
             reach.record(failure, cluster).await;
 
@@ -230,8 +232,9 @@ impl Feed {
         }
     }
 
-    /// Asks a server for the changes of the excerpt, and applies them. The server first catches up
-    /// to `log_index`, and then waits up to `wait` for a change.
+    /// Asks a server for the changes of this client agent's excerpt (its part of the registry), and
+    /// applies them. The server first catches up to `log_index`, and then waits up to `wait` for a
+    /// change. Returns whether the server is in contact with a leader.
     async fn ask(
         &self,
         cluster: &Cluster,
@@ -256,12 +259,12 @@ impl Feed {
             ..known
         };
         // Without an excerpt there is no version, and the server sends all rows.
-        let rows = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
+        let excerpt_version = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
         let request = encode(&ExcerptRequest {
             tokens,
             seen,
             wait,
-            version: rows,
+            version: excerpt_version,
         });
 
         let client = &cluster.forwarder.client;
@@ -271,7 +274,8 @@ impl Feed {
         let body = body.map_err(|error| error.to_string())?;
         let body =
             decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
-        // Earlier releases do not send the last field; the zero byte stands for `None`.
+        // Earlier Callboard releases do not send the last field, `changes`. The appended zero byte
+        // decodes as `None` for it, and is ignored after a complete response.
         let response: ExcerptResponse =
             postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
 
@@ -284,13 +288,13 @@ impl Feed {
         })
     }
 
-    /// Publishes the excerpt and the status that a server has sent. `tokens` is the version of the
-    /// list of tokens that the request had.
+    /// Publishes the excerpt (this client agent's part of the registry) and the Raft status that a
+    /// server has sent. `tokens_version` is the version of the list of tokens in the request.
     fn apply_response(
         &self,
         cluster: &Cluster,
         response: ExcerptResponse,
-        tokens: u64,
+        tokens_version: u64,
     ) -> Result<(), String> {
         let ExcerptResponse {
             seen,
@@ -302,7 +306,7 @@ impl Feed {
 
         // Requests overlap, so a newer response may have been applied already.
         let mut latest = self.latest.lock();
-        if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
+        if seen.log_index < latest.seen.log_index || tokens_version < latest.tokens {
             return Ok(());
         }
 
@@ -319,7 +323,8 @@ impl Feed {
                 .fetch_min(seen.log_index, Ordering::Relaxed);
         }
 
-        // A new excerpt is published before the status names its log index, for which writers wait.
+        // Writers wait until the status names the log index of their write, and then expect to see
+        // it. So the excerpt is published before the status.
         let registry = match (rows, changes) {
             (Some(rows), _) => Some(Registry::from(
                 Excerpt::decode(rows).map_err(|error| error.to_string())?,
@@ -332,8 +337,9 @@ impl Feed {
             (None, _) => None,
         };
 
-        // The built-in management policy shows that the cluster has access control. No topics
-        // are known for a new excerpt, so all blocked readers are woken.
+        // `guarded` means that the cluster has access control, which the built-in management policy
+        // shows. It is not known what has changed in a new excerpt, so `abandon` wakes all blocked
+        // readers.
         let mut guard_changed = false;
         if let Some(registry) = registry {
             let guarded = registry.acl_policy(MANAGEMENT).is_some();
@@ -352,7 +358,8 @@ impl Feed {
             cluster.forwarder.contact.record();
         }
         let voters: Vec<Peer> = voters.iter().map(Peer::from).collect();
-        // The next start needs both before any server has responded.
+        // The next start must know the voters, and whether access control is on, before any server
+        // has responded.
         if guard_changed || voters != latest.voters {
             self.store(cluster, &voters);
         }
@@ -371,7 +378,7 @@ impl Feed {
         };
         *latest = Latest {
             seen,
-            tokens,
+            tokens: tokens_version,
             voters,
             lost_at: None,
         };
