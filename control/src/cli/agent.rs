@@ -91,7 +91,8 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
         }
     };
 
-    // Standard error gets the failure below; a log file or syslog would otherwise miss it.
+    // A failure is printed to standard error below. It is also logged if there is a log file or
+    // syslog, which would otherwise miss it.
     let logs_elsewhere = config.log.syslog.is_some() || config.log.file.is_some();
     match runtime.block_on(agent(config, process)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -216,11 +217,12 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     }
 
     // A reader of a JSON log expects nothing else on standard error.
-    let greets = config.dev && !config.log.json;
+    let prints_welcome = config.dev && !config.log.json;
     let domain = config.domain.clone();
     let has_console = config.console;
     let pid_file = config.pid_file.clone();
-    let on_sockets = config.net.http.first().map(ToString::to_string);
+    let first_http_address = config.net.http.first().map(ToString::to_string);
+    // How the node stops at SIGTERM and at SIGINT: whether it leaves the cluster.
     let departures = [on_terminate(&config), on_interrupt(&config)];
 
     let stop = CancellationToken::new();
@@ -256,8 +258,8 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
             "no leader yet; requests that need one fail until it is elected"
         );
     }
-    print_line(&addresses_line(&server, on_sockets));
-    if let Some(http) = server.http.filter(|_| greets) {
+    print_line(&addresses_line(&server, first_http_address));
+    if let Some(http) = server.http.filter(|_| prints_welcome) {
         print_note(welcome(
             reachable(http),
             server.dns.map(reachable),

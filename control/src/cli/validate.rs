@@ -44,7 +44,8 @@ pub(super) fn run(validate: Validate) -> CommandResult {
         ..
     } = Certificates::load(&config);
     for error in errors {
-        // Files are often validated on another host, or by another user.
+        // An unreadable certificate file is only a warning, because a configuration is often
+        // validated on another host, or by another user.
         let Error::Tls(TlsError::Read { path, source }) = &error else {
             return Err(Failure::caused_by(
                 Kind::Failed,

@@ -34,7 +34,7 @@ pub struct AclConfig {
 impl AclKeys {
     /// Validates the keys of `acl`, and reads the files of the agent's tokens.
     pub(super) fn resolve(self) -> Result<AclConfig, ConfigError> {
-        // The key has no effect, but a wrong value is refused.
+        // `down_policy` has no effect in Callboard, but a wrong value is refused.
         if let Some(policy) = &self.down_policy
             && !matches!(
                 policy.as_str(),
@@ -91,7 +91,7 @@ impl AclKeys {
             token_files.extend(path.map(|path| (token_use, path)));
         }
 
-        // `master` is the former name of the key.
+        // `master` is the former name of `initial_management`.
         let initial = self
             .tokens
             .initial_management

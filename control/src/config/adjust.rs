@@ -47,7 +47,8 @@ pub(super) fn is_unsupported(key: &str) -> bool {
     key.ends_with("tls_cipher_suites") || UNSUPPORTED.iter().any(|known| key.starts_with(known))
 }
 
-/// Adjusts the merged files, with a warning wherever the meaning changes.
+/// Adjusts the merged settings before they are validated: drops empty values, clamps values to the
+/// limits of Callboard, and expands address templates. Warns wherever the meaning changes.
 pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<String>) {
     drop_empty(file);
     clamp(file, warnings);
@@ -63,7 +64,7 @@ pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<Stri
     ];
     for (key, addresses) in lists {
         for text in std::mem::take(addresses) {
-            // The words of a command are no addresses, and must not be split.
+            // A join entry `exec=COMMAND` is no list of addresses, and must not be split.
             if key.contains("join") && command_line(&text).is_some() {
                 addresses.push(text);
                 continue;
@@ -103,7 +104,8 @@ pub(super) fn recursors(given: &[String], warnings: &mut Vec<String>) -> Vec<Soc
     given.iter().filter_map(resolve).collect()
 }
 
-/// An empty text resets what an earlier file has set, so it is removed only after merging.
+/// Removes empty texts from the settings, so that their keys count as not set. An empty text resets
+/// what an earlier file has set, so this runs only after the files are merged.
 fn drop_empty(file: &mut FileConfig) {
     let addresses = &mut file.addresses;
     let tokens = &mut file.acl.tokens;
@@ -147,7 +149,7 @@ fn drop_empty(file: &mut FileConfig) {
     file.tagged_addresses
         .retain(|_, address| !address.is_empty());
 
-    // Rates without effect are not validated either.
+    // Rate limits that are switched off are removed, so that their values are not validated.
     let rates = &mut file.limits.request_limits;
     if matches!(rates.mode.as_deref(), None | Some("" | "disabled")) {
         rates.read_rate = None;

@@ -84,7 +84,8 @@ impl AutoEncryptSettings {
             warnings,
         );
 
-        // Only the gossip key or a token tells an agent from any other host.
+        // Only the gossip key or a token distinguishes a client agent from any other host that asks
+        // for a certificate.
         let needs_token =
             file.acl.enabled == Some(true) && file.acl.default_policy.as_deref() == Some("deny");
         if issues && !needs_token && file.encrypt.as_deref().is_none_or(str::is_empty) {

@@ -100,7 +100,8 @@ impl ClusterSettings {
             reconnect_timeout,
             // As in Consul, a server stays a member when it is stopped, and an agent leaves.
             leave_on_terminate: file.leave_on_terminate.unwrap_or(!server),
-            // Only an agent that leaves by default is given the chance to return with its services.
+            // Unless `leave_on_terminate` is set explicitly, SIGTERM may be part of a restart. The
+            // agent then leaves only if it does not return at once, and so keeps its services.
             expects_restart: file.leave_on_terminate.is_none(),
             skip_leave_on_interrupt: file.skip_leave_on_interrupt.unwrap_or(server),
             read_replica: file

@@ -48,8 +48,8 @@ impl ConnectSettings {
             Some(Value::Object(map)) => map.clone(),
             Some(_) => return Err(invalid("connect.ca_config", "must be an object")),
         };
-        // Test harnesses that start a node set this value. It becomes part of certificates, so only
-        // a UUID is used.
+        // Test harnesses that start a node set `cluster_id`, which names the trust domain. It
+        // becomes part of certificates, so any value but a UUID is dropped.
         let given = ca_config.remove(TRUST_DOMAIN);
         if let Some(Ok(id)) = given
             .as_ref()

@@ -25,7 +25,8 @@ pub struct Definitions {
 }
 
 impl Definitions {
-    /// Removes the definitions from the tree of one file and validates them.
+    /// Moves the service and check definitions out of the parsed settings of one file into `self`,
+    /// and validates them.
     pub(super) fn take(&mut self, tree: &mut Value) -> Result<(), String> {
         // The limit is checked first, because validating very many definitions takes long.
         let given = ["service", "services", "check", "checks"]

@@ -360,7 +360,8 @@ impl AgentFlags {
         self.dev.unwrap_or(false)
     }
 
-    /// The flags as a configuration file would contain them.
+    /// Converts the command-line flags to the JSON that a configuration file with the same settings
+    /// would have, so that they can be merged with the files.
     ///
     /// # Errors
     /// If a metadata pair has no colon.

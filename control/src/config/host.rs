@@ -16,7 +16,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    /// Reads them from the system.
+    /// Reads the name of this host, its aliases and its network addresses from the system.
     ///
     /// # Errors
     /// If the host name or the interfaces cannot be read.
@@ -36,11 +36,11 @@ impl Host {
             interfaces.extend(v4.or(v6).map(|ip| (found.interface_name, ip)));
         }
 
-        let read = nix::sys::utsname::uname()?
+        let system_name = nix::sys::utsname::uname()?
             .nodename()
             .to_str()
             .map(str::to_owned);
-        let name = read
+        let name = system_name
             .or_else(|| std::env::var("HOSTNAME").ok())
             .filter(|name| !name.is_empty());
 

@@ -133,6 +133,7 @@ impl LimitSettings {
                 QUOTA_DEFAULT as usize,
             )?,
             requests: rates(&keys.request_limits)?,
+            // hyper uses this as the maximum size of its read buffer, and accepts none below 8 KiB.
             header_bytes_max: size(
                 "http_config.max_header_bytes",
                 file.http_config.max_header_bytes,

@@ -261,7 +261,8 @@ impl NetSettings {
         Ok(net)
     }
 
-    /// Refuses sockets that no host can bind.
+    /// Refuses listen addresses that could not be bound on any host: two that collide, an invalid
+    /// path of a Unix socket, or HTTPS on a Unix socket.
     fn check_sockets(&self) -> Result<(), ConfigError> {
         // gRPC is left out: a port of it that cannot be opened does not stop the start.
         let mut tcp = vec![
@@ -311,10 +312,12 @@ impl NetSettings {
     }
 }
 
-/// The tagged addresses of the settings, and those of the keys `advertise_addr_…` for one family.
+/// Collects this node's tagged addresses from `tagged_addresses`, and from the keys for one IP
+/// family, such as `advertise_addr_ipv4`.
 fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut tagged = BTreeMap::new();
-    // As with Consul, the advertised addresses decide these two.
+    // As with Consul, the tags `lan` and `wan` always have the advertised addresses, so values
+    // given for them are skipped.
     for (tag, text) in file
         .tagged_addresses
         .iter()

@@ -28,8 +28,8 @@ const MOVED: [(&str, &str); 19] = [
     ("statsite_prefix", "telemetry.metrics_prefix"),
 ];
 
-/// Removes the old keys from a file. Returns their settings under the present keys, and a warning
-/// for each.
+/// Removes Consul's deprecated keys from the parsed settings of one file. Returns their values
+/// under the keys that replace them, and a warning for each.
 pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
     let mut present = Value::Object(Map::new());
     let mut warnings = Vec::new();
@@ -37,7 +37,8 @@ pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
         return (present, warnings);
     };
 
-    // The table of keys cannot have a name with a dot.
+    // This retired key has a dot in its name, which the table of known keys cannot express. So it
+    // is removed here.
     let telemetry = keys.get_mut("telemetry").and_then(Value::as_object_mut);
     if telemetry
         .and_then(|keys| keys.remove("disable_compat_1.9"))
@@ -60,7 +61,7 @@ pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
 
         let mut warning = format!("{old} is an old key; use {path}");
         if old == "acl_datacenter" {
-            // In those versions of Consul, this key also enabled access control.
+            // In the versions of Consul that used this key, it also enabled access control.
             merge(&mut present, json!({"acl": {"enabled": true}}));
             warning.push_str(" and acl.enabled = true");
         }

@@ -87,7 +87,8 @@ pub(super) fn resolve(
     let mut tls = TlsSettings::resolve(&file)?;
     let auto_encrypt = AutoEncryptSettings::resolve(&file, &tls, dev, &mut warnings);
     if auto_encrypt.requests {
-        // The request for a certificate carries the agent's token.
+        // The request for a certificate carries the agent's token, so it must go only to a verified
+        // server.
         tls.internal_rpc.verify_outgoing = true;
     } else {
         warnings.extend(TlsSettings::without_certificate(&mut file));

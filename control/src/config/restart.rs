@@ -3,7 +3,8 @@
 use super::settings::Config;
 
 impl Config {
-    /// The keys that differ in `later` and need a restart.
+    /// Returns the keys whose values differ in the reloaded configuration `later`, and take effect
+    /// only after a restart.
     #[must_use]
     pub fn needs_restart(&self, later: &Config) -> Vec<&'static str> {
         // Each row has the keys as the log names them, and whether one of them has changed.

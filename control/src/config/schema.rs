@@ -177,7 +177,7 @@ impl Walk<'_> {
             return Ok(None);
         }
 
-        let fits = match (shape, coerced(&value, shape, path).unwrap_or(value)) {
+        let converted = match (shape, coerced(&value, shape, path).unwrap_or(value)) {
             (Shape::Any, value) => value,
             (Shape::Text, value @ Value::String(_)) | (Shape::Flag, value @ Value::Bool(_)) => {
                 value
@@ -239,7 +239,7 @@ impl Walk<'_> {
                 });
             }
         };
-        Ok(Some(fits))
+        Ok(Some(converted))
     }
 
     fn items(

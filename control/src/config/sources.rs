@@ -206,15 +206,16 @@ impl Sources {
 
     /// Validates the settings of one source, and merges them over those of the earlier sources.
     pub(super) fn tree(&mut self, origin: Origin, mut tree: Value) -> Result<(), ConfigError> {
-        // Old keys are merged first, so that a present key in the same source wins.
-        let (present, warnings) = old_keys::take(&mut tree);
+        // Deprecated keys, translated to their replacements, are merged first as a source of their
+        // own. So if a source has both forms of a key, the current one wins.
+        let (translated, warnings) = old_keys::take(&mut tree);
         if !warnings.is_empty() {
             self.warnings.extend(
                 warnings
                     .into_iter()
                     .map(|warning| format!("{origin}: {warning}")),
             );
-            self.tree(origin.clone(), present)?;
+            self.tree(origin.clone(), translated)?;
         }
 
         let checked = schema::check::<FileConfig>(tree, &mut self.unneeded);

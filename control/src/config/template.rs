@@ -60,7 +60,9 @@ fn no_address(template: &str) -> String {
     format!("no address of this host matches the template {template:?}")
 }
 
-/// Runs the steps of one template, from its source to the step that makes a text.
+/// Evaluates one address template in the syntax of go-sockaddr, such as `GetAllInterfaces | include
+/// "name" "eth0" | attr "address"`. Each step after the first works on rows, which are pairs of an
+/// interface name and an address.
 fn evaluate(template: &str, host: &Host) -> Result<String, String> {
     let words = words(template)?;
     let mut steps = words.split(|word| *word == Word::Pipe);
@@ -77,7 +79,7 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
     while let Some(step) = steps.next() {
         let (name, arguments) = call(step)?;
         // A step that selects or orders rows continues; one that gives a text must be the last.
-        let last = match (name, &arguments[..]) {
+        let text = match (name, &arguments[..]) {
             ("include", [field, value]) => {
                 let wanted = selector(field, value)?;
                 rows.retain(|row| wanted(row));
@@ -123,7 +125,7 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
         };
 
         return match steps.next() {
-            None => Ok(last),
+            None => Ok(text),
             Some(_) => Err(format!("{name:?} must be the last step")),
         };
     }
@@ -224,7 +226,8 @@ fn attribute((name, ip): &Row, field: &str) -> Result<String, String> {
     }
 }
 
-/// Whether a row has a value in a field. Several values are separated by `|`.
+/// Builds the test for the steps `include` and `exclude` of an address template: whether a row (an
+/// interface name and an address) has `value` in `field`. Several values are separated by `|`.
 fn selector(field: &str, value: &str) -> Test<Row> {
     // Parses each of the values, and accepts a row whose address passes any of their tests.
     let each = |parse: &dyn Fn(&str) -> Test<IpAddr>| {

@@ -62,7 +62,8 @@ pub struct TlsSettings {
 impl TlsSettings {
     /// Gives each interface its settings, from its own keys and the defaults. No file is read.
     pub(super) fn resolve(file: &FileConfig) -> Result<TlsSettings, ConfigError> {
-        // The older keys stand for `tls.defaults`, which takes precedence.
+        // The older top-level keys, such as `ca_file`, stand for those of `tls.defaults`, which
+        // take precedence.
         let given = &file.tls.defaults;
         let defaults = InterfaceKeys {
             ca_file: given.ca_file.clone().or_else(|| file.ca_file.clone()),
@@ -149,7 +150,7 @@ fn interface(
         .verify_incoming
         .or(verify_incoming)
         .or(defaults.verify_incoming);
-    let hostname = own
+    let verifies_hostname = own
         .verify_server_hostname
         .or(defaults.verify_server_hostname)
         .unwrap_or(false);
@@ -167,8 +168,8 @@ fn interface(
             .verify_outgoing
             .or(defaults.verify_outgoing)
             .unwrap_or(false)
-            || (hostname && has_authorities),
-        verify_server_hostname: hostname,
+            || (verifies_hostname && has_authorities),
+        verify_server_hostname: verifies_hostname,
         ca_file,
         ca_path,
         cert_file,

@@ -105,7 +105,8 @@ fn definition(entry: Value) -> Result<WatchDefinition, String> {
         filter,
     };
 
-    // A parameter of another type would be ignored, and the watch would see more than intended.
+    // A parameter of another watch type is refused: if it were ignored, the watch would see more
+    // than intended.
     if let Some(parameter) = query.unused() {
         return Err(format!("this watch type has no parameter {parameter}"));
     }

@@ -34,7 +34,9 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    /// Tries every interface, so that a missing file of one does not hide a mistake in another.
+    /// Loads the TLS certificates of every interface, and collects the errors and warnings in the
+    /// result. It goes on after an error, so that a missing file of one interface does not hide a
+    /// mistake in another.
     pub(crate) fn load(config: &Config) -> Certificates {
         let mut loaded = Certificates::default();
         let tls = &config.tls;
@@ -55,7 +57,8 @@ impl Certificates {
             loaded.errors.push(error);
         }
 
-        // Earlier releases ignored these two settings, so a mistake in them must not stop a start.
+        // Earlier Callboard releases ignored `ports.grpc_tls` and `enable_agent_tls_for_checks`, so
+        // a mistake in these two is only a warning and does not stop a start.
         if !config.net.grpc_tls.is_empty() {
             let load = |own| {
                 loaded
@@ -71,6 +74,8 @@ impl Certificates {
         }
 
         if tls.for_checks {
+            // Checks use the TLS settings between nodes, but only as a client, which may lack a
+            // certificate.
             match loaded.interface(Purpose::InternalRpc, &tls.internal_rpc, true) {
                 Ok(checks) => loaded.checks = Some(checks),
                 Err(error) => loaded.warnings.push(format!(

@@ -116,8 +116,8 @@ impl Node {
         tasks.duty("registration of this node", keep);
 
         let defined = definition_rows(config);
-        // Scripts of the configuration files may run where others may not. So they are named
-        // before the checks of the last run start again.
+        // Script checks of the configuration files may run even where those from the API may not.
+        // So `set_own` marks them before the checks of the last run start again.
         let own_checks = defined.iter().flatten().flat_map(|row| &row.checks);
         api.checks.set_own(own_checks.map(|new| &new.check));
         match defined {
@@ -134,7 +134,8 @@ impl Node {
             let adopted = consul.adopt(&api.local, &api.checks, &own_node).await;
             adopted.map_err(Error::ConsulAgentData)?;
         }
-        // Started last, so that its first sync has the services of both sources.
+        // Started last, so that its first sync to the catalog has the services of the configuration
+        // and those of the Consul agent.
         tasks.duty(
             "local state",
             local_state::run(api.local.clone(), self.stop()),
@@ -149,10 +150,11 @@ impl Node {
         } = self;
         if api.cluster.is_server() {
             tasks.duty("replication", api.replication.clone().run(self.stop()));
+            // These are guarded releases of services (`/v1/release`), not releases of Callboard.
             tasks.duty("releases", advance_releases(api.clone()));
             let trim = trim_history(self.cluster(), self.history_limits.clone(), self.stop());
             tasks.duty("history trimming", trim);
-            // It ends at once without a schedule.
+            // A `job` may end, unlike a `duty`. This one ends at once if no schedule is configured.
             tasks.job(
                 "scheduled snapshots",
                 api.snapshots.clone().run(self.stop()),
@@ -162,6 +164,7 @@ impl Node {
             let expire = acl::delete_expired_tokens(self.cluster(), acl::now, self.stop());
             tasks.duty("token expiry", expire);
         }
+        // Ends operators' decisions about instances and nodes that have been gone long enough.
         tasks.duty(
             "decision expiry",
             expire_decisions(self.cluster(), self.stop()),
@@ -174,9 +177,12 @@ impl Node {
             "CA upkeep",
             connect::watch(api.authority.clone(), self.stop()),
         );
+        // Publishes the leader's verdicts on the traffic of instances, each as a check.
         let publish = publish_verdicts(self.cluster(), api.traffic.clone(), self.stop());
         tasks.duty("traffic verdicts", publish);
 
+        // A presence is a request that a process keeps open to show that it is alive. When it ends,
+        // the TTL checks and sessions of that process expire.
         let checks = api.checks.clone();
         let presences = presence_loss::watch(
             self.cluster(),
@@ -211,7 +217,8 @@ impl Node {
             tasks.job("warning of anonymous writes", warn);
         }
 
-        // A client agent has only an excerpt, and does not see the changes of the cluster.
+        // A client agent has only its own part of the registry, so it cannot list the changes of
+        // the whole cluster.
         if !api.cluster.is_client_agent() {
             let follow = change_log::follow(
                 api.changes.clone(),

@@ -59,7 +59,9 @@ pub(super) fn reload_history(
     limits
 }
 
-/// Node metadata is also written to the node's row in the catalog.
+/// Registers the reload hook that updates how this node describes itself: the settings that
+/// `/v1/agent/self` shows, and its row in the catalog, which has `node_meta`. The catalog is
+/// written only if the row has changed.
 pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, cluster: Cluster) {
     reloader.on_reload("node_meta", move |config| {
         let identity = identity.clone();
@@ -78,8 +80,8 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
                 return Ok(());
             }
 
-            // The row in memory changes first, so that `keep_registered` writes it if the write
-            // below fails.
+            // The row in memory changes first. If the write below fails, the task `keep_registered`
+            // finds that the catalog differs from it, and repeats the write.
             identity.row.store(Arc::new(row));
 
             let registration = Registration {
@@ -89,10 +91,10 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
                 checks: Vec::new(),
                 checks_replace: false,
             };
-            let written = cluster
+            let outcome = cluster
                 .propose(Command::Register(Box::new(registration)))
                 .await;
-            written.map(|_| ()).map_err(|error| error.to_string())
+            outcome.map(|_| ()).map_err(|error| error.to_string())
         })
     });
 }

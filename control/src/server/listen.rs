@@ -46,7 +46,8 @@ impl Listeners {
     pub async fn bind(config: &Config) -> Result<Listeners, Error> {
         let net = &config.net;
 
-        // A development node falls back to free ports between nodes, so that several can run.
+        // If its port between nodes is taken, a development node uses a free one, so that several
+        // can run on one host.
         let address = SocketAddr::new(net.bind, net.server_port);
         let rpc = listen(address).or_else(|source| match or_any(config, address, &source) {
             Some(any) => listen(any),

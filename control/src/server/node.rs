@@ -78,7 +78,9 @@ struct Host {
 }
 
 impl Node {
-    /// Builds the parts, and takes the audit log out of `prepared`.
+    /// Builds the parts of a node on its opened cluster and connects them: the local services and
+    /// checks, the hooks for a reload, the state of the HTTP API, and xDS. The caller starts their
+    /// tasks. The audit log moves out of `prepared` into the API.
     pub(super) async fn build(
         foundation: Foundation,
         prepared: &mut Prepared,
@@ -112,7 +114,10 @@ impl Node {
         let ttl_min = config.session_ttl_min;
         let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min });
         let authority = Authority::new(cluster.clone(), authority_options(&config, &host.identity));
-        let (call, exec_calls) = config.remote_exec.then(Exec::calls).unzip();
+        // The channel passes the user events that announce a remote execution to the task that runs
+        // it.
+        let (exec_sender, exec_calls) = config.remote_exec.then(Exec::calls).unzip();
+        // Copies of the services of other datacenters, which stay readable while a link is down.
         let copies = Copies::open(
             cluster.clone(),
             links.clone(),
@@ -128,8 +133,14 @@ impl Node {
         );
 
         let api = Api::new(Parts {
+            // Like a TTL check, a session can end with its presence: a request that its process
+            // keeps open.
             sessions: sessions.with_presences_of(&host.checks),
-            events: Events::new(cluster.clone(), host.identity.node_name.clone(), call),
+            events: Events::new(
+                cluster.clone(),
+                host.identity.node_name.clone(),
+                exec_sender,
+            ),
             snapshots: ScheduledSnapshots::new(cluster.clone(), config.snapshots.clone()),
             cluster,
             links,
@@ -219,12 +230,15 @@ impl Host {
         };
         let checks = Checks::new(cluster.clone(), check_settings, acl.clone());
 
-        let list = data_folder(config).map(|folder| folder.join("definitions.json"));
-        let state = data_folder(config).map(|folder| Folder {
+        // The file lists the ids that were registered from the configuration. It also shows whether
+        // a Callboard release without local state ran last, which leaves the stored state outdated.
+        let definitions_file = data_folder(config).map(|folder| folder.join("definitions.json"));
+        let state_folder = data_folder(config).map(|folder| Folder {
             path: folder.join("local-state"),
-            outdated: list.as_deref().is_some_and(lacks_local_state),
+            outdated: definitions_file.as_deref().is_some_and(lacks_local_state),
         });
-        let local = LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state).await;
+        let local =
+            LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state_folder).await;
         let local = local.map_err(Error::LocalState)?;
         // On a client agent this deletes a former copy of the registry, so it comes after the local
         // state has taken its rows from there.
@@ -235,7 +249,7 @@ impl Host {
             checks.clone(),
             identity.clone(),
             sidecar_ports(config),
-            list,
+            definitions_file,
         )?;
         Ok(Host {
             identity,

@@ -12,25 +12,26 @@ use tracing::warn;
 
 use crate::config::{Address, Config};
 
-/// Each kind of access that the settings leave open, with the setting that closes it.
+/// Lists each kind of access that the settings leave unprotected, as a warning for the operator
+/// together with the setting that closes it.
 fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let needs_no_token = !config.acl.enabled || config.acl.fallback == Fallback::Allow;
     let net = &config.net;
     let rpc = &config.tls.internal_rpc;
     let on_network =
         |address: &Address| matches!(address, Address::Ip(address) if !address.ip().is_loopback());
-    let node_port = !net.bind.is_loopback();
-    let gossip = !net.bind_gossip.is_loopback();
+    let is_node_port_public = !net.bind.is_loopback();
+    let is_gossip_public = !net.bind_gossip.is_loopback();
 
     // Each row: whether it applies, the warning, and the setting that closes the access.
     let found = [
         (
-            node_port && rpc.cert_file.is_none() && !rpc.verify_outgoing,
+            is_node_port_public && rpc.cert_file.is_none() && !rpc.verify_outgoing,
             "the node port is not encrypted and serves every host that reaches it",
             "tls.internal_rpc",
         ),
         (
-            gossip && config.cluster.encrypt.is_none(),
+            is_gossip_public && config.cluster.encrypt.is_none(),
             "gossip is not encrypted, and every host that reaches its port can join",
             "encrypt",
         ),

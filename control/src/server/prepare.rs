@@ -53,7 +53,7 @@ pub(super) fn prepare(config: &Config, listeners: &Listeners) -> Result<Prepared
         grpc: listeners.grpc_addresses().map_err(unusable("gRPC"))?,
     };
 
-    // `validate` reports every error of the certificates; a start needs only one.
+    // The errors are collected for the command `validate`. Any one of them fails a start.
     let mut certificates = Certificates::load(config);
     if let Some(error) = certificates.errors.pop() {
         return Err(error);

@@ -28,14 +28,14 @@ const RETRY: Duration = Duration::from_secs(2);
 /// health check; the health of other nodes is written by the leader's reconciliation.
 ///
 /// A new leader first writes what the cluster needs from its configuration: the built-in policies
-/// and tokens, the `initial` management token, and the config entries in `first`.
+/// and tokens, the `initial` management token, and the config entries in `bootstrap_entries`.
 pub(super) async fn keep_registered(
     replication: Replication,
     cluster: Cluster,
     identity: Arc<Identity>,
     acl: Arc<Acl>,
     mut initial: InitialToken,
-    first: Vec<ConfigEntry>,
+    bootstrap_entries: Vec<ConfigEntry>,
     stop: CancellationToken,
 ) {
     let mut status = cluster.subscribe();
@@ -43,7 +43,7 @@ pub(super) async fn keep_registered(
         .hub()
         .subscribe(&[Topic::Nodes, Topic::Acl(AclTopic::Tokens)]);
     // Whether this node has done the first writes of its present leadership.
-    let mut led = false;
+    let mut has_led = false;
 
     loop {
         let (leads, knows_leader, stopped) = {
@@ -59,13 +59,14 @@ pub(super) async fn keep_registered(
         }
         initial.observe(&cluster.registry());
 
-        // A secondary gets its tokens and config entries from the primary.
+        // A secondary datacenter gets its tokens and config entries from the primary.
         let is_primary = !replication.is_secondary();
-        // A restored snapshot lacks the built-in rows if it is from the first moment of its cluster,
-        // or from one without access control. No token would be valid then.
+        // A restored snapshot lacks the built-in ACL rows if it is from the first moment of its
+        // cluster, or from one without access control. No token would be valid then, so the leader
+        // writes them again whenever the anonymous token is missing.
         let is_seeded = cluster.registry().acl_token(ANONYMOUS).is_some();
         let mut is_acl_written = true;
-        if leads && !(led && is_seeded) && acl.is_enabled() {
+        if leads && !(has_led && is_seeded) && acl.is_enabled() {
             // Written before the node's own row: a client that sees the node can rely on the
             // tokens.
             let management = is_primary
@@ -74,8 +75,8 @@ pub(super) async fn keep_registered(
             is_acl_written = write_built_in_acl(&cluster, &acl, management).await;
         }
 
-        if leads && !led {
-            write_config_entries(&cluster, if is_primary { &first } else { &[] }).await;
+        if leads && !has_led {
+            write_config_entries(&cluster, if is_primary { &bootstrap_entries } else { &[] }).await;
             if let Err(error) = cluster.deregister_former_names().await {
                 error!(
                     error = &error as &dyn std::error::Error,
@@ -86,7 +87,7 @@ pub(super) async fn keep_registered(
 
         // A new leader writes its health along with its row. Otherwise only a row that differs is
         // written.
-        let registration = if leads && !led && identity.server {
+        let registration = if leads && !has_led && identity.server {
             Some(identity.registration())
         } else if knows_leader && !written(&cluster, &identity) {
             Some(node_registration(&identity))
@@ -95,7 +96,7 @@ pub(super) async fn keep_registered(
         };
 
         // After a failed write of the tokens, a leader repeats its first writes.
-        led = leads && is_acl_written;
+        has_led = leads && is_acl_written;
         if let Some(registration) = registration
             && let Err(error) = cluster
                 .propose(Command::Register(Box::new(registration)))
@@ -106,7 +107,7 @@ pub(super) async fn keep_registered(
                 "could not register this node in the catalog; retrying"
             );
             // A leader then repeats its first writes after a short pause.
-            led = false;
+            has_led = false;
         }
 
         let mut changes = status.clone();
@@ -119,7 +120,7 @@ pub(super) async fn keep_registered(
                     return;
                 }
             }
-            () = tokio::time::sleep(if leads && !led { RETRY } else { REFRESH_INTERVAL }) => {}
+            () = tokio::time::sleep(if leads && !has_led { RETRY } else { REFRESH_INTERVAL }) => {}
         }
     }
 }
@@ -173,8 +174,8 @@ fn written(cluster: &Cluster, identity: &Identity) -> bool {
 
 /// Writes the config entries of the configuration whose names do not exist yet. An existing entry
 /// is never changed.
-async fn write_config_entries(cluster: &Cluster, first: &[ConfigEntry]) {
-    for entry in first {
+async fn write_config_entries(cluster: &Cluster, entries: &[ConfigEntry]) {
+    for entry in entries {
         let body = match serde_json::to_string(entry) {
             Ok(body) => body.into(),
             Err(error) => {

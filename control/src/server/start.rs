@@ -179,6 +179,7 @@ impl Server {
                 self.cluster.leave().await;
                 Ok(())
             }
+            // The node leaves only if it is not started again before gossip finds it down.
             () = self.leave_later.cancelled() => {
                 service_manager::stopping();
                 self.cluster.leave_unless_restarted().await;
@@ -195,7 +196,8 @@ impl Server {
         self.stop.cancel();
         self.tasks.ended().await;
         self.cluster.shutdown().await;
-        // A duplicate identity or outdated data stops the log on purpose, and explains more.
+        // A duplicate identity or outdated data stops the log on purpose. That reason is returned,
+        // because it explains more than the failure of the log in `result`.
         match self.cluster.stop_reason() {
             Some(reason) => Err(Error::Identity { reason }),
             None => result,

@@ -26,15 +26,16 @@ fn file(config: &Config) -> Option<PathBuf> {
     data_dir(config).map(|folder| folder.join(FILE))
 }
 
-/// Opens the port, or says why this node has no links. Call it before the data directory is
-/// written.
+/// Opens the WAN port, on which a server accepts links from other datacenters, or returns why it
+/// stays closed. Call it before the data directory is written, because an existing log shows that
+/// the server has run before.
 ///
-/// The node starts in either case, because configurations for earlier releases name a port that was
-/// not opened.
+/// The node starts in either case: earlier Callboard releases did not open this port, so their
+/// configurations may name one that cannot be opened.
 pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
     let tls = tls_settings(&config.tls.internal_rpc, None);
     let is_verified = tls.verify_outgoing && tls.verifies_server_names();
-    // Every release has this file in the data directory of a server.
+    // Every Callboard release has this file in the data directory of a server.
     let has_run = data_dir(config).is_some_and(|folder| folder.join("log.redb").exists());
     let address = SocketAddr::new(config.net.bind_wan, config.net.serf_wan_port);
 

@@ -83,7 +83,8 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
             poll(&api, &definition, progress.index()).await
         };
         let result = tokio::select! {
-            // A node that stops also ends its blocking queries.
+            // A node that stops also ends its blocking queries. `stop` is checked first, so that
+            // this is not taken for a result or a failure.
             biased;
             () = stop.cancelled() => return,
             result = round => result,
