@@ -229,6 +229,24 @@ fn configuration_is_validated_without_an_agent() {
 }
 
 #[test]
+fn a_node_asks_its_bound_dns_address_after_a_reload_that_names_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let configure = |address: &str| {
+        let text = format!("addresses {{ dns = \"{address}\" }}");
+        write(folder.path(), "dns.hcl", &text);
+    };
+    configure("127.0.0.2");
+    let node = Node::dev_with(&["-config-dir", folder.path().to_str().unwrap()]);
+
+    // Only a restart binds the new address.
+    configure("127.0.0.3");
+    let _ = node.http.put("/v1/agent/reload", "").ok();
+
+    let reply = node.http.get("/v1/agent/dns/consul");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
+#[test]
 fn the_log_is_streamed_over_http() {
     let node = Node::dev();
     let reply = node.http.get("/v1/agent/monitor?loglevel=odd");

@@ -1,6 +1,6 @@
 //! The names, addresses and ports of this control node, fixed at start.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use arc_swap::ArcSwap;
 use callboard_proto::api::check::NewCheck;
@@ -43,8 +43,8 @@ pub struct Identity {
     pub client: Vec<IpAddr>,
     /// The bound HTTP port; -1 if HTTP is off.
     pub http_port: i32,
-    /// The bound DNS port; -1 if DNS is off.
-    pub dns_port: i32,
+    /// The first address that the DNS server is bound to, unless DNS is off.
+    pub dns: Option<SocketAddr>,
     /// The gRPC ports without and with TLS; -1 if they are off.
     pub grpc_ports: (i32, i32),
     /// The server port, as shown to clients.

@@ -52,7 +52,7 @@ pub(super) fn identity(
         bind: net.bind,
         client: net.client.clone(),
         http_port: port(http),
-        dns_port: port(dns),
+        dns,
         grpc_ports: (port(grpc.0), port(grpc.1)),
         server_port: local.rpc.port(),
         serf_port: local.gossip.port(),

@@ -1,8 +1,6 @@
 //! `/v1/agent/dns/…`: the node queries its own DNS port, which `doctor` on another host cannot
 //! reach on loopback.
 
-use std::net::SocketAddr;
-
 use callboard_node::dns::probe::{Reply, ask};
 use callboard_proto::acl::{Level, Resource};
 
@@ -45,17 +43,14 @@ async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
         )));
     }
 
-    let listener = identity.settings.load()["DNSAddrs"][0]
-        .as_str()
-        .and_then(|text| text.parse::<SocketAddr>().ok());
-    let (Some(listener), Ok(port)) = (listener, u16::try_from(identity.dns_port)) else {
+    let Some(listener) = identity.dns else {
         return Err(Failure::NotFound("This node has no DNS server".to_owned()));
     };
     let name = format!(
         "{service}.service.{}.",
         identity.domain.trim_end_matches('.')
     );
-    let reply = ask(&listener.ip().to_string(), port, &name)
+    let reply = ask(&listener.ip().to_string(), listener.port(), &name)
         .await
         .map_err(Failure::Refused)?;
     Ok(json(&reply, call.pretty()))

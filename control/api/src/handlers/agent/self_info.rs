@@ -149,7 +149,7 @@ fn debug_config(call: &Call<'_>) -> Value {
         "AdvertiseAddrLAN": identity.advertise.to_string(),
         "HTTPPort": identity.http_port,
         "HTTPSPort": -1,
-        "DNSPort": identity.dns_port,
+        "DNSPort": identity.dns.map_or(-1, |address| i32::from(address.port())),
         "ServerPort": identity.server_port,
         "SerfPortLAN": identity.serf_port,
         "SerfPortWAN": identity.serf_wan_port,
