@@ -119,6 +119,6 @@ pub(crate) async fn run(put: Put) -> CommandResult {
     if done != Value::Bool(true) {
         return Err(Failure::new(Kind::Conflict, failure_text));
     }
-    print_line(format!("{good} {key}"))?;
+    print_line(format!("{success_text} {key}"))?;
     Ok(0)
 }
