@@ -69,8 +69,8 @@ pub(crate) enum Rights {
 }
 
 /// Finds out whether the client's token sees every row of a cluster, which silently omits those
-/// that a token may not read. It does only if it has `global-management`, and none but built-in
-/// policies.
+/// that a token may not read. With access control, that is taken as certain only if the token has
+/// `global-management`, and none but built-in policies.
 pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
     let response = remote
         .ask(Method::GET, Target::new("/v1/acl/token/self"), "")

@@ -153,7 +153,8 @@ impl<'a> Writer<'a> {
             }
 
             // A pass without a success is the last one. Intentions that are still refused are then
-            // written in a form that denies, or they could allow what the original denies.
+            // written in a form in which only unconditional allowances remain and all other sources
+            // deny, or the target could allow what the original denies.
             let tried = pending.len();
             pending.retain(|(_, row)| self.refused.contains_key(&row.id()));
             if pending.len() == tried {

@@ -372,8 +372,8 @@ impl ClientStream {
             [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints]
         };
 
-        // Secrets and filters are sent out of turn: clusters and listeners wait for them, and they
-        // carry the intentions, whose denials nothing may delay.
+        // Secrets and filters are sent out of turn: clusters and listeners wait for them, and the
+        // filters carry the intentions, whose denials nothing may delay.
         for kind in [Kind::Secret, Kind::Filter] {
             if !self.interests[kind as usize].awaits_answer
                 && let Some(response) = self.response(kind)

@@ -51,10 +51,10 @@ struct Read {
 /// The state of each datacenter that can be shown.
 type Parts = Vec<(CopyView, Arc<Query>)>;
 
-/// Reads a service of another `datacenter`, or of all for [`ALL`]. Blocking, stale and cached reads
-/// are served from the copy that this server keeps of the service, where that is possible. Other
-/// reads go to that datacenter (the origin), and fall back on the copy unless they must be
-/// consistent.
+/// Reads a service of another `datacenter`. Blocking, stale and cached reads are served from the
+/// copy that this server keeps of the service, where that is possible. Other reads go to that
+/// datacenter (the origin), and fall back on the copy unless they must be consistent. A read of
+/// [`ALL`] always joins the rows of this datacenter with those of the copies.
 pub(crate) async fn read(
     call: &mut Call<'_>,
     route: &Route,

@@ -160,9 +160,9 @@ impl<'a> Copier<'a> {
         (step, entry)
     }
 
-    /// Tells the operator what was decided for a row. A step that discards or deletes something is
-    /// printed once. A difference that remains becomes a finding, which stays in the report until
-    /// the row is compared again. Ordinary copying is not reported.
+    /// Tells the operator what was decided for a row. A step that replaces a user's write or
+    /// revokes a token is printed once. A difference that remains becomes a finding, which stays in
+    /// the report until the row is compared again. Ordinary copying and deleting is not reported.
     fn report_step(&mut self, row: &RowId, step: Step, case: Case) {
         let leader = case.leader;
         let follower = leader.other();
