@@ -14,7 +14,7 @@ impl Registry {
             touched,
         };
 
-        // Any command may revoke a right, which linked datacenters must learn of, or affect the
+        // Some commands revoke a right, which linked datacenters must learn of, or affect the
         // routing between the versions of a service that is being released. Both are found at the
         // end, by comparing with the state that is captured here.
         let revocations = self.facts_at_stake(&command);

@@ -166,8 +166,8 @@ fn write_with(
 }
 
 /// Reads a snapshot archive, verifies its checksums and returns its metadata. `take_state` gets the
-/// size and the bytes of the state before they are verified, so the caller must not act on them
-/// until this has returned.
+/// size and the bytes of the state before they are verified, so the caller must not let them
+/// take effect until this has succeeded.
 ///
 /// # Errors
 /// Says what is wrong with the archive, or is the error of `take_state`.

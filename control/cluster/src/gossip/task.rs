@@ -376,7 +376,7 @@ impl GossipTask {
     }
 
     /// Merges the member list and the user events of another node into those of this node. Refuses
-    /// a node of another datacenter or cluster, or one whose name another member has.
+    /// a node of another datacenter or cluster, or one whose name a running member has.
     fn merge(&mut self, state: ClusterState) -> Result<(), String> {
         let ClusterState {
             sender,

@@ -105,8 +105,9 @@ impl Difference {
         self.rows.append(&mut instance_rows);
     }
 
-    /// Adds a row to the change log for each check that was added, was removed or has a new status.
-    /// A new output gets no row, but still makes clients read the check's node and service again.
+    /// Adds a row to the change log for each check that was added, has a new status, or was removed
+    /// while its instance or node stays. A new output gets no row, but still makes clients read the
+    /// check's node and service again.
     fn compare_checks(&mut self, before: &Registry, after: &Registry) {
         for change in after.checks_since(before) {
             let (check, action, earlier) = match &change {

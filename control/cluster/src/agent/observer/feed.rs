@@ -234,7 +234,7 @@ impl Feed {
 
     /// Asks a server for the changes of this client agent's excerpt (its part of the registry), and
     /// applies them. The server first catches up to `log_index`, and then waits up to `wait` for a
-    /// change. Returns whether the server is in contact with a leader.
+    /// change. Returns whether the server has been without a leader for `CUT_OFF_AFTER`.
     async fn ask(
         &self,
         cluster: &Cluster,
