@@ -34,7 +34,7 @@ enum Reach {
     /// Those with its name.
     Named,
     /// Perhaps those: it depends on the members of a sameness group.
-    Unknown,
+    SamenessGroup,
     /// All, as part of all namespaces.
     AnyNamespace,
     /// None: it is about a peer, or another partition or namespace.
@@ -45,7 +45,7 @@ fn reach(source: &Value) -> Reach {
     match ORIGIN.map(|field| source[field].as_str().unwrap_or_default()) {
         ["", "", "" | "default", "" | "default"] => Reach::Named,
         ["", "", "" | "default", "*"] => Reach::AnyNamespace,
-        ["", _, "" | "default", "" | "default" | "*"] => Reach::Unknown,
+        ["", _, "" | "default", "" | "default" | "*"] => Reach::SamenessGroup,
         _ => Reach::Foreign,
     }
 }
@@ -57,7 +57,8 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
     let name = text(&entry, "Name");
     let row = format!("{KIND}/{name}");
 
-    // Several sources may have the name of one caller. The one with the highest precedence stays.
+    // Several sources may have the name of one caller. The one with the highest precedence, which
+    // `Reach` sorts first, stays.
     let mut given = rows(entry["Sources"].take());
     given.sort_by_key(reach);
     let mut sources = BTreeMap::new();
@@ -67,8 +68,8 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         if pruned(&source["LegacyMeta"]).is_some() {
             contents.lose(format!("{intention}: copied without its metadata"));
         }
-        // The copy will lack something of this source. Marking the row as abridged keeps a later
-        // write from replacing the full entry in this cluster.
+        // `contents` will lack something of this source. The mark `abridged` keeps a copy from
+        // being written back over the full entry in the cluster that it was read from.
         if reach(&source) != Reach::Named {
             contents.abridged.insert(row.clone());
         }
@@ -76,7 +77,7 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         let origin = kept(&source, &ORIGIN);
         let source = match reach(&source) {
             Reach::Named | Reach::AnyNamespace => without(without(source, &ORIGIN), &INCIDENTAL),
-            Reach::Unknown => {
+            Reach::SamenessGroup => {
                 contents.lose(format!(
                     "{intention} for {origin}: there are no sameness groups, so it denies"
                 ));

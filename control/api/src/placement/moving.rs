@@ -278,9 +278,11 @@ async fn write(
     Ok(response)
 }
 
-/// Has the bridge block keys in Consul before they are locked here, so that during a move from
-/// Consul a lock never has a holder on each side. Returns the response for the caller if one of
-/// them is locked there. `locks` has each key with its flags and its position in the transaction.
+/// Claims keys in Consul before they are locked here: the bridge takes each key's lock there, so
+/// that during a move from Consul a lock never has a holder on each side.
+///
+/// Returns the response for the caller if a client of Consul holds one of them. `locks` has each
+/// key with its flags and its position in the transaction.
 async fn claim(
     call: &Call<'_>,
     route: &Route,
@@ -288,7 +290,7 @@ async fn claim(
 ) -> Result<Option<Response>, Failure> {
     for (key, flags, op_index) in locks {
         let is_claimed = || is_claimed(&call.api.cluster.registry(), &key);
-        // A caller without the permission is refused by the handler, and must not block the key.
+        // A caller without the permission is refused by the handler, and must not claim the key.
         if is_claimed() || call.permit(Resource::Key, &key, Level::Write).is_err() {
             continue;
         }
@@ -299,7 +301,7 @@ async fn claim(
             continue;
         }
 
-        // The key is locked in Consul: respond as for a lock that is held here.
+        // The claim failed, so a client of Consul holds the lock. Respond as if it were held here.
         if !route.is(Mark::Transaction) {
             return Ok(Some(reply::json(&false, call.pretty())));
         }

@@ -184,6 +184,7 @@ impl RpcClient {
     /// Adds a header to a Raft message that names its sender, its receiver, its cluster, and how
     /// far both logs reach. By it the receiver detects a misdirected message or outdated data.
     fn address<B>(&self, request: &mut Request<B>, to: &Peer) {
+        // Until gossip runs, this node cannot fill the header, and its messages go without it.
         let Some((status, gossip)) = self.identity.get() else {
             return;
         };
@@ -202,7 +203,8 @@ impl RpcClient {
             .statement(from)
             .map(|statement| statement.cluster)
             .unwrap_or_default();
-        // A receiver whose log ends before this index has lost entries; see `check_data`.
+        // The highest entry that the receiver is known to have stored, by its own word in gossip or
+        // by its acknowledgement. If its log ends before that, it has lost entries.
         let receiver_kept = gossip
             .statement(to.id)
             .map_or(0, |statement| statement.kept)

@@ -45,7 +45,8 @@ impl ScannedLog {
         fresh_id: u64,
         segment_bytes: u64,
     ) -> io::Result<Self> {
-        // The file of format 1 holds a database, or a note that the log is in segments.
+        // Release 0.3.0 kept the log in one database file (format 1). Under that file's name is
+        // either such a database, or a note that the log has moved into segments, or nothing.
         let occupant = format1::occupant(&*folder)?;
         if occupant == Occupant::Database {
             format1::migrate(&folder, segment_bytes)?;
@@ -68,8 +69,8 @@ impl ScannedLog {
         };
         manifest.mend_copies(&*folder)?;
 
-        // The note keeps release 0.3.0 from starting here with an empty log. It is the last file of
-        // a new log, so this also completes an interrupted creation.
+        // The note keeps release 0.3.0 from starting here with an empty log. A new log gets it
+        // last, so this also completes an interrupted creation.
         if occupant == Occupant::None {
             format1::leave_note(&*folder)?;
         }

@@ -89,8 +89,11 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Removes what the bridge has written to both clusters, after the migration has ended. With
-/// `force`, returns what could not be removed instead of failing.
+/// Removes what the bridge has written to both clusters, after the migration was finished or
+/// aborted. That is mainly mirrors, the copies of each side's hosts in the other's catalog, and
+/// watchdogs, the checks that make the mirrors critical while no bridge runs.
+///
+/// With `force`, what remains in Consul or at an agent is returned instead of being an error.
 pub(super) async fn clean_up(
     consul: WayToConsul<'_>,
     callboard: &Remote,
@@ -105,8 +108,9 @@ pub(super) async fn clean_up(
         // Writes of the bridge's last rounds may still be under way, and must arrive first.
         sleep(DRAIN).await;
 
-        // An abort frees Consul's locks below. Holders on hosts that are still with Callboard must
-        // have noticed the loss and stopped before that, or a lock could have two holders.
+        // After an abort, `Errand::CleanUp` below lets Consul's clients take the keys that are
+        // locked in Callboard. Their holders must have noticed the loss and stopped before that, or
+        // a lock could have two holders.
         let is_finished = state.phase == Phase::Finished;
         if !is_finished {
             Box::pin(eviction::evict(consul, callboard, state, force, say)).await?;

@@ -198,8 +198,8 @@ impl ConfigServices {
     async fn replace(&self, rows: Vec<Definition>, wait: Wait) -> Result<(), DefinitionError> {
         let mut owned = self.owned.lock().await;
         let rows = self.with_sidecars(rows)?;
-        // The scripts of these checks may run even where other scripts may not. The runner must
-        // know them before they are registered.
+        // `enable_local_script_checks` allows only the scripts of configuration files. So these are
+        // declared as such before their checks are registered and start to run.
         self.checks.set_own(
             rows.iter()
                 .flat_map(|row| &row.checks)

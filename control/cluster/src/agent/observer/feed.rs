@@ -258,7 +258,7 @@ impl Feed {
             log_index: known.log_index.max(log_index),
             ..known
         };
-        // Without an excerpt there is no version, and the server sends all rows.
+        // A digest of 0 means that no excerpt has arrived yet. The server then sends all rows.
         let excerpt_version = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
         let request = encode(&ExcerptRequest {
             tokens,
@@ -279,6 +279,7 @@ impl Feed {
         let response: ExcerptResponse =
             postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
 
+        // The server knows no leader (id 0), and has not heard from one for too long.
         let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
         self.apply_response(cluster, response, tokens_version)?;
         Ok(if is_cut_off {

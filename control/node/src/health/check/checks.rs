@@ -272,7 +272,8 @@ impl Checks {
         }
 
         // The timer is renewed before the status is written, so that a slow write does not let the
-        // TTL expire.
+        // TTL expire. With a presence, an open request of the application, the leader also fails
+        // the check as soon as that request ends.
         let key = key_of(check);
         let renewal = if cluster.is_leader() {
             self.renew_local(&key, beat.presence)
@@ -283,13 +284,15 @@ impl Checks {
         };
 
         let (status, output) = self.judge(&registry, &beat)?;
-        let known = match renewal {
+        // The write is skipped if the result equals this stored state.
+        let stored = match renewal {
             // The expiry may be about to be written. So the heartbeat is written even if the
             // registry still shows the same status.
             HeartbeatOutcome::Late => None,
+            // With `Unknown`, the leader has no timer for the check, so none can have expired.
             HeartbeatOutcome::InTime | HeartbeatOutcome::Unknown => Some(&**check),
         };
-        self.record_result(key, known, status, output).await?;
+        self.record_result(key, stored, status, output).await?;
         Ok(())
     }
 
