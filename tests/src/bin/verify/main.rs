@@ -78,12 +78,11 @@ fn main() -> ExitCode {
 
     let start = Instant::now();
     let reports: Vec<Report<'_>> = std::thread::scope(|scope| {
-        // The installation mostly waits for downloads, so a full run starts it beside the lints. It
+        // The installation mostly waits for downloads, so it starts at once, beside the lints. It
         // ends before any test starts.
-        let mut installing = names.is_empty().then(|| scope.spawn(steps::INSTALL.run));
-        let wanted = steps
-            .iter()
-            .filter(|step| names.is_empty() || is_named(step));
+        let is_wanted = |step: &Step| names.is_empty() || is_named(step);
+        let mut installing = is_wanted(&steps::INSTALL).then(|| scope.spawn(steps::INSTALL.run));
+        let wanted = steps.iter().filter(|step| is_wanted(step));
         let wanted =
             wanted.map(
                 |step| match installing.take_if(|_| step.name == steps::INSTALL.name) {
