@@ -101,6 +101,31 @@ impl Generator {
         }
         panic!("no {kind} was accepted: {refusal}")
     }
+
+    /// Writes a router for `greeter` that has `first` and eight random routes, and returns it.
+    fn write_router(&mut self, http: &Http, first: &Value) -> Value {
+        let one = json!({"Routes": ["$route"]});
+        let mut refusal = String::new();
+        for _ in 0..100 {
+            // Each route is tried in a router of its own, because few long routers would be
+            // accepted.
+            let mut routes = vec![first.clone()];
+            for _ in 0..8 {
+                let mut accepted = self.write(http, "service-router", "other", &one);
+                routes.push(accepted["Routes"][0].take());
+            }
+
+            // It can still be refused: a route without a service leads to that of its router, and
+            // may name a subset that only `other` has.
+            let router = json!({"Kind": "service-router", "Name": "greeter", "Routes": routes});
+            let reply = http.put("/v1/config", router.to_string());
+            if reply.status == 200 {
+                return router;
+            }
+            refusal = reply.text();
+        }
+        panic!("no router of greeter was accepted: {refusal}")
+    }
 }
 
 fn clients_accept(cases: usize) {
@@ -139,23 +164,12 @@ fn clients_accept(cases: usize) {
             .to_vec();
         // The first route alternates between two services, which shows when a client has this case.
         let mark = (case % 2).to_string();
-        let mut routes = vec![json!({
+        let probe = json!({
             "Match": {"HTTP": {"Header": [{"Name": "x-user", "Exact": "probe"}]}},
             "Destination": {"Service": mark, "ResponseHeaders": {"Set": {"x-mark": mark}}},
-        })];
-        // Each route is tried in a router of its own, because few long routers would be accepted.
-        let one = json!({"Routes": ["$route"]});
-        routes.extend(
-            (0..8).map(|_| {
-                generator.write(http, "service-router", "other", &one)["Routes"][0].take()
-            }),
-        );
-        written.push(generator.write(
-            http,
-            "service-router",
-            "greeter",
-            &json!({"Routes": routes}),
-        ));
+        });
+        written.push(generator.write_router(http, &probe));
+
         let is_rejected = || node.metric("callboard_xds_refused_total") != Some(0.0);
         let at_envoy = || {
             let reply = Connection::open(upstream.address).ok()?.request_with(
