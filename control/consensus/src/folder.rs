@@ -165,20 +165,32 @@ pub(crate) fn find(folder: &dyn Folder, name: &str) -> io::Result<Option<Arc<dyn
     }
 }
 
-/// Does work on the files of a directory without blocking the runtime; without a directory, at
-/// once.
+/// Does work on the files of a directory without blocking the runtime. That holds without a
+/// directory too: encoding a large state takes as long in memory as it does for a file.
 pub(crate) async fn unblock<T: Send + 'static>(
     folder: Option<Arc<dyn Folder>>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
-    let Some(folder) = folder else {
-        return Ok(work());
-    };
-    let Some(latency) = folder.latency() else {
+    let Some(latency) = folder.and_then(|folder| folder.latency()) else {
         return tokio::task::spawn_blocking(work)
             .await
             .map_err(io::Error::other);
     };
     tokio::time::sleep(latency).await;
     Ok(work())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn work_without_a_directory_leaves_the_runtime_free() {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        // The runtime has one thread, so this task runs only if the work below does not hold it.
+        tokio::spawn(async move { sender.send(()) });
+
+        let work = move || receiver.recv_timeout(Duration::from_secs(20));
+        assert_eq!(unblock(None, work).await.unwrap(), Ok(()));
+    }
 }
