@@ -247,6 +247,27 @@ fn an_expelled_datacenter_stays_out_everywhere_until_it_is_admitted() {
 }
 
 #[test]
+fn a_change_that_names_an_unfit_datacenter_is_a_bad_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let [one, two] = ["dc1", "dc2"].map(|name| open(name, folder.path()));
+    two.link(&one);
+    one.until_reached("dc2");
+
+    for (action, reason) in [
+        ("expel/dc9", r#"no datacenter "dc9" is known"#),
+        ("admit/dc9", r#"no datacenter "dc9" is known"#),
+        ("follow?primary=dc9", r#"no datacenter "dc9" is known"#),
+        ("expel/dc2", "this is dc2"),
+        ("expel/dc1", "dc1 is the primary"),
+        ("follow?primary=dc2", "cannot follow itself"),
+    ] {
+        let reply = two.member.http.put(&format!("{ROUTE}/{action}"), "");
+        assert_eq!(reply.status, 400, "{action}: {}", reply.text());
+        assert!(reply.text().contains(reason), "{action}: {}", reply.text());
+    }
+}
+
+#[test]
 fn a_link_needs_the_gossip_key() {
     let folder = tempfile::tempdir().unwrap();
     let key = |letter: &str| json!({"encrypt": format!("{}A=", letter.repeat(42))});

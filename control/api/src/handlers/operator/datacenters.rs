@@ -1,6 +1,6 @@
 //! `/v1/operator/datacenters…`: the state of links, and the choice of the primary.
 
-use callboard_node::datacenters::replication::Promotion;
+use callboard_node::datacenters::replication::{ChangeError, Promotion};
 use callboard_node::datacenters::report::{DatacenterReport, report};
 use callboard_proto::acl::{Level, Resource};
 
@@ -67,6 +67,15 @@ pub(crate) const ROUTES: &[Route] = &[
     .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
+impl From<ChangeError> for Failure {
+    fn from(error: ChangeError) -> Failure {
+        match error {
+            ChangeError::Unfit(unfit) => Failure::BadRequest(unfit.to_string()),
+            ChangeError::Failed(reason) => Failure::Refused(reason),
+        }
+    }
+}
+
 fn list(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(reply::json(
         &report(&call.api.copies, &call.api.replication),
@@ -99,8 +108,7 @@ async fn follow(call: &Call<'_>) -> Result<Response, Failure> {
     if let Some(primary) = call.params.filled("primary") {
         replication
             .name_primary(&primary.to_ascii_lowercase())
-            .await
-            .map_err(Failure::Refused)?;
+            .await?;
     }
     if !replication.is_secondary() {
         return Err(Failure::BadRequest(
@@ -121,7 +129,6 @@ async fn expel(call: &Call<'_>, is_expelled: bool) -> Result<Response, Failure> 
     call.api
         .replication
         .set_expelled(&datacenter, is_expelled)
-        .await
-        .map_err(Failure::Refused)?;
+        .await?;
     Ok(reply::empty())
 }

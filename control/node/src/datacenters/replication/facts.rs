@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::difference::{Difference, Hashes, bucket, differing, hashes};
+use super::error::{ChangeError, UnfitDatacenter};
 use super::handle::Replication;
 use super::message::FactsResponse;
 
@@ -124,16 +125,16 @@ impl Replication {
     /// # Errors
     /// If the datacenter is this one or is unknown, if the primary is to be expelled, or if the
     /// change cannot be written.
-    pub async fn set_expelled(&self, datacenter: &str, is_expelled: bool) -> Result<(), String> {
+    pub async fn set_expelled(
+        &self,
+        datacenter: &str,
+        is_expelled: bool,
+    ) -> Result<(), ChangeError> {
         if datacenter == self.links.own() {
-            return Err(format!(
-                "this is {datacenter}; run the command in another datacenter"
-            ));
+            return Err(UnfitDatacenter::Own(datacenter.to_owned()).into());
         }
         if is_expelled && *datacenter == *self.links.primary() {
-            return Err(format!(
-                "{datacenter} is the primary; promote another datacenter first"
-            ));
+            return Err(UnfitDatacenter::Primary(datacenter.to_owned()).into());
         }
 
         let admitted = FactKey::Admitted(datacenter.into());
@@ -141,9 +142,7 @@ impl Replication {
             || self.links.is_expelled(datacenter)
             || self.cluster.registry().federation().holds(&admitted);
         if !is_known {
-            return Err(format!(
-                "no datacenter {datacenter:?} is known; callboard join -wan links a new one"
-            ));
+            return Err(UnfitDatacenter::Unknown(datacenter.to_owned()).into());
         }
 
         let mut facts = vec![
@@ -152,7 +151,9 @@ impl Replication {
         ];
         // A former primary may replicate without a token. An expelled one loses that right.
         facts.extend(is_expelled.then(|| (FactKey::WasPrimary(datacenter.into()), false)));
-        self.federate(Federate::State(facts)).await?;
+        self.federate(Federate::State(facts))
+            .await
+            .map_err(ChangeError::Failed)?;
         info!(
             datacenter,
             is_expelled, "the list of datacenters has changed"

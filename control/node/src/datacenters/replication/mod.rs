@@ -11,6 +11,7 @@
 //! `difference`, which `handle` writes.
 
 mod difference;
+mod error;
 mod facts;
 mod handle;
 mod message;
@@ -18,6 +19,7 @@ mod primary;
 mod promotion;
 mod secondary;
 
+pub use error::{ChangeError, UnfitDatacenter};
 pub use facts::RestoreEffect;
 pub use handle::{Replication, ReplicationStatus};
 pub use promotion::Promotion;

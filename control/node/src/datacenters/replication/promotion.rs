@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
+use super::error::{ChangeError, UnfitDatacenter};
 use super::handle::{Replication, new_federation};
 use super::message::Purpose;
 use super::secondary::OwnEntries;
@@ -32,24 +33,25 @@ impl Replication {
     /// # Errors
     /// If `primary` is this datacenter, is unknown or is a secondary, if the change cannot be
     /// written, or if the link does not come up.
-    pub async fn name_primary(&self, primary: &str) -> Result<(), String> {
+    pub async fn name_primary(&self, primary: &str) -> Result<(), ChangeError> {
         if primary == self.links.own() {
-            return Err("a datacenter cannot follow itself; promote it instead".to_owned());
+            return Err(UnfitDatacenter::FollowsItself.into());
         }
 
         if *primary != *self.links.primary() {
             let link = self
                 .links
                 .status(primary)
-                .ok_or_else(|| format!("no datacenter {primary:?} is known"))?;
+                .ok_or_else(|| UnfitDatacenter::Unknown(primary.to_owned()))?;
             if link.following.is_some() {
-                return Err(format!("{primary} is a secondary; promote it first"));
+                return Err(UnfitDatacenter::Secondary(primary.to_owned()).into());
             }
             self.set_primary(
                 self.cluster.registry().primary().cloned(),
                 new_federation(primary),
             )
-            .await?;
+            .await
+            .map_err(ChangeError::Failed)?;
         }
 
         // The command succeeds only once the link is up, so that the operator learns if it is not.
@@ -64,7 +66,11 @@ impl Replication {
         };
         tokio::time::timeout(LINK_WAIT, linked)
             .await
-            .map_err(|_elapsed| format!("{primary} is the primary now, but its link is down"))
+            .map_err(|_elapsed| {
+                ChangeError::Failed(format!(
+                    "{primary} is the primary now, but its link is down"
+                ))
+            })
     }
 
     /// Tells the operator what a forced promotion would lose.
