@@ -2,7 +2,7 @@
 //! every response: none may be a server error, and none may differ from the description.
 //!
 //! One run without ACLs and one with them. The node is in its own network namespace, because
-//! generated requests contain random addresses. The two runs take a minute together;
+//! generated requests contain random addresses. The two runs take six minutes together;
 //! `CALLBOARD_SCHEMATHESIS=60m` sets another duration, and `CALLBOARD_SEED` other requests.
 #![allow(clippy::print_stdout, reason = "the suite prints seeds and figures")]
 
@@ -34,7 +34,7 @@ const LEFT_OUT: [(&str, &str); 9] = [
 ];
 
 /// The duration of both runs together.
-const DURATION_DEFAULT: Duration = Duration::from_secs(60);
+const DURATION_DEFAULT: Duration = Duration::from_secs(360);
 
 #[test]
 #[ignore = "needs root and Schemathesis: cargo verify long clients"]
@@ -111,14 +111,11 @@ fn tried(token: Option<&str>) {
     );
     assert!(status.success(), "{said}\n{}", tester.stderr());
     assert!(agent.is_alive(), "{}", agent.stderr());
-    // The number of requests depends on the duration, but zero would prove nothing.
-    let cases = of("generated")
-        .split(' ')
-        .next()
-        .and_then(|count| count.parse::<u32>().ok());
+    // Schemathesis also succeeds if its time ends before it has reached every operation.
+    let tested = of("Tested: ").replace("Tested", "Selected");
     assert!(
-        cases.is_some_and(|cases| cases > 0),
-        "no request was sent: {said}"
+        of("Selected: ").starts_with(&format!("{tested}/")),
+        "not every operation was tested; raise CALLBOARD_SCHEMATHESIS: {said}"
     );
     tell(
         token.is_some(),
