@@ -49,7 +49,7 @@ struct Create {
     /// Deny the calls
     #[arg(long)]
     deny: bool,
-    /// Replace an existing intention
+    /// Replace an existing intention; with -meta, only one that has an ID
     #[arg(long)]
     replace: bool,
     /// Read complete intentions from files, JSON
