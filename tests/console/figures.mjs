@@ -17,18 +17,24 @@ await drive(async (page) => {
   };
 
   // From before the request until the frame with the change.
-  const { Service } = instance(0);
-  for (const [path, text] of [["overview", "1 of 10 instances critical"], ["services", "9 of 10"], [`services/${Service}`, "503 Service"]]) {
+  const { Service, ID, Node } = instance(0);
+  for (const [path, part, text, limit] of [
+    ["overview", ".figures", "1 critical", 1000],
+    // The node judges problems on request, and the page asks for them every two seconds.
+    ["overview", ".overview-columns > :first-child", `${ID} on ${Node}`, 3000],
+    ["services", "main", "9 of 10", 1000],
+    [`services/${Service}`, "main", "503 Service", 1000],
+  ]) {
     await open(path);
     const delays = [];
     for (let turn = 0; turn < 10; turn++) {
       await sleep(1000);
       const [begun, fails] = [performance.now(), turn % 2 === 0];
       await setCheck(0, fails ? "critical" : "passing");
-      await page.waitForFunction(([text, fails]) => document.querySelector("main").textContent.includes(text) === fails, [text, fails]);
+      await page.waitForFunction(([part, text, fails]) => document.querySelector(part).textContent.includes(text) === fails, [part, text, fails]);
       delays.push(performance.now() - begun);
     }
-    figure(`${path}: slowest of 10 changes on screen`, Math.max(...delays), 1000, "ms");
+    figure(`${path}: slowest of 10 changes of "${text}" on screen`, Math.max(...delays), limit, "ms");
   }
 
   let [stop, requests] = [flap(1, 1), 0];
