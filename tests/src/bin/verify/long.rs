@@ -331,7 +331,11 @@ fn packages() -> Outcome {
         &[],
     )?;
     run(&mut cargo(&["debian"]))?;
-    tests("binary(=install) and test(::long_) and not test(/^(quickstart|kubernetes|migration)::/)")
+
+    let of_other_steps = "test(/^(quickstart|kubernetes|migration|week)::/)";
+    tests(&format!(
+        "binary(=install) and test(::long_) and not {of_other_steps}"
+    ))
 }
 
 /// Both steps share one build: a known bug has no effect unless `--bug` names it.
