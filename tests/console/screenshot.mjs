@@ -31,5 +31,5 @@ await drive(async (page) => {
   const { y, height } = await page.getByRole("region", { name: "Last hour" }).boundingBox();
   await page.setViewportSize({ width: 1280, height: Math.floor(y + height + 15) });
   const picture = await page.screenshot({ path: shots && `${shots}/console.png` });
-  figure("the screenshot", picture.length / 1000, 150, "KB");
+  figure("the screenshot", picture.length / 1000, 200, "KB");
 });
