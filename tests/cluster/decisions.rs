@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use callboard::Client;
@@ -17,6 +17,7 @@ use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader}
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -250,15 +251,6 @@ fn post(upstream: &Http) -> String {
         .text()
 }
 
-/// Ends the callers, also when the test fails.
-struct End<'a>(&'a AtomicBool);
-
-impl Drop for End<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Release);
-    }
-}
-
 /// Drains two of the three instances of each owner, while a sidecar sends POSTs to them.
 fn drain_under_load(site: &Site, token: &str) {
     let flags = OWNERS
@@ -266,12 +258,12 @@ fn drain_under_load(site: &Site, token: &str) {
         .join(" ");
     let (_caller, said) = site.sidecar(&flags);
     let upstreams = OWNERS.map(|name| address(&said["upstreams"][name]));
-    let ended = AtomicBool::new(false);
+    let stop = Stop::default();
     let rounds = AtomicU64::new(0);
     thread::scope(|scope| {
-        let _end = End(&ended);
+        let _running = stop.guard();
         scope.spawn(|| {
-            while !ended.load(Ordering::Acquire) {
+            while !stop.is_set() {
                 for upstream in &upstreams {
                     drop(post(upstream));
                 }

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, length, wait};
 use serde_json::{Value, json};
 
@@ -79,9 +79,9 @@ fn servers(dir: &Path) -> Vec<Member> {
 
 /// Asks an agent for a service until the test ends. A response may be old, but there is one at any
 /// time.
-fn call_until(ended: &AtomicBool, agent: Http) -> usize {
+fn call_until(stop: &Stop, agent: Http) -> usize {
     let mut calls = 0;
-    while !ended.load(Ordering::Acquire) {
+    while !stop.is_set() {
         let reply = agent
             .request("GET", "/v1/health/service/web?passing&stale", b"")
             .expect("the agent answers");
@@ -142,12 +142,12 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     let present = all(1..=SERVICES);
     wait_for_services("registered", &servers[0], "host", &present);
 
-    let ended = AtomicBool::new(false);
+    let stop = Stop::default();
     std::thread::scope(|scope| {
         let caller = other.http;
-        let ended = &ended;
-        let _end = End(ended);
-        scope.spawn(move || call_until(ended, caller));
+        let stop = &stop;
+        let _running = stop.guard();
+        scope.spawn(move || call_until(stop, caller));
 
         host.process.terminate();
         host.process.wait(LONG);
@@ -246,15 +246,6 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
             &present,
         );
     });
-}
-
-/// Ends the callers, also when the test fails.
-struct End<'a>(&'a AtomicBool);
-
-impl Drop for End<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Release);
-    }
 }
 
 /// The release before local state kept services in the catalog only; its agents had a copy of it.

@@ -4,12 +4,13 @@
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use callboard_tests::http::{Connection, Http, Reply};
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader, wait_for_voters};
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
 use serde_json::json;
@@ -140,15 +141,11 @@ fn a_new_server_does_not_say_that_a_service_has_no_instances() {
     });
 }
 
-/// Sends writes of one kind until `done`, and returns those that failed.
-fn keep_writing(
-    count: &AtomicUsize,
-    done: &AtomicBool,
-    write: impl Fn(usize) -> Reply,
-) -> Vec<String> {
+/// Sends writes of one kind until `stop` is set, and returns those that failed.
+fn keep_writing(count: &AtomicUsize, stop: &Stop, write: impl Fn(usize) -> Reply) -> Vec<String> {
     let mut failed = Vec::new();
     let mut number = 0;
-    while !done.load(Relaxed) {
+    while !stop.is_set() {
         number += 1;
         let reply = write(number);
         if reply.status != 200 || reply.text() == "false" {
@@ -157,15 +154,6 @@ fn keep_writing(
         count.fetch_add(1, Relaxed);
     }
     failed
-}
-
-/// Ends the writers, also when the test fails.
-struct Done<'a>(&'a AtomicBool);
-
-impl Drop for Done<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
 }
 
 #[test]
@@ -185,18 +173,18 @@ fn writes_through_a_client_agent_continue_when_the_leader_is_stopped() {
     };
 
     let count = AtomicUsize::new(0);
-    let done = AtomicBool::new(false);
+    let stop = Stop::default();
     let more_writes = || {
         let before = count.load(Relaxed);
         wait::until_true("more writes", LONG, || count.load(Relaxed) > before + 20);
     };
     let failed = thread::scope(|scope| {
         let writers = [
-            scope.spawn(|| keep_writing(&count, &done, create)),
-            scope.spawn(|| keep_writing(&count, &done, transact)),
-            scope.spawn(|| keep_writing(&count, &done, |_| http.put(&lock, ""))),
+            scope.spawn(|| keep_writing(&count, &stop, create)),
+            scope.spawn(|| keep_writing(&count, &stop, transact)),
+            scope.spawn(|| keep_writing(&count, &stop, |_| http.put(&lock, ""))),
         ];
-        let done = Done(&done);
+        let running = stop.guard();
         for _ in 0..3 {
             more_writes();
             let leader = leader_among(&servers);
@@ -206,7 +194,7 @@ fn writes_through_a_client_agent_continue_when_the_leader_is_stopped() {
             servers[leader].restart();
             wait_for_voters(&servers);
         }
-        drop(done);
+        drop(running);
         writers.map(|writer| writer.join().unwrap()).concat()
     });
     assert_eq!(failed, [""; 0]);

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use callboard_tests::backend::Backend;
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, needs, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -148,10 +149,10 @@ fn has_ended(pid: Pid) -> bool {
 }
 
 /// Sends requests until there are enough. Every twentieth begins with a new connection.
-fn call(address: Http, wanted: &AtomicBool, done: &AtomicU64, failures: &Mutex<Vec<String>>) {
+fn call(address: Http, stop: &Stop, done: &AtomicU64, failures: &Mutex<Vec<String>>) {
     let mut kept = None;
     for number in 0_u64.. {
-        if !wanted.load(Relaxed) {
+        if stop.is_set() {
             return;
         }
         let connection = kept.take().filter(|_| !number.is_multiple_of(20));
@@ -230,7 +231,7 @@ fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
     let config = folder.path().join("shop.toml");
     fs::write(&config, shop(0)).expect("writing succeeds");
     let mut caller = Sidecar::start(&node, config);
-    let wanted = AtomicBool::new(true);
+    let stop = Stop::default();
     let done = AtomicU64::new(0);
     let failures = Mutex::default();
     let mut reloads = 0;
@@ -241,13 +242,12 @@ fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
         // `http` is the port of the edge.
         for port in ["web", "users", "web", "users", "http"] {
             let address = caller.address(port);
-            let wanted = &wanted;
+            let stop = &stop;
             let done = &done;
             let failures = &failures;
-            scope.spawn(move || call(address, wanted, done, failures));
+            scope.spawn(move || call(address, stop, done, failures));
         }
-        // The clients end when the events do, also after a panic.
-        let ending = Ending(&wanted);
+        let _running = stop.guard();
         for round in 1..=extent.rounds {
             caller.replace();
             users[0].replace();
@@ -290,7 +290,6 @@ fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
                 done.load(Relaxed) >= due
             });
         }
-        drop(ending);
     });
     let failures = failures.into_inner().expect("no thread panics");
     println!(
@@ -335,14 +334,14 @@ fn no_request_fails_during_a_restart_with_a_socket_unit() {
         config: PathBuf::new(),
     };
     let address = sidecar.address("web");
-    let wanted = AtomicBool::new(true);
+    let stop = Stop::default();
     let done = AtomicU64::new(0);
     let failures = Mutex::default();
     thread::scope(|scope| {
         for _ in 0..2 {
-            scope.spawn(|| call(address, &wanted, &done, &failures));
+            scope.spawn(|| call(address, &stop, &done, &failures));
         }
-        let ending = Ending(&wanted);
+        let _running = stop.guard();
         wait::until_true("requests", LIMIT, || done.load(Relaxed) > 100);
         sidecar.signal(Signal::TERM);
         sidecar.said = said(&sidecar.process);
@@ -350,17 +349,7 @@ fn no_request_fails_during_a_restart_with_a_socket_unit() {
         wait::until_true("requests after the restart", LIMIT, || {
             done.load(Relaxed) > before + 100
         });
-        drop(ending);
     });
     let failures = failures.into_inner().expect("no thread panics");
     assert!(failures.is_empty(), "{failures:#?}");
-}
-
-/// Tells the clients to end when it is dropped.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(false, Relaxed);
-    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use callboard_tests::backend::Backend;
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 
@@ -192,14 +193,15 @@ fn the_local_application_is_registered_and_drained() {
     );
     let caller = Sidecar::start(&node, &["--upstream", "payments=127.0.0.1:0"]);
     let upstream = caller.upstream(name);
-    let done = AtomicBool::new(false);
+    let stop = Stop::default();
     let calls = AtomicU64::new(0);
     thread::scope(|scope| {
+        let _running = stop.guard();
         for _ in 0..4 {
             scope.spawn(|| {
                 let mut connection =
                     Connection::open(upstream.address).expect("connecting to the sidecar succeeds");
-                while !done.load(Ordering::Acquire) {
+                while !stop.is_set() {
                     let reply = connection
                         .request("GET", "/", b"")
                         .expect("the call succeeds");
@@ -219,7 +221,6 @@ fn the_local_application_is_registered_and_drained() {
         wait::until_true("more calls", LIMIT, || {
             calls.load(Ordering::Acquire) > so_far + 100
         });
-        done.store(true, Ordering::Release);
     });
     let all = node
         .http

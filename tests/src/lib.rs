@@ -16,6 +16,7 @@
 //! | `description` | the OpenAPI document of a node |
 //! | `dns` | a DNS client for UDP and TCP |
 //! | `wait` | waiting for a state, with a deadline |
+//! | `stop` | ends the threads of a test, also when it fails |
 //! | `length` | the running time of a suite |
 //! | `namespace` | a network namespace |
 //! | `network` | a network namespace with a link that can be cut |
@@ -59,6 +60,7 @@ pub mod seed;
 pub mod servers;
 pub mod silent_host;
 pub mod sources;
+pub mod stop;
 pub mod tls;
 pub mod tools;
 pub mod usage;

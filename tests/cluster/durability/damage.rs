@@ -4,12 +4,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, thread};
 
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, downgrade, text, wait_for_leader};
 use callboard_tests::process::Process;
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
 
 fn number(variable: &str) -> Option<u64> {
@@ -129,11 +130,11 @@ fn write_and_kill(
     writes: usize,
 ) -> Vec<String> {
     let counts = <[AtomicUsize; 3]>::default();
-    let ended = AtomicBool::new(false);
+    let stop = Stop::default();
     let write = |at: usize, http: Http| -> Vec<String> {
         let keys = (0..)
             .map(|n| format!("{round}/{at}/{n}"))
-            .take_while(|_| !ended.load(Ordering::Acquire));
+            .take_while(|_| !stop.is_set());
         let put = |key: &String| http.request("PUT", &format!("/v1/kv/{key}"), key.as_bytes());
         let acknowledged = keys.filter(|key| put(key).is_ok_and(|reply| reply.status == 200));
         acknowledged
@@ -141,6 +142,7 @@ fn write_and_kill(
             .collect()
     };
     thread::scope(|scope| {
+        let running = stop.guard();
         let writers = [0, 1, 2]
             .map(|at| (at, servers[at].http))
             .map(|(at, http)| scope.spawn(move || write(at, http)));
@@ -154,7 +156,7 @@ fn write_and_kill(
         for at in killed {
             servers[*at].process.kill();
         }
-        ended.store(true, Ordering::Release);
+        drop(running);
         assert!(
             written.is_some(),
             "round {round}: the servers accept too few writes: {counts:?}"

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,6 +16,7 @@ use callboard_tests::http::Connection;
 use callboard_tests::member::{LONG, Member, has_settled_voters, text};
 use callboard_tests::network::Network;
 use callboard_tests::servers::three_servers;
+use callboard_tests::stop::Stop;
 use callboard_tests::wait;
 use rustix::process::Signal;
 
@@ -161,17 +161,18 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
         let sessions: Mutex<BTreeMap<String, u64>> = Mutex::default();
         let addresses: Mutex<Vec<SocketAddr>> =
             Mutex::new(stage.servers.iter().map(|one| one.http.address).collect());
-        let ended = AtomicBool::new(false);
+        let stop = Stop::default();
         thread::scope(|scope| {
+            let _running = stop.guard();
             for client in 0..clients {
                 let keys = &keys;
                 let locks = &locks;
                 let sessions = &sessions;
                 let addresses = &addresses;
-                let ended = &ended;
+                let stop = &stop;
                 scope.spawn(move || {
                     let mut dice = fastrand::Rng::with_seed(seed ^ (round << 8) ^ client);
-                    while !ended.load(Ordering::Acquire) {
+                    while !stop.is_set() {
                         let address = dice
                             .choice(&*addresses.lock().expect("no thread panics while holding it"))
                             .copied();
@@ -184,7 +185,7 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
                             0 => key_step(keys, first, &mut connection, &mut dice),
                             _ => lock_step(locks, sessions, first, &mut connection, &mut dice),
                         };
-                        while !ended.load(Ordering::Acquire) && step().is_ok() {}
+                        while !stop.is_set() && step().is_ok() {}
                     }
                 });
             }
@@ -197,7 +198,6 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
             *addresses.lock().expect("no thread panics while holding it") =
                 stage.servers.iter().map(|one| one.http.address).collect();
             stage.settled();
-            ended.store(true, Ordering::Release);
         });
         operations += keys.check::<Register>(seed, &register::State::default());
         operations += locks.check::<Lock>(seed, &lock::State::default());

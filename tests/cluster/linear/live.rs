@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use callboard_tests::http::{Connection, Reply};
 use callboard_tests::node::Node;
+use callboard_tests::stop::Stop;
 use callboard_tests::wait;
 use serde_json::Value;
 
@@ -120,23 +121,22 @@ fn under_kills<Op: Send>(
 ) {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut node = Node::durable(folder.path());
-    let ended = AtomicBool::new(false);
+    let stop = Stop::default();
     let address = node.http.address;
     thread::scope(|scope| {
+        let _running = stop.guard();
         for number in 0..CLIENTS {
             let client = &client;
-            let ended = &ended;
+            let stop = &stop;
             scope.spawn(move || {
                 let mut dice = fastrand::Rng::with_seed(seed ^ number);
-                while !ended.load(Ordering::Acquire) {
+                while !stop.is_set() {
                     // Without a connection, nothing was sent, so there is nothing to record.
                     let Ok(mut connection) = Connection::open(address) else {
                         thread::sleep(RECONNECT_PAUSE);
                         continue;
                     };
-                    while !ended.load(Ordering::Acquire)
-                        && client(&mut connection, &mut dice).is_ok()
-                    {}
+                    while !stop.is_set() && client(&mut connection, &mut dice).is_ok() {}
                 }
             });
         }
@@ -149,7 +149,6 @@ fn under_kills<Op: Send>(
         wait::until_true("the number of responses", Duration::from_secs(120), || {
             histories.answers.load(Ordering::SeqCst) >= (ROUNDS + 1) * ANSWERS
         });
-        ended.store(true, Ordering::Release);
     });
 }
 

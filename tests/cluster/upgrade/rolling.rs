@@ -5,11 +5,11 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, downgrade, has_settled_voters, text, wait_for_leader};
+use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
 
 /// The number of writers.
@@ -91,22 +91,22 @@ pub(super) fn servers_are_upgraded_under_load(release: &str) {
     });
     let ports: Vec<[String; 3]> = servers.iter().map(ports).collect();
     let addresses: Vec<SocketAddr> = servers.iter().map(|server| server.http.address).collect();
-    let ended = AtomicBool::new(false);
+    let stop = Stop::default();
     let written = thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| {
                 let addresses = &addresses;
-                let ended = &ended;
-                scope.spawn(move || write_until(writer, addresses, ended))
+                let stop = &stop;
+                scope.spawn(move || write_until(writer, addresses, stop))
             })
             .collect();
-        let end = End(&ended);
+        let running = stop.guard();
         for program in [&present, &released, &present] {
             for at in 0..3 {
                 exchange(&mut servers, &ports, at, program, dir.path());
             }
         }
-        drop(end);
+        drop(running);
         writers
             .into_iter()
             .map(|writer| writer.join().expect("every write succeeds"))
@@ -128,20 +128,11 @@ pub(super) fn servers_are_upgraded_under_load(release: &str) {
     );
 }
 
-/// Ends the writers, also when the test fails.
-struct End<'a>(&'a AtomicBool);
-
-impl Drop for End<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Release);
-    }
-}
-
 /// Writes new keys until the end, each at the next server that accepts it, and returns how many
 /// there are.
-fn write_until(writer: usize, addresses: &[SocketAddr], ended: &AtomicBool) -> usize {
+fn write_until(writer: usize, addresses: &[SocketAddr], stop: &Stop) -> usize {
     let mut count = 0;
-    while !ended.load(Ordering::Acquire) {
+    while !stop.is_set() {
         let path = format!("/v1/kv/{writer}/{count}");
         let mut turn = writer;
         wait::until_true("one of three servers to accept a write", LONG, || {

@@ -2,13 +2,13 @@
 //! and DNS.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use callboard_tests::dns::{RecordType, ResponseCode};
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::node::Node;
+use callboard_tests::stop::Stop;
 use serde_json::json;
 
 /// Reads with an index, at least one of each kind.
@@ -62,14 +62,15 @@ fn session(http: &Http) -> String {
 fn index_only_grows() {
     let node = Node::dev();
     let http = node.http;
-    let done = AtomicBool::new(false);
+    let stop = Stop::default();
     thread::scope(|scope| {
+        let _running = stop.guard();
         for path in READS {
-            let done = &done;
+            let stop = &stop;
             scope.spawn(move || {
                 let mut connection = Connection::open(http.address).expect("the node listens");
                 let mut last = 0;
-                while !done.load(Ordering::Acquire) {
+                while !stop.is_set() {
                     let reply = connection
                         .request("GET", path, b"")
                         .expect("the node responds");
@@ -125,7 +126,6 @@ fn index_only_grows() {
             .into_iter()
             .map(|writer| writer.join().is_ok())
             .collect();
-        done.store(true, Ordering::Release);
         assert!(ended.iter().all(|ended| *ended), "every write succeeds");
     });
 }

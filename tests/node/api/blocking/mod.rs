@@ -11,7 +11,6 @@ mod page;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use std::time::Duration;
 use callboard_tests::description;
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::stop::{Stop, StopGuard};
 
 use serde_json::Value;
 
@@ -238,9 +238,9 @@ impl World {
 const WAIT: Duration = Duration::from_secs(600);
 
 /// Sends blocking queries like a client, and passes on every change.
-fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sender<Update>) {
+fn follow(http: &Http, path: &str, from: u64, stop: &Stop, updates: &Sender<Update>) {
     let mut index = from;
-    while !stop.load(Ordering::Relaxed) {
+    while !stop.is_set() {
         let separator = if path.contains('?') { '&' } else { '?' };
         let query = format!("{path}{separator}index={index}&wait={}s", WAIT.as_secs());
         let token = [("X-Consul-Token", MANAGEMENT)];
@@ -252,7 +252,7 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
         let reply = match Connection::open(http.address).and_then(send) {
             Ok(reply) => reply,
             // The test has ended and stopped the node.
-            Err(_) if stop.load(Ordering::Relaxed) => return,
+            Err(_) if stop.is_set() => return,
             Err(error) => panic!("{path}: {error}"),
         };
         assert!(
@@ -277,13 +277,14 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
 /// Stops the followers and the node when dropped. After a failed assertion the scope would
 /// otherwise wait for them.
 struct StopOnDrop<'a> {
-    stop: &'a AtomicBool,
+    stop: Option<StopGuard<'a>>,
     node: &'a mut Node,
 }
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        // The flag comes first, so that no follower takes the end of the node for a failure.
+        drop(self.stop.take());
         // Stopping the node ends the remaining queries.
         self.node.process.kill();
     }
@@ -338,9 +339,12 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
         ..
     } = world;
     let http = node.http;
-    let stop = AtomicBool::new(false);
+    let stop = Stop::default();
     thread::scope(|scope| {
-        let running = StopOnDrop { stop: &stop, node };
+        let running = StopOnDrop {
+            stop: Some(stop.guard()),
+            node,
+        };
         let followers: Vec<(&str, Source, Receiver<Update>)> = endpoints
             .iter()
             .map(|(path, source)| {
@@ -440,10 +444,13 @@ fn many_writers(world: &mut World) {
     let acl = *acl;
     let endpoints = &*endpoints;
     let http = node.http;
-    let stop = AtomicBool::new(false);
+    let stop = Stop::default();
     let seed = callboard_tests::seed::seed();
     let histories: Vec<(&str, Vec<Update>)> = thread::scope(|scope| {
-        let _running = StopOnDrop { stop: &stop, node };
+        let _running = StopOnDrop {
+            stop: Some(stop.guard()),
+            node,
+        };
         // Two clients on each endpoint: both must see the same body for the same index.
         let followers: Vec<(&str, Receiver<Update>)> = endpoints
             .iter()
