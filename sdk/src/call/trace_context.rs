@@ -25,14 +25,18 @@ impl TraceParent {
     /// Parses a header value; none if it is invalid. A later version may have further fields.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        let mut fields = str::from_utf8(value).ok()?.trim_ascii().split('-');
-        let version = parse_hex(fields.next()?, 2)?;
-        let trace_id = parse_hex(fields.next()?, 32)?;
-        let parent_id = parse_hex(fields.next()?, 16)?.try_into().ok()?;
-        let flags = parse_hex(fields.next()?, 2)?.try_into().ok()?;
+        let mut rest = str::from_utf8(value).ok()?.trim_ascii().as_bytes();
+        let version = take_hex(&mut rest, 2)?;
+        let trace_id = take_field(&mut rest, 32)?;
+        let parent_id = take_field(&mut rest, 16)?.try_into().ok()?;
+        let flags = take_field(&mut rest, 2)?.try_into().ok()?;
+        let has_further_fields = match rest.first() {
+            None => false,
+            Some(b'-') => true,
+            Some(_) => return None,
+        };
 
         // The specification forbids version ff, further fields in version 0, and IDs of zero.
-        let has_further_fields = fields.next().is_some();
         if version == 0xff || (version == 0 && has_further_fields) {
             return None;
         }
@@ -86,15 +90,26 @@ fn trace_id_in(parent: &HeaderValue) -> Option<[u8; 16]> {
     )
 }
 
-/// Parses a field of exactly this many lowercase hexadecimal digits.
-fn parse_hex(field: &str, digits: usize) -> Option<u128> {
-    let is_lowercase_hex = field
-        .bytes()
-        .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    if field.len() != digits || !is_lowercase_hex {
-        return None;
+/// Takes a hyphen and the field after it from the start of `rest`.
+fn take_field(rest: &mut &[u8], digits: usize) -> Option<u128> {
+    *rest = rest.strip_prefix(b"-")?;
+    take_hex(rest, digits)
+}
+
+/// Takes this many lowercase hexadecimal digits from the start of `rest`.
+///
+/// Every call with a trace passes here. `split` and `from_str_radix` take several times as long.
+fn take_hex(rest: &mut &[u8], digits: usize) -> Option<u128> {
+    let mut number = 0;
+    for &byte in rest.split_off(..digits)? {
+        let digit = match byte {
+            b'0'..=b'9' => byte - b'0',
+            b'a'..=b'f' => byte - b'a' + 10,
+            _ => return None,
+        };
+        number = (number << 4) | u128::from(digit);
     }
-    u128::from_str_radix(field, 16).ok()
+    Some(number)
 }
 
 impl fmt::Display for TraceParent {
@@ -155,6 +170,65 @@ impl TraceContext {
         headers.insert(&PARENT, parent);
         for state in self.state {
             headers.append(&STATE, state);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRACE: &str = "0123456789abcdeffedcba9876543210";
+    const SPAN: &str = "f00000000000000a";
+
+    fn parse(text: &str) -> Option<TraceParent> {
+        TraceParent::parse(text.as_bytes())
+    }
+
+    #[test]
+    fn valid_headers_are_read() {
+        let expected = TraceParent {
+            trace_id: 0x0123_4567_89ab_cdef_fedc_ba98_7654_3210,
+            parent_id: 0xf000_0000_0000_000a,
+            flags: 0x81,
+        };
+
+        for text in [
+            format!("00-{TRACE}-{SPAN}-81"),
+            format!(" 00-{TRACE}-{SPAN}-81\t"),
+            format!("01-{TRACE}-{SPAN}-81"),
+            format!("01-{TRACE}-{SPAN}-81-further-fields"),
+        ] {
+            assert_eq!(parse(&text), Some(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_the_specification_forbids_is_invalid() {
+        for text in [
+            format!("ff-{TRACE}-{SPAN}-01"),
+            format!("00-{TRACE}-{SPAN}-01-further"),
+            format!("01-{TRACE}-{SPAN}-010"),
+            format!("00-{TRACE}0-{SPAN}-01"),
+            format!("00-{}-{SPAN}-01", "0".repeat(32)),
+            format!("00-{TRACE}-{}-01", "0".repeat(16)),
+        ] {
+            assert_eq!(parse(&text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_missing_or_wrong_character_is_invalid_at_every_position() {
+        let valid = format!("01-{TRACE}-{SPAN}-01");
+
+        for position in 0..valid.len() {
+            assert_eq!(parse(&valid[..position]), None, "cut at {position}");
+
+            for wrong in ["", "A", "g", "+", "\u{e9}"] {
+                let mut text = valid.clone();
+                text.replace_range(position..=position, wrong);
+                assert_eq!(parse(&text), None, "{text}");
+            }
         }
     }
 }
