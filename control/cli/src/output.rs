@@ -155,12 +155,6 @@ pub(crate) fn text(object: &Value, member: &str) -> String {
     }
 }
 
-/// A JSON object as `key=value`, sorted by key.
-pub(crate) fn pairs(map: &Value) -> String {
-    let keys = map.as_object().into_iter().flat_map(serde_json::Map::keys);
-    joined_pairs(keys.map(|key| (key, text(map, key))))
-}
-
 /// Keys and values as `key=value`, sorted and separated by commas.
 pub(crate) fn joined_pairs(
     pairs: impl IntoIterator<Item = (impl Display, impl Display)>,
@@ -201,12 +195,12 @@ mod tests {
 
     #[test]
     fn fields_of_any_type_are_shown() {
-        let value = serde_json::json!({"a": "x", "b": 1, "c": null, "m": {"k2": "v", "k1": 2}});
+        let value = serde_json::json!({"a": "x", "b": 1, "c": null});
         assert_eq!(
             (text(&value, "a"), text(&value, "b"), text(&value, "c")),
             ("x".into(), "1".into(), String::new())
         );
-        assert_eq!(pairs(&value["m"]), "k1=2,k2=v");
+        assert_eq!(joined_pairs([("k2", "v"), ("k1", "2")]), "k1=2,k2=v");
         assert_eq!(
             pretty(&serde_json::json!({"a": [1]})).unwrap(),
             "{\n    \"a\": [\n        1\n    ]\n}"

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use callboard_proto::bridge::{PARAMETER, Side};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::directory::{self, Directory};
@@ -17,7 +18,21 @@ pub(super) struct Addition {
     /// The servers of the directory, whichever cluster the environment names.
     pub(super) api: Api,
     path: PathBuf,
-    tokens: Vec<Value>,
+    tokens: Vec<PlannedToken>,
+}
+
+/// The request that creates a token. Its ids are chosen here, so that files can name it beforehand.
+#[derive(Serialize)]
+struct PlannedToken {
+    #[serde(rename = "AccessorID")]
+    accessor: String,
+    #[serde(rename = "SecretID")]
+    secret: String,
+    #[serde(rename = "Description")]
+    description: String,
+    /// Its policies and identities.
+    #[serde(flatten)]
+    links: Value,
 }
 
 impl Addition {
@@ -41,12 +56,14 @@ impl Addition {
 
     /// Plans a token and returns its secret. It is global, because other datacenters check it when
     /// their services are read.
-    pub(super) fn token(&mut self, description: String, mut links: Value) -> String {
+    pub(super) fn token(&mut self, description: String, links: Value) -> String {
         let secret = Uuid::new_v4().to_string();
-        links["Description"] = description.into();
-        links["AccessorID"] = Uuid::new_v4().to_string().into();
-        links["SecretID"] = secret.as_str().into();
-        self.tokens.push(links);
+        self.tokens.push(PlannedToken {
+            accessor: Uuid::new_v4().to_string(),
+            secret: secret.clone(),
+            description,
+            links,
+        });
         secret
     }
 
@@ -74,7 +91,7 @@ impl Addition {
                     .put_json(
                         "creating a token",
                         in_callboard(Target::new("/v1/acl/token")),
-                        token,
+                        &json!(token),
                     )
                     .await?;
             }
@@ -85,10 +102,7 @@ impl Addition {
         };
 
         // Without their files the tokens have no use, so those that may exist are deleted again.
-        for accessor in self.tokens[..sent]
-            .iter()
-            .filter_map(|token| token["AccessorID"].as_str())
-        {
+        for PlannedToken { accessor, .. } in &self.tokens[..sent] {
             if let Err(error) = self
                 .api
                 .delete(

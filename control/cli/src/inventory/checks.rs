@@ -2,17 +2,16 @@
 
 use callboard_proto::api::health::HealthCheck;
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
 use super::history::{History, changes};
 use super::listing::Listing;
 use super::model::unknown;
-use super::rows::{self, CHECKS};
+use super::rows::{self, CHECKS, CheckRow};
 use super::view::cell;
 use crate::check_output::fill_outputs;
 use crate::client::{ClientFlags, Target};
 use crate::error::{CommandResult, Failure};
-use crate::output::{print_line, text, write};
+use crate::output::{print_line, write};
 use crate::terminal::{Cell, Terminal, Tone};
 
 #[derive(Debug, Subcommand)]
@@ -117,7 +116,7 @@ impl Selection {
         }
     }
 
-    fn rows(&self, checks: &[HealthCheck]) -> Vec<Value> {
+    fn rows(&self, checks: &[HealthCheck]) -> Vec<CheckRow> {
         let node = self.scope.node.as_ref();
         let fits = |check: &&HealthCheck| {
             node.is_none_or(|node| node.eq_ignore_ascii_case(check.node.as_str()))
@@ -126,7 +125,7 @@ impl Selection {
             .select(checks.iter().filter(fits).map(rows::check))
     }
 
-    async fn read(&self) -> Result<Vec<Value>, Failure> {
+    async fn read(&self) -> Result<Vec<CheckRow>, Failure> {
         let api = self.listing.client.api()?;
         let mut checks: Vec<HealthCheck> = api.json("listing checks", self.target()).await?;
         fill_outputs(&api, checks.iter_mut()).await?;
@@ -153,12 +152,12 @@ async fn get(id: &str, selection: &Selection) -> CommandResult {
         .read()
         .await?
         .into_iter()
-        .partition(|row| row["Check"] == id);
+        .partition(|row| row.check == id);
     if found.is_empty() {
         return Err(unknown(
             "check",
             id,
-            others.iter().map(|row| text(row, "Check")),
+            others.into_iter().map(|row| row.check),
             "callboard checks list",
         ));
     }
@@ -168,16 +167,31 @@ async fn get(id: &str, selection: &Selection) -> CommandResult {
     }
 
     for row in &found {
-        let fields = [
-            "Check", "Name", "Node", "Service", "Instance", "Type", "Interval", "Timeout", "Notes",
-            "Status",
-        ];
-        let filled = fields.into_iter().filter(|field| row[field] != "");
-        let lines: Vec<_> = filled
-            .map(|field| vec![Cell::new(Tone::Strong, field), cell(row, field)])
-            .collect();
-        write(Terminal::of_stdout().table(0, &lines).as_bytes())?;
-        print_line(format!("\n{}\n", text(row, "Output").trim_end()))?;
+        write(Terminal::of_stdout().table(0, &details(row)).as_bytes())?;
+        print_line(format!("\n{}\n", row.output.trim_end()))?;
     }
     Ok(0)
+}
+
+/// One line for each field that has a value, without the output.
+fn details(row: &CheckRow) -> Vec<Vec<Cell>> {
+    let fields = [
+        ("Check", &row.check),
+        ("Name", &row.name),
+        ("Node", &row.node),
+        ("Service", &row.service),
+        ("Instance", &row.instance),
+        ("Type", &row.kind),
+        ("Interval", &row.interval),
+        ("Timeout", &row.timeout),
+        ("Notes", &row.notes),
+    ];
+
+    fields
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(title, value)| (title, cell(value)))
+        .chain([("Status", row.status.cell())])
+        .map(|(title, cell)| vec![Cell::new(Tone::Strong, title), cell])
+        .collect()
 }

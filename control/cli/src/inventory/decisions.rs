@@ -5,10 +5,9 @@ use std::fmt;
 
 use clap::Args;
 use http::{Method, StatusCode};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use super::view::Layout;
+use super::view::{Layout, cell, optional_cell};
 use crate::client::{Api, TIMEOUT, Target, decode, success};
 use crate::error::{CommandResult, Failure};
 use crate::flags::{ListFlag, time};
@@ -18,18 +17,37 @@ const PATH: &str = "/v1/decisions";
 /// How the response to an unknown path begins.
 const NO_ROUTE: &[u8] = b"Invalid URL path";
 
-const DECISIONS: Layout = Layout {
+/// A decision as it is listed.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DecisionRow {
+    #[serde(rename = "ID")]
+    id: String,
+    node: String,
+    service: String,
+    registered: bool,
+    weight: Option<u16>,
+    maintenance: Option<String>,
+    warning: Option<u16>,
+    retention: String,
+}
+
+const DECISIONS: Layout<DecisionRow> = Layout {
     what: "decisions",
-    key: &["ID", "Node"],
+    name: |row| &row.id,
+    node: |row| Some(&row.node),
     columns: &[
-        "ID",
-        "Node",
-        "Service",
-        "Registered",
-        "Weight",
-        "Maintenance",
+        ("ID", |row| cell(&row.id)),
+        ("Node", |row| cell(&row.node)),
+        ("Service", |row| cell(&row.service)),
+        ("Registered", |row| cell(row.registered)),
+        ("Weight", |row| optional_cell(row.weight)),
+        ("Maintenance", |row| optional_cell(row.maintenance.as_ref())),
     ],
-    wide: &["Warning", "Retention"],
+    wide: &[
+        ("Warning", |row| optional_cell(row.warning)),
+        ("Retention", |row| cell(&row.retention)),
+    ],
 };
 
 /// How long a decision is kept after its instance or node is deregistered.
@@ -142,17 +160,19 @@ pub(super) async fn of_deregistered(api: &Api, instance: &str) -> Result<Vec<Dec
 /// Prints all decisions.
 pub(super) async fn list(api: &Api, shape: &ListFlag) -> CommandResult {
     let all: Vec<Decision> = api.json("reading the decisions", Target::new(PATH)).await?;
-    let row = |row: &Decision| {
-        json!({
-            "ID": row.instance,
-            "Node": row.node,
-            "Service": row.service_name,
-            "Registered": row.registered,
-            "Weight": row.weight,
-            "Maintenance": row.maintenance,
-            "Warning": row.warning_weight,
-            "Retention": row.forget_after,
-        })
-    };
-    DECISIONS.print(&all.iter().map(row).collect::<Vec<Value>>(), shape)
+    let rows: Vec<DecisionRow> = all.into_iter().map(row).collect();
+    DECISIONS.print(&rows, shape)
+}
+
+fn row(decision: Decision) -> DecisionRow {
+    DecisionRow {
+        id: decision.instance,
+        node: decision.node,
+        service: decision.service_name,
+        registered: decision.registered,
+        weight: decision.weight,
+        maintenance: decision.maintenance,
+        warning: decision.warning_weight,
+        retention: decision.forget_after,
+    }
 }

@@ -5,14 +5,14 @@ use base64::engine::general_purpose::STANDARD;
 use callboard_proto::check::{NODE_MAINTENANCE, RELEASE_HOLD, SERVICE_MAINTENANCE};
 use clap::Args;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::follow::follow;
 use crate::check_output::first_line;
 use crate::client::{ClientFlags, Target};
-use crate::error::{CommandResult, Failure, Kind};
+use crate::error::{CommandResult, Failure};
 use crate::flags::{Shape, ShapeFlag};
 use crate::output::{print_line, print_note, printable_cell, write};
+use crate::responses::WithJson;
 use crate::terminal::{Terminal, Tone};
 use crate::yaml::yaml;
 
@@ -41,7 +41,7 @@ pub(super) fn changes() -> Target {
 impl History {
     /// Prints the last rows, the oldest first.
     pub(super) async fn print(&self, target: Target) -> CommandResult {
-        let rows: Vec<Value> = self
+        let rows: Vec<Row> = self
             .client
             .api()?
             .json("reading the history", target)
@@ -56,55 +56,66 @@ impl History {
 
     /// Prints the last rows, and then each new one.
     pub(super) async fn tail(&self, target: Target) -> CommandResult {
-        let mut last: Option<Value> = None;
-        let show = |rows: Vec<Value>| {
-            let new = last
-                .as_ref()
-                .map_or_else(|| self.last_of(&rows), |last| after(&rows, last));
-            if last.is_some() && new.len() == usize::from(ROWS_MAX) {
+        let mut is_first = true;
+        let mut last_id: Option<EntryId> = None;
+
+        follow(&self.client.api()?, target, |rows: Vec<Row>| {
+            let new = if is_first {
+                self.last_of(&rows)
+            } else {
+                after(&rows, last_id.as_ref())
+            };
+            if !is_first && new.len() == usize::from(ROWS_MAX) {
                 print_note(format!(
                     "{ROWS_MAX} or more changes at once; earlier ones are left out"
                 ));
             }
-            let id = last.get_or_insert_default();
+
+            is_first = false;
             if let Some(row) = rows.last() {
-                id.clone_from(&row["ID"]);
+                last_id.clone_from(&row.id);
             }
             self.append(new)
-        };
-        follow(&self.client.api()?, target, show).await
+        })
+        .await
     }
 
-    fn last_of<'a>(&self, rows: &'a [Value]) -> &'a [Value] {
+    fn last_of<'a>(&self, rows: &'a [Row]) -> &'a [Row] {
         &rows[rows.len().saturating_sub(self.limit.into())..]
     }
 
-    fn append(&self, rows: &[Value]) -> Result<(), Failure> {
+    fn append(&self, rows: &[Row]) -> Result<(), Failure> {
         let terminal = Terminal::of_stdout();
         rows.iter().try_for_each(|row| match self.shape.shape {
-            Shape::Json => print_line(row.to_string()),
+            Shape::Json => print_line(row.json.to_string()),
             Shape::Yaml => print_line(format!("---\n{}", yaml(row)?)),
-            Shape::Table | Shape::Wide => {
-                let entry = Entry::deserialize(row).map_err(|error| {
-                    Failure::caused_by(Kind::Failed, "unexpected response", &error)
-                })?;
-                match &entry.kind {
-                    None => print_line(printable_cell(&entry.user_event())),
-                    Some(kind) => write(entry.change(kind, &terminal).as_bytes()),
-                }
-            }
+            Shape::Table | Shape::Wide => match &row.kind {
+                None => print_line(printable_cell(&row.user_event())),
+                Some(kind) => write(row.change(kind, &terminal).as_bytes()),
+            },
         })
     }
 }
 
 /// The rows after the one with this id, which may have left the list. The ids of changes increase;
 /// those of user events are random.
-fn after<'a>(rows: &'a [Value], id: &Value) -> &'a [Value] {
-    let is_known = |row: &Value| match id.as_u64() {
-        Some(id) => row["ID"].as_u64() <= Some(id),
-        None => row["ID"] == *id,
+fn after<'a>(rows: &'a [Row], id: Option<&EntryId>) -> &'a [Row] {
+    let is_known = |row: &Row| match (&row.id, id) {
+        (Some(EntryId::Change(own)), Some(EntryId::Change(last))) => own <= last,
+        (own, last) => own.as_ref() == last,
     };
     &rows[rows.iter().rposition(is_known).map_or(0, |place| place + 1)..]
+}
+
+/// An entry with its JSON, which `-o json` prints unchanged.
+type Row = WithJson<Entry>;
+
+#[derive(Clone, PartialEq, Deserialize)]
+#[serde(untagged)]
+enum EntryId {
+    Change(u64),
+    /// A UUID.
+    UserEvent(String),
 }
 
 /// A row of the change log, or a user event.
@@ -124,9 +135,8 @@ struct Entry {
     key: String,
     output: String,
 
-    /// A number for a change, and a UUID for a user event.
     #[serde(rename = "ID")]
-    id: Value,
+    id: Option<EntryId>,
     name: String,
     /// The base64 of a user event.
     payload: Option<String>,
@@ -138,7 +148,10 @@ impl Entry {
         let payload = STANDARD.decode(&payload).map_or(payload, |bytes| {
             String::from_utf8_lossy(&bytes).into_owned()
         });
-        let id = self.id.as_str().unwrap_or_default();
+        let id = match &self.id {
+            Some(EntryId::UserEvent(id)) => id.as_str(),
+            Some(EntryId::Change(_)) | None => "",
+        };
         format!("{id}  {}  {payload}", self.name)
     }
 
@@ -215,8 +228,8 @@ mod tests {
 
     #[test]
     fn no_row_is_printed_twice_when_the_last_one_has_left_the_log() {
-        let changes = [1, 3, 5].map(|id| json!({"ID": id}));
-        let events = ["z", "a", "m"].map(|id| json!({"ID": id}));
+        let changes = [1, 3, 5].map(|id| Row::deserialize(json!({"ID": id})).unwrap());
+        let events = ["z", "a", "m"].map(|id| Row::deserialize(json!({"ID": id})).unwrap());
         for (rows, id, new) in [
             (&changes, json!(3), 1),
             (&changes, json!(2), 2),
@@ -224,7 +237,8 @@ mod tests {
             (&events, json!("z"), 2),
             (&events, json!("gone"), 3),
         ] {
-            assert_eq!(after(rows, &id).len(), new, "{id}");
+            let last = Option::<EntryId>::deserialize(&id).unwrap();
+            assert_eq!(after(rows, last.as_ref()).len(), new, "{id}");
         }
     }
 }

@@ -14,7 +14,8 @@ use tokio::signal::unix::SignalKind;
 
 use super::decisions::{self, DecisionKind, Expiry};
 use super::maintenance::{Maintenance, Subject, end_for_deregistered};
-use super::model::{Definition, Node, status, unknown};
+use super::model::{Definition, Node, unknown};
+use super::status::Status;
 use crate::client::{Api, ClientFlags, Target};
 use crate::confirm::Consent;
 use crate::error::{Failure, Kind};
@@ -124,7 +125,7 @@ impl Which {
             client: self.client.clone(),
         };
         match same.find().await {
-            Ok(current) if status(&current.node.checks_of(id)) != "maintenance" => {
+            Ok(current) if Status::of(&current.node.checks_of(id)) != Status::Maintenance => {
                 return Err(Failure::new(
                     Kind::Conflict,
                     format!("{id} was put back into use during the drain"),
@@ -210,12 +211,7 @@ impl Which {
 
         // The instance is the last one if callers have no other usable instance of its service.
         let is_alternative = |(at, other): (usize, &WithJson<Definition>)| {
-            let is_usable = || {
-                matches!(
-                    status(&nodes[at].checks_of(&other.id)),
-                    "passing" | "warning"
-                )
-            };
+            let is_usable = || Status::of(&nodes[at].checks_of(&other.id)).is_usable();
             other.service == definition.service && (at != place || other.id != id) && is_usable()
         };
         let is_last = !instances(&nodes).any(is_alternative);

@@ -1,9 +1,8 @@
 //! The flags of the commands that list and watch rows.
 
 use clap::Args;
-use serde_json::Value;
 
-use super::rows::STATUSES;
+use super::status::{Status, WithStatus};
 use crate::client::ClientFlags;
 use crate::flags::ListFlag;
 
@@ -11,8 +10,8 @@ use crate::flags::ListFlag;
 #[derive(Debug, Args)]
 pub(crate) struct Listing {
     /// Show only rows with this status; several are separated by commas
-    #[arg(long, value_parser = STATUSES, value_delimiter = ',')]
-    status: Vec<String>,
+    #[arg(long, value_enum, value_delimiter = ',')]
+    status: Vec<Status>,
     #[command(flatten)]
     pub(super) shape: ListFlag,
     #[command(flatten)]
@@ -21,10 +20,8 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// The rows that the flags select.
-    pub(super) fn select(&self, rows: impl IntoIterator<Item = Value>) -> Vec<Value> {
-        let fits = |row: &Value| {
-            self.status.is_empty() || self.status.iter().any(|status| row["Status"] == *status)
-        };
+    pub(super) fn select<R: WithStatus>(&self, rows: impl IntoIterator<Item = R>) -> Vec<R> {
+        let fits = |row: &R| self.status.is_empty() || self.status.contains(&row.status());
         rows.into_iter().filter(fits).collect()
     }
 }

@@ -17,4 +17,5 @@ mod model;
 pub(crate) mod nodes;
 mod rows;
 pub(crate) mod services;
+mod status;
 mod view;

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use callboard_proto::api::catalog::NodeShown;
 use callboard_proto::api::health::HealthCheck;
-use callboard_proto::check::{AggregatedStatus, SERF_HEALTH};
+use callboard_proto::check::SERF_HEALTH;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
@@ -22,7 +21,7 @@ pub(super) struct Node {
     #[serde(rename = "Node")]
     pub(super) name: String,
     pub(super) address: String,
-    pub(super) meta: Value,
+    pub(super) meta: Option<BTreeMap<String, String>>,
     /// The instances, with their JSON so that one can be registered again without losing a field.
     pub(super) services: Vec<WithJson<Definition>>,
     pub(super) checks: Vec<HealthCheck>,
@@ -106,11 +105,6 @@ impl Node {
             .node_name
             .eq_ignore_ascii_case(&self.name))
     }
-}
-
-/// The aggregate status of the checks.
-pub(super) fn status(checks: &[&HealthCheck]) -> &'static str {
-    AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status))).as_str()
 }
 
 /// The error for an unknown name. It suggests the most similar name, or else the command that lists

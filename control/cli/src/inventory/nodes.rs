@@ -14,7 +14,7 @@ use crate::check_output::fill_outputs;
 use crate::client::{Api, ClientFlags, Target};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
-use crate::output::{print_line, text};
+use crate::output::print_line;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Nodes {
@@ -108,16 +108,15 @@ async fn get(name: &str, listing: &Listing) -> CommandResult {
     if shape.is_data() {
         let all = json!({"Node": rows::node(&node), "Instances": instances, "Checks": checks});
         return shape
-            .print(&all, instances.iter().map(|row| text(row, "ID")))
+            .print(&all, instances.iter().map(INSTANCES.name))
             .map(|()| 0);
     }
 
     NODES.print(&[rows::node(&node)], shape)?;
-    for (layout, rows) in [(INSTANCES, instances), (CHECKS, checks)] {
-        print_line("")?;
-        layout.print(&rows, shape)?;
-    }
-    Ok(0)
+    print_line("")?;
+    INSTANCES.print(&instances, shape)?;
+    print_line("")?;
+    CHECKS.print(&checks, shape)
 }
 
 async fn maintain(api: &Api, name: &str, maintenance: &Maintenance) -> Result<(), Failure> {

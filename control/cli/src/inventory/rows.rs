@@ -3,97 +3,238 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_proto::api::health::HealthCheck;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::model::{Definition, Node, status};
-use super::view::Layout;
+use super::model::{Definition, Node};
+use super::status::{Status, WithStatus};
+use super::view::{Layout, cell, list_cell, map_cell, optional_cell};
 use crate::check_output::first_line;
 
-/// All statuses, as flags accept them.
-pub(super) const STATUSES: [&str; 4] = ["passing", "warning", "critical", "maintenance"];
+/// A service, with the number of its instances by status.
+#[derive(Clone, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct ServiceRow {
+    service: String,
+    status: Status,
+    passing: usize,
+    warning: usize,
+    critical: usize,
+    maintenance: usize,
+    tags: BTreeSet<String>,
+    nodes: BTreeSet<String>,
+}
 
-pub(super) const SERVICES: Layout = Layout {
+pub(super) const SERVICES: Layout<ServiceRow> = Layout {
     what: "services",
-    key: &["Service"],
+    name: |row| &row.service,
+    node: |_| None,
     columns: &[
-        "Service",
-        "Status",
-        "Passing",
-        "Warning",
-        "Critical",
-        "Maintenance",
+        ("Service", |row| cell(&row.service)),
+        ("Status", |row| row.status.cell()),
+        ("Passing", |row| cell(row.passing)),
+        ("Warning", |row| cell(row.warning)),
+        ("Critical", |row| cell(row.critical)),
+        ("Maintenance", |row| cell(row.maintenance)),
     ],
-    wide: &["Tags", "Nodes"],
+    wide: &[
+        ("Tags", |row| list_cell(&row.tags)),
+        ("Nodes", |row| list_cell(&row.nodes)),
+    ],
 };
 
-pub(super) const INSTANCES: Layout = Layout {
+impl WithStatus for ServiceRow {
+    fn status(&self) -> Status {
+        self.status
+    }
+
+    fn mark_removed(&mut self) {
+        self.status = Status::Removed;
+    }
+}
+
+/// An instance, with the reason if it is not passing.
+#[derive(Clone, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct InstanceRow {
+    #[serde(rename = "ID")]
+    id: String,
+    service: String,
+    node: String,
+    address: String,
+    status: Status,
+    weight: Option<u64>,
+    reason: String,
+    tags: Option<Vec<String>>,
+    meta: Option<BTreeMap<String, String>>,
+}
+
+pub(super) const INSTANCES: Layout<InstanceRow> = Layout {
     what: "instances",
-    key: &["ID", "Node"],
-    columns: &["ID", "Node", "Address", "Status", "Weight", "Reason"],
-    wide: &["Service", "Tags", "Meta"],
+    name: |row| &row.id,
+    node: |row| Some(&row.node),
+    columns: &[
+        ("ID", |row| cell(&row.id)),
+        ("Node", |row| cell(&row.node)),
+        ("Address", |row| cell(&row.address)),
+        ("Status", |row| row.status.cell()),
+        ("Weight", |row| optional_cell(row.weight)),
+        ("Reason", |row| cell(&row.reason)),
+    ],
+    wide: &[
+        ("Service", |row| cell(&row.service)),
+        ("Tags", |row| list_cell(row.tags.iter().flatten())),
+        ("Meta", |row| map_cell(row.meta.as_ref())),
+    ],
 };
 
-pub(super) const NODES: Layout = Layout {
+impl WithStatus for InstanceRow {
+    fn status(&self) -> Status {
+        self.status
+    }
+
+    fn mark_removed(&mut self) {
+        self.status = Status::Removed;
+    }
+}
+
+/// A node. The checks of its instances do not count for its status.
+#[derive(Clone, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct NodeRow {
+    node: String,
+    address: String,
+    status: Status,
+    instances: usize,
+    reason: String,
+    agent: bool,
+    meta: Option<BTreeMap<String, String>>,
+}
+
+pub(super) const NODES: Layout<NodeRow> = Layout {
     what: "nodes",
-    key: &["Node"],
-    columns: &["Node", "Address", "Status", "Instances", "Reason"],
-    wide: &["Agent", "Meta"],
+    name: |row| &row.node,
+    node: |_| None,
+    columns: &[
+        ("Node", |row| cell(&row.node)),
+        ("Address", |row| cell(&row.address)),
+        ("Status", |row| row.status.cell()),
+        ("Instances", |row| cell(row.instances)),
+        ("Reason", |row| cell(&row.reason)),
+    ],
+    wide: &[
+        ("Agent", |row| cell(row.agent)),
+        ("Meta", |row| map_cell(row.meta.as_ref())),
+    ],
 };
 
-pub(super) const CHECKS: Layout = Layout {
+impl WithStatus for NodeRow {
+    fn status(&self) -> Status {
+        self.status
+    }
+
+    fn mark_removed(&mut self) {
+        self.status = Status::Removed;
+    }
+}
+
+/// A check. One that stands for maintenance has its reason as the output.
+#[derive(Clone, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct CheckRow {
+    pub(super) check: String,
+    pub(super) node: String,
+    pub(super) instance: String,
+    pub(super) service: String,
+    pub(super) status: Status,
+    pub(super) output: String,
+    pub(super) name: String,
+    #[serde(rename = "Type")]
+    pub(super) kind: String,
+    pub(super) interval: String,
+    pub(super) timeout: String,
+    pub(super) notes: String,
+}
+
+pub(super) const CHECKS: Layout<CheckRow> = Layout {
     what: "checks",
-    key: &["Check", "Node"],
-    columns: &["Check", "Node", "Instance", "Status", "Output"],
-    wide: &["Service", "Name", "Type", "Interval"],
+    name: |row| &row.check,
+    node: |row| Some(&row.node),
+    columns: &[
+        ("Check", |row| cell(&row.check)),
+        ("Node", |row| cell(&row.node)),
+        ("Instance", |row| cell(&row.instance)),
+        ("Status", |row| row.status.cell()),
+        ("Output", |row| cell(&row.output)),
+    ],
+    wide: &[
+        ("Service", |row| cell(&row.service)),
+        ("Name", |row| cell(&row.name)),
+        ("Type", |row| cell(&row.kind)),
+        ("Interval", |row| cell(&row.interval)),
+    ],
 };
+
+impl WithStatus for CheckRow {
+    fn status(&self) -> Status {
+        self.status
+    }
+
+    fn mark_removed(&mut self) {
+        self.status = Status::Removed;
+    }
+}
 
 /// What the row of a service says about its instances.
 #[derive(Default)]
-struct ServiceSummary<'a> {
-    statuses: Vec<&'static str>,
-    tags: BTreeSet<&'a String>,
-    nodes: BTreeSet<&'a str>,
+struct ServiceSummary {
+    statuses: Vec<Status>,
+    tags: BTreeSet<String>,
+    nodes: BTreeSet<String>,
 }
 
-/// One row for each service, with the number of its instances by status.
-pub(super) fn services(nodes: &[Node]) -> Vec<Value> {
-    let mut all: BTreeMap<&str, ServiceSummary<'_>> = BTreeMap::new();
+/// One row for each service.
+pub(super) fn services(nodes: &[Node]) -> Vec<ServiceRow> {
+    let mut all: BTreeMap<&str, ServiceSummary> = BTreeMap::new();
     for node in nodes {
         for instance in &node.services {
             let service = all.entry(&instance.service).or_default();
-            service.statuses.push(status(&node.checks_of(&instance.id)));
-            service.tags.extend(instance.tags.iter().flatten());
-            service.nodes.insert(&node.name);
+            service
+                .statuses
+                .push(Status::of(&node.checks_of(&instance.id)));
+            service.tags.extend(instance.tags.iter().flatten().cloned());
+            service.nodes.insert(node.name.clone());
         }
     }
-    all.iter()
+    all.into_iter()
         .map(|(name, summary)| service(name, summary))
         .collect()
 }
 
-fn service(name: &str, summary: &ServiceSummary<'_>) -> Value {
-    let statuses = &summary.statuses;
-    let counts = STATUSES.map(|wanted| statuses.iter().filter(|it| **it == wanted).count());
-    let [passing, warning, critical, maintenance] = counts;
+fn service(name: &str, summary: ServiceSummary) -> ServiceRow {
+    let count = |wanted| summary.statuses.iter().filter(|it| **it == wanted).count();
+    let passing = count(Status::Passing);
+    let warning = count(Status::Warning);
+    let critical = count(Status::Critical);
+    let maintenance = count(Status::Maintenance);
 
     // As in `status`: maintenance is deliberate, so it does not hide the status of the other
     // instances.
     let status = match (critical, warning, maintenance) {
-        (1.., _, _) => "critical",
-        (0, 1.., _) => "warning",
-        (0, 0, 1..) => "maintenance",
-        (0, 0, 0) => "passing",
+        (1.., _, _) => Status::Critical,
+        (0, 1.., _) => Status::Warning,
+        (0, 0, 1..) => Status::Maintenance,
+        (0, 0, 0) => Status::Passing,
     };
-    json!({
-        "Service": name,
-        "Status": status,
-        "Passing": passing,
-        "Warning": warning,
-        "Critical": critical,
-        "Maintenance": maintenance,
-        "Tags": summary.tags,
-        "Nodes": summary.nodes,
-    })
+    ServiceRow {
+        service: name.to_owned(),
+        status,
+        passing,
+        warning,
+        critical,
+        maintenance,
+        tags: summary.tags,
+        nodes: summary.nodes,
+    }
 }
 
 /// The row of an instance, given the checks that it depends on.
@@ -102,7 +243,7 @@ pub(super) fn instance(
     node_address: &str,
     instance: &Definition,
     checks: &[&HealthCheck],
-) -> Value {
+) -> InstanceRow {
     let host = if instance.address.is_empty() {
         node_address
     } else {
@@ -115,66 +256,71 @@ pub(super) fn instance(
         port => format!("{host}:{port}"),
     };
 
-    let status = status(checks);
-    let weight = if status == "warning" {
+    let status = Status::of(checks);
+    let weight = if status == Status::Warning {
         instance.weights.warning
     } else {
         instance.weights.passing
     };
-    json!({
-        "ID": instance.id,
-        "Service": instance.service,
-        "Node": node,
-        "Address": address,
-        "Status": status,
-        "Weight": weight,
-        "Reason": reason(checks),
-        "Tags": instance.tags,
-        "Meta": instance.meta,
-    })
+    InstanceRow {
+        id: instance.id.clone(),
+        service: instance.service.clone(),
+        node: node.to_owned(),
+        address,
+        status,
+        weight,
+        reason: reason(checks),
+        tags: instance.tags.clone(),
+        meta: instance.meta.clone(),
+    }
 }
 
 /// The row of a node.
-pub(super) fn node(node: &Node) -> Value {
+pub(super) fn node(node: &Node) -> NodeRow {
     let checks = node.checks_of("");
-    json!({
-        "Node": node.name,
-        "Address": node.address,
-        "Status": status(&checks),
-        "Instances": node.services.len(),
-        "Reason": reason(&checks),
-        "Agent": node.agent_check().is_some(),
-        "Meta": node.meta,
-    })
+    NodeRow {
+        node: node.name.clone(),
+        address: node.address.clone(),
+        status: Status::of(&checks),
+        instances: node.services.len(),
+        reason: reason(&checks),
+        agent: node.agent_check().is_some(),
+        meta: node.meta.clone(),
+    }
 }
 
 /// The row of a check.
-pub(super) fn check(check: &HealthCheck) -> Value {
-    let status = status(&[check]);
-    json!({
-        "Check": check.id,
-        "Node": check.node,
-        "Instance": check.instance,
-        "Service": check.service,
-        "Status": status,
-        "Output": if status == "maintenance" { &check.notes } else { &check.output },
-        "Name": check.name,
-        "Type": check.kind,
-        "Interval": check.interval,
-        "Timeout": check.timeout,
-        "Notes": check.notes,
-    })
+pub(super) fn check(check: &HealthCheck) -> CheckRow {
+    let status = Status::of(&[check]);
+    let output = match status {
+        Status::Maintenance => &check.notes,
+        _ => &check.output,
+    };
+
+    CheckRow {
+        check: check.id.to_string(),
+        node: check.node.to_string(),
+        instance: check.instance.to_string(),
+        service: check.service.to_string(),
+        status,
+        output: output.to_string(),
+        name: check.name.to_string(),
+        kind: check.kind.to_string(),
+        interval: check.interval.to_string(),
+        timeout: check.timeout.to_string(),
+        notes: check.notes.to_string(),
+    }
 }
 
 /// The output of the check that determines the status; empty if all checks pass.
 fn reason(checks: &[&HealthCheck]) -> String {
-    let combined = status(checks);
+    let combined = Status::of(checks);
     match (
         combined,
-        checks.iter().find(|check| status(&[check]) == combined),
+        checks.iter().find(|check| Status::of(&[check]) == combined),
     ) {
-        ("passing", _) | (_, None) => String::new(),
-        ("maintenance", Some(check)) => check.notes.to_string(),
+        (Status::Passing, _) | (_, None) => String::new(),
+        (Status::Maintenance, Some(check)) => check.notes.to_string(),
         (_, Some(check)) if check.output.is_empty() => check.id.to_string(),
         (_, Some(check)) => format!("{}: {}", check.id, first_line(&check.output)),
     }

@@ -6,7 +6,7 @@ use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use clap::Subcommand;
 use serde::Deserialize;
-use serde_json::Value;
+use serde::de::IgnoredAny;
 
 use super::decisions::{self, Expiry};
 use super::history::{History, changes};
@@ -14,7 +14,7 @@ use super::instance::Which;
 use super::listing::Listing;
 use super::maintenance::Maintenance;
 use super::model::{self, Definition, Node, unknown};
-use super::rows::{self, INSTANCES, SERVICES};
+use super::rows::{self, INSTANCES, InstanceRow, SERVICES};
 use crate::check_output::fill_outputs;
 use crate::client::{ClientFlags, Target, decode};
 use crate::confirm::Consent;
@@ -122,7 +122,7 @@ struct EntryNode {
 }
 
 impl Entry {
-    fn row(&self) -> Value {
+    fn row(&self) -> InstanceRow {
         let checks: Vec<&HealthCheck> = self.checks.iter().collect();
         rows::instance(&self.node.node, &self.node.address, &self.service, &checks)
     }
@@ -213,7 +213,7 @@ async fn get(service: &str, listing: &Listing) -> CommandResult {
         return Err(Failure::new(Kind::Denied, text).hint(hint));
     }
     if entries.is_empty() {
-        let all: BTreeMap<String, Value> = api
+        let all: BTreeMap<String, IgnoredAny> = api
             .json("listing services", Target::new("/v1/catalog/services"))
             .await?;
         return Err(unknown(
