@@ -17,23 +17,19 @@ pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, 
     let program = binaries::control();
     let flags = [&["-server", "-bootstrap-expect", "3"], flags].concat();
 
-    let start = |name: &str, inside: bool| {
-        let (address, command) = if inside {
-            (&network.far, network.inside(&program))
-        } else {
-            (&network.near, Command::new(&program))
-        };
-        Member::at(
-            address,
-            command,
-            name,
-            folder,
-            &flags,
-            r#"{"limits": {"http_max_conns_per_client": 1000}}"#,
-        )
-    };
+    let settings = r#"{"limits": {"http_max_conns_per_client": 1000}}"#;
+    let hosts = [
+        ("s1", &network.far, network.inside(&program)),
+        ("s2", &network.near, Command::new(&program)),
+        ("s3", &network.near, Command::new(&program)),
+    ];
+    let servers: Vec<Member> = hosts
+        .into_iter()
+        .map(|(name, address, command)| {
+            Member::at(address, command, name, folder, &flags, settings)
+        })
+        .collect();
 
-    let servers = vec![start("s1", true), start("s2", false), start("s3", false)];
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     servers.iter().for_each(wait_for_leader);

@@ -243,20 +243,23 @@ async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
 fn pack(path: &Path, folder: &str, pieces: &[Piece]) -> Result<(), Failure> {
     let failed =
         |error| Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error);
-    let write = || -> std::io::Result<()> {
-        let file = private_files::create(path)?;
-        let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(
-            file,
-            flate2::Compression::default(),
-        ));
-        for (name, bytes) in pieces {
-            let mut header = tar::Header::new_gnu();
-            header.set_size(bytes.len() as u64);
-            header.set_mode(0o600);
-            header.set_cksum();
-            tar.append_data(&mut header, format!("{folder}/{name}"), bytes.as_slice())?;
-        }
-        tar.into_inner()?.finish()?.sync_all()
-    };
-    write().map_err(failed)
+    write_archive(path, folder, pieces).map_err(failed)
+}
+
+/// Writes a compressed tar file that only its owner can read, with the pieces below `folder`.
+fn write_archive(path: &Path, folder: &str, pieces: &[Piece]) -> std::io::Result<()> {
+    let file = private_files::create(path)?;
+    let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(
+        file,
+        flate2::Compression::default(),
+    ));
+
+    for (name, bytes) in pieces {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o600);
+        header.set_cksum();
+        tar.append_data(&mut header, format!("{folder}/{name}"), bytes.as_slice())?;
+    }
+    tar.into_inner()?.finish()?.sync_all()
 }

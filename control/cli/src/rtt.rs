@@ -43,20 +43,8 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
     };
 
     let known = coordinates(&api, rtt.wan).await?;
-    let of = |name: &str| {
-        let found = known
-            .iter()
-            .find(|(node, _)| node.eq_ignore_ascii_case(name))
-            .map(|(_, coordinate)| coordinate);
-        found.ok_or_else(|| {
-            Failure::new(
-                Kind::NotFound,
-                format!("Could not find a coordinate for node {name:?}"),
-            )
-        })
-    };
+    let seconds = coordinate_of(&known, &rtt.from)?.distance(coordinate_of(&known, &to)?);
 
-    let seconds = of(&rtt.from)?.distance(of(&to)?);
     let source = if rtt.wan { "WAN" } else { "LAN" };
     print_line(format!(
         "Estimated {} <-> {to} rtt: {:.3} ms (using {source} coordinates)",
@@ -64,6 +52,22 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
         seconds * 1000.0
     ))?;
     Ok(0)
+}
+
+fn coordinate_of<'a>(
+    known: &'a [(String, Coordinate)],
+    name: &str,
+) -> Result<&'a Coordinate, Failure> {
+    let found = known
+        .iter()
+        .find(|(node, _)| node.eq_ignore_ascii_case(name))
+        .map(|(_, coordinate)| coordinate);
+    found.ok_or_else(|| {
+        Failure::new(
+            Kind::NotFound,
+            format!("Could not find a coordinate for node {name:?}"),
+        )
+    })
 }
 
 /// The coordinates by the name of the node, which is NODE.DATACENTER for `wan`.

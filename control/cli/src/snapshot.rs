@@ -327,29 +327,29 @@ struct Stored {
 
 /// The snapshots of a directory, the newest last.
 fn stored_in(directory: &Path) -> Result<Vec<Stored>, Failure> {
-    let read = || -> std::io::Result<Vec<Stored>> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(directory)? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|end| end == "snap") && path.is_file() {
-                let metadata = path.metadata()?;
-                files.push(Stored {
-                    path,
-                    saved: metadata.modified()?,
-                    size: metadata.len(),
-                });
-            }
-        }
-        Ok(files)
-    };
-
-    let mut files = match read() {
+    let mut files = match snapshot_files(directory) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             return Err(no_snapshot(directory));
         }
         other => other.map_err(failed("reading", directory))?,
     };
     files.sort_by(|a, b| (a.saved, &a.path).cmp(&(b.saved, &b.path)));
+    Ok(files)
+}
+
+fn snapshot_files(directory: &Path) -> std::io::Result<Vec<Stored>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|end| end == "snap") && path.is_file() {
+            let metadata = path.metadata()?;
+            files.push(Stored {
+                path,
+                saved: metadata.modified()?,
+                size: metadata.len(),
+            });
+        }
+    }
     Ok(files)
 }
 

@@ -236,22 +236,6 @@ fn create_cert(
 /// Saves a certificate and its key as new files named after `stem`, and returns the lines to print.
 /// The key is written first, so that an existing certificate always has its key.
 fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Error> {
-    let write = |name: String, content: &str, mode: u32| {
-        let path = folder.join(&name);
-        let written = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&path)
-            .and_then(|mut file| {
-                file.write_all(content.as_bytes())?;
-                file.sync_all()
-            });
-        written
-            .map(|()| format!("==> Saved {name}"))
-            .map_err(|source| Error::Write { path, source })
-    };
-
     // An existing certificate is refused before the key is written. Otherwise the new key would be
     // left beside the certificate of another key.
     let certificate = folder.join(format!("{stem}.pem"));
@@ -263,11 +247,28 @@ fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Erro
         });
     }
 
-    let key = write(format!("{stem}-key.pem"), &issued.key, 0o600)?;
+    let key = save(folder, &format!("{stem}-key.pem"), &issued.key, 0o600)?;
     Ok(vec![
-        write(format!("{stem}.pem"), &issued.certificate, 0o644)?,
+        save(folder, &format!("{stem}.pem"), &issued.certificate, 0o644)?,
         key,
     ])
+}
+
+/// Creates a file that must not exist yet, and returns the line to print.
+fn save(folder: &Path, name: &str, content: &str, mode: u32) -> Result<String, Error> {
+    let path = folder.join(name);
+    let written = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&path)
+        .and_then(|mut file| {
+            file.write_all(content.as_bytes())?;
+            file.sync_all()
+        });
+    written
+        .map(|()| format!("==> Saved {name}"))
+        .map_err(|source| Error::Write { path, source })
 }
 
 #[cfg(test)]

@@ -41,23 +41,24 @@ impl CopiedRow {
     /// credentials.
     #[must_use]
     pub fn without_probes(&self) -> CopiedRow {
-        let shown = |check: &Arc<Check>| {
-            let mut check = Check::clone(check);
-            if let Some(definition) = &mut check.definition {
-                definition.probe = Probe::Ttl {
-                    ttl: std::time::Duration::ZERO,
-                };
-            }
-            if check.owner == CheckOwner::Agent {
-                check.shown_definition = Text::default();
-            }
-            Arc::new(check)
-        };
         CopiedRow {
-            checks: self.checks.iter().map(shown).collect(),
+            checks: self.checks.iter().map(without_probe).collect(),
             ..self.clone()
         }
     }
+}
+
+fn without_probe(check: &Arc<Check>) -> Arc<Check> {
+    let mut check = Check::clone(check);
+    if let Some(definition) = &mut check.definition {
+        definition.probe = Probe::Ttl {
+            ttl: std::time::Duration::ZERO,
+        };
+    }
+    if check.owner == CheckOwner::Agent {
+        check.shown_definition = Text::default();
+    }
+    Arc::new(check)
 }
 
 impl Registry {

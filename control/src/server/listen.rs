@@ -162,19 +162,18 @@ async fn bind_gossip(config: &Config) -> Result<(UdpSocket, TcpListener), Error>
 /// configurations for releases up to 0.3.0 name ports that were not opened, and several development
 /// nodes have the same default.
 fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
-    let open = |address: &SocketAddr| match listen(*address) {
-        Ok(listener) => Some(listener),
-        Err(error) => {
-            let error = &error as &dyn std::error::Error;
-            warn!(
+    let mut listeners = Vec::new();
+    for address in addresses {
+        match listen(*address) {
+            Ok(listener) => listeners.push(listener),
+            Err(error) => warn!(
                 %address,
-                error,
+                error = &error as &dyn std::error::Error,
                 "gRPC (xDS) is not served here, because the port cannot be opened"
-            );
-            None
+            ),
         }
-    };
-    addresses.iter().filter_map(open).collect()
+    }
+    listeners
 }
 
 /// Listens with a backlog that is large enough for all clients to reconnect at once.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use callboard_cluster::Error;
 use callboard_cluster::links::{Body, LinkError, whole_body};
 use callboard_proto::Index;
@@ -126,20 +127,8 @@ pub(crate) async fn to_primary(
 
     // The caller's `?cas` is an index of this datacenter, so the primary's is looked up.
     // The look-up has the headers of the request, and so its token.
-    let mut lookup = head(call, route, target)?;
-    let read = |path: String| async {
-        *lookup.method_mut() = Method::GET;
-        *lookup.uri_mut() = path
-            .try_into()
-            .map_err(|_uri_too_long| Failure::BadRequest("the name is too long".to_owned()))?;
-        let response = api
-            .links
-            .fetch(&primary, lookup.map(|()| whole_body("")))
-            .await;
-        Ok(response
-            .map_err(|error| Failure::Refused(error.to_string()))?
-            .into_body())
-    };
+    let lookup = head(call, route, target)?;
+    let read = |path| read_in(api, &primary, lookup, path);
     let target = with_index_of_home(call, target, read).await?;
 
     let mut head = head(call, route, &target)?;
@@ -156,6 +145,27 @@ pub(crate) async fn to_primary(
         api.replication.caught_up(index).await;
     }
     Ok(response)
+}
+
+/// Reads `path` in another datacenter, with the headers of `request`.
+async fn read_in(
+    api: &Api,
+    datacenter: &str,
+    mut request: Request<()>,
+    path: String,
+) -> Result<Bytes, Failure> {
+    *request.method_mut() = Method::GET;
+    *request.uri_mut() = path
+        .try_into()
+        .map_err(|_uri_too_long| Failure::BadRequest("the name is too long".to_owned()))?;
+
+    let response = api
+        .links
+        .fetch(datacenter, request.map(|()| whole_body("")))
+        .await;
+    Ok(response
+        .map_err(|error| Failure::Refused(error.to_string()))?
+        .into_body())
 }
 
 /// Refuses a global write while replication does not work: it would succeed in the primary without

@@ -183,29 +183,32 @@ pub(super) fn check_absent(path: &Path) -> Result<(), Failure> {
 
 /// Creates a directory that only its owner can read, with these paths and contents.
 pub(super) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Result<(), Failure> {
-    let write = || -> io::Result<()> {
-        let parent = folder
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty())
-            .unwrap_or(Path::new("."));
-        fs::create_dir_all(parent)?;
-        // The files are written and synced in a draft beside the directory, which one rename
-        // publishes.
-        let mut draft = tempfile::Builder::new()
-            .permissions(fs::Permissions::from_mode(0o700))
-            .tempdir_in(parent)?;
-        for (name, text) in files {
-            let path = draft.path().join(name);
-            path.parent().map_or(Ok(()), fs::create_dir_all)?;
-            let mut file = private_files::create(&path)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-        }
-        private_files::rename(draft.path(), folder)?;
-        draft.disable_cleanup(true);
-        Ok(())
-    };
-    write().map_err(|error| failed("writing", folder, &error))
+    write_atomically(folder, files).map_err(|error| failed("writing", folder, &error))
+}
+
+fn write_atomically(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> io::Result<()> {
+    let parent = folder
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    fs::create_dir_all(parent)?;
+
+    // The files are written and synced in a draft beside the directory, which one rename
+    // publishes.
+    let mut draft = tempfile::Builder::new()
+        .permissions(fs::Permissions::from_mode(0o700))
+        .tempdir_in(parent)?;
+    for (name, text) in files {
+        let path = draft.path().join(name);
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let mut file = private_files::create(&path)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+    }
+
+    private_files::rename(draft.path(), folder)?;
+    draft.disable_cleanup(true);
+    Ok(())
 }
 
 /// Creates or replaces one file that only its owner can read.

@@ -112,29 +112,30 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
         .map(|row| row.key.to_string())
         .collect();
 
-    // A locked key would lose its holder, and an existing one would be overwritten.
-    let step = |row: KvShown| {
+    let mut steps = Vec::new();
+    for row in rows {
         let to = row.key.replacen(from, to, 1);
-        if !row.session.is_empty() {
-            let text = format!(
-                "{} is locked by the session {}; nothing was moved",
-                row.key, row.session
-            );
-            return Err(Failure::new(Kind::Conflict, text)
-                .hint("`callboard session list` shows its holder"));
-        }
-        if taken.contains(&to) {
-            let hint = format!(
-                "compare them with `callboard kv diff {} {to}`, and delete one",
-                row.key
-            );
-            return Err(
-                Failure::new(Kind::Conflict, format!("{to} exists; nothing was moved")).hint(hint),
-            );
-        }
-        Ok(Step { row, to })
-    };
-    rows.into_iter().map(step).collect()
+        check_movable(&row, &to, &taken)?;
+        steps.push(Step { row, to });
+    }
+    Ok(steps)
+}
+
+/// Refuses to move a locked key, which would lose its holder, and to overwrite a `taken` name.
+fn check_movable(row: &KvShown, to: &str, taken: &BTreeSet<String>) -> Result<(), Failure> {
+    let KvShown { key, session, .. } = row;
+    if !session.is_empty() {
+        let text = format!("{key} is locked by the session {session}; nothing was moved");
+        let hint = "`callboard session list` shows its holder";
+        return Err(Failure::new(Kind::Conflict, text).hint(hint));
+    }
+
+    if taken.contains(to) {
+        let text = format!("{to} exists; nothing was moved");
+        let hint = format!("compare them with `callboard kv diff {key} {to}`, and delete one");
+        return Err(Failure::new(Kind::Conflict, text).hint(hint));
+    }
+    Ok(())
 }
 
 /// Moves as many of the first keys as one transaction takes, and returns their number.

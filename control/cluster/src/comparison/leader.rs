@@ -86,26 +86,30 @@ async fn compare_regularly(cluster: &Cluster, term: u64) {
 fn participants(cluster: &Cluster) -> Vec<Participant> {
     let status = cluster.status();
     let members = cluster.members();
-    let participant = |peer: &Peer| {
-        let member = members
-            .by_raft_id(peer.id)
-            .filter(|member| member.is_up() && peer.id != status.node_id)?;
-        let stated = cluster.gossip.statement(peer.id)?;
-        (stated.release == RELEASE && stated.reads == NEWEST_COMMANDS && !stated.observes).then(
-            || Participant {
+
+    let mut participants = Vec::new();
+    for peer in status.voters.iter().chain(&status.learners) {
+        let Some(member) = members.by_raft_id(peer.id) else {
+            continue;
+        };
+        let Some(stated) = cluster.gossip.statement(peer.id) else {
+            continue;
+        };
+
+        // Another release may hash the same registry differently. A client agent that only
+        // observes has no copy of it.
+        let is_comparable =
+            stated.release == RELEASE && stated.reads == NEWEST_COMMANDS && !stated.observes;
+        if peer.id != status.node_id && member.is_up() && is_comparable {
+            participants.push(Participant {
                 peer: peer.clone(),
                 votes: status.voters.contains(peer),
                 incarnation: member.info.incarnation,
                 diverged: stated.diverged,
-            },
-        )
-    };
-    status
-        .voters
-        .iter()
-        .chain(&status.learners)
-        .filter_map(participant)
-        .collect()
+            });
+        }
+    }
+    participants
 }
 
 /// Compares the registries of all members with the leader's, and starts a repair if they differ.

@@ -95,25 +95,22 @@ pub(crate) fn replaced_voters(
     members: &MemberList,
     names: &HashMap<u64, String>,
 ) -> Vec<u64> {
-    let is_replaced = |voter: &&Peer| {
-        let returned = |member: &Member| {
-            let same_name = names
-                .get(&voter.id)
-                .is_some_and(|name| *name == member.info.folded_name());
-            member.is_up()
-                && member.info.is_server()
-                && (same_name || member.info.rpc.to_string() == voter.address)
-        };
-        voter.id != status.node_id
-            && members.by_raft_id(voter.id).is_none()
-            && members.iter().any(returned)
-    };
     status
         .voters
         .iter()
-        .filter(is_replaced)
+        .filter(|voter| voter.id != status.node_id && members.by_raft_id(voter.id).is_none())
+        .filter(|voter| members.iter().any(|member| replaces(member, voter, names)))
         .map(|voter| voter.id)
         .collect()
+}
+
+/// Whether `member` is a running server with the name or the address that `voter` had.
+fn replaces(member: &Member, voter: &Peer, names: &HashMap<u64, String>) -> bool {
+    let same_name = names
+        .get(&voter.id)
+        .is_some_and(|name| *name == member.info.folded_name());
+    let same_address = member.info.rpc.to_string() == voter.address;
+    member.is_up() && member.info.is_server() && (same_name || same_address)
 }
 
 #[cfg(test)]

@@ -15,53 +15,50 @@ use crate::gossip::{MemberList, MemberStatus};
 use crate::handle::Cluster;
 use crate::rpc::{LeaderRequest, LeaderResult, RequestError};
 
-/// Determines the health of each server, on the leader.
+/// Determines the health of a server, on the leader.
 fn assess(
-    servers: Vec<ServerInfo>,
+    server: ServerInfo,
     status: &Status,
     followers: &[Follower],
     members: &MemberList,
     settings: &AutopilotSettings,
-) -> Vec<ServerHealth> {
-    let row = |server: ServerInfo| {
-        let is_leader = server.raft_id == status.node_id;
-        let follower = followers
-            .iter()
-            .find(|follower| follower.id == server.raft_id);
-        let member = members
-            .by_raft_id(server.raft_id)
-            .map(|member| member.status);
+) -> ServerHealth {
+    let is_leader = server.raft_id == status.node_id;
+    let follower = followers
+        .iter()
+        .find(|follower| follower.id == server.raft_id);
+    let member = members
+        .by_raft_id(server.raft_id)
+        .map(|member| member.status);
 
-        // The leader does not replicate to itself, so its own values come from its status.
-        let last_contact = if is_leader {
-            Some(Duration::ZERO)
-        } else {
-            follower.and_then(|follower| follower.silence)
-        };
-        let last_term = if is_leader {
-            status.term
-        } else {
-            follower.map_or(0, |follower| follower.matched_term)
-        };
-
-        // A healthy server is alive for gossip, responds to Raft in time, and is near the end of
-        // the leader's log.
-        let responds = member == Some(MemberStatus::Alive)
-            && last_contact.is_some_and(|time| time <= settings.contact_max);
-        let caught_up = last_term == status.term
-            && server.last_index.saturating_add(settings.trailing_max) >= status.last_log;
-        let healthy = is_leader || (responds && caught_up);
-        ServerHealth {
-            server,
-            member,
-            last_contact,
-            last_term,
-            healthy,
-            // The caller fills this in from the history of the server's health.
-            since: Duration::ZERO,
-        }
+    // The leader does not replicate to itself, so its own values come from its status.
+    let last_contact = if is_leader {
+        Some(Duration::ZERO)
+    } else {
+        follower.and_then(|follower| follower.silence)
     };
-    servers.into_iter().map(row).collect()
+    let last_term = if is_leader {
+        status.term
+    } else {
+        follower.map_or(0, |follower| follower.matched_term)
+    };
+
+    // A healthy server is alive for gossip, responds to Raft in time, and is near the end of
+    // the leader's log.
+    let responds = member == Some(MemberStatus::Alive)
+        && last_contact.is_some_and(|time| time <= settings.contact_max);
+    let caught_up = last_term == status.term
+        && server.last_index.saturating_add(settings.trailing_max) >= status.last_log;
+    let healthy = is_leader || (responds && caught_up);
+    ServerHealth {
+        server,
+        member,
+        last_contact,
+        last_term,
+        healthy,
+        // The caller fills this in from the history of the server's health.
+        since: Duration::ZERO,
+    }
 }
 
 impl Cluster {
@@ -104,13 +101,12 @@ impl Cluster {
 
         let status = self.status();
         let followers = self.forwarder.raft.followers();
-        let mut servers = assess(
-            self.servers(),
-            &status,
-            &followers,
-            &self.members(),
-            settings,
-        );
+        let members = self.members();
+        let mut servers: Vec<ServerHealth> = self
+            .servers()
+            .into_iter()
+            .map(|server| assess(server, &status, &followers, &members, settings))
+            .collect();
 
         // A server whose registry has diverged from that of the leader still responds and stores
         // entries. But it serves nothing, so it is not healthy.
@@ -183,8 +179,9 @@ mod tests {
         };
         let settings = AutopilotSettings::default();
         let check = |members: &MemberList, last_index, follower, healthy: bool, why| {
-            let servers = vec![server(1, 1000), server(2, last_index)];
-            let rows = assess(servers, &status, &[follower], members, &settings);
+            let followers = [follower];
+            let rows = [server(1, 1000), server(2, last_index)]
+                .map(|server| assess(server, &status, &followers, members, &settings));
             assert_eq!(
                 rows.iter().map(|row| row.healthy).collect::<Vec<_>>(),
                 [true, healthy],
@@ -272,19 +269,15 @@ mod tests {
             ..Status::default()
         };
         let health = |answering: &[u64], settled| {
-            let servers = (1..=3).map(|id| server(id, 1000)).collect();
+            let settings = AutopilotSettings::default();
             let followers: Vec<_> = answering
                 .iter()
                 .map(|id| follower(*id, 7, Some(0)))
                 .collect();
             Health {
-                servers: assess(
-                    servers,
-                    &status,
-                    &followers,
-                    &members,
-                    &AutopilotSettings::default(),
-                ),
+                servers: (1..=3)
+                    .map(|id| assess(server(id, 1000), &status, &followers, &members, &settings))
+                    .collect(),
                 settled,
             }
         };

@@ -1,7 +1,10 @@
 //! Listing the servers of the Raft cluster, removing one, and transferring leadership.
 
+use callboard_consensus::{Peer, Status};
+
 use super::server_info::ServerInfo;
 use crate::error::Error;
+use crate::gossip::MemberList;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
 use crate::rpc::{LeaderRequest, LeaderResult};
@@ -12,27 +15,6 @@ impl Cluster {
     pub fn servers(&self) -> Vec<ServerInfo> {
         let members = self.members();
         let status = self.status.borrow();
-        let row = |peer: &callboard_consensus::Peer, voter| {
-            // The log may name a server that gossip does not list. It is shown without a name.
-            let info = members.by_raft_id(peer.id).map(|member| &member.info);
-            let last_index = if peer.id == status.node_id {
-                status.last_log
-            } else {
-                status.matched.get(&peer.id).copied().unwrap_or(0)
-            };
-            ServerInfo {
-                raft_id: peer.id,
-                id: info.map_or_else(|| node_uuid(peer.id), |info| info.node_id.clone()),
-                name: info.map(|info| info.name.clone()).unwrap_or_default(),
-                address: self.address_of(peer),
-                leader: status
-                    .leader
-                    .as_ref()
-                    .is_some_and(|leader| leader.id == peer.id),
-                voter,
-                last_index,
-            }
-        };
 
         // A read replica is a learner too, but never becomes a voter.
         let is_server = |id| {
@@ -40,13 +22,45 @@ impl Cluster {
                 .by_raft_id(id)
                 .is_some_and(|member| member.info.is_server())
         };
-        let voters = status.voters.iter().map(|peer| row(peer, true));
+        let voters = status
+            .voters
+            .iter()
+            .map(|peer| self.server_info(peer, true, &status, &members));
         let learners = status
             .learners
             .iter()
             .filter(|peer| is_server(peer.id))
-            .map(|peer| row(peer, false));
+            .map(|peer| self.server_info(peer, false, &status, &members));
         voters.chain(learners).collect()
+    }
+
+    fn server_info(
+        &self,
+        peer: &Peer,
+        voter: bool,
+        status: &Status,
+        members: &MemberList,
+    ) -> ServerInfo {
+        // The log may name a server that gossip does not list. It is shown without a name.
+        let info = members.by_raft_id(peer.id).map(|member| &member.info);
+        let last_index = if peer.id == status.node_id {
+            status.last_log
+        } else {
+            status.matched.get(&peer.id).copied().unwrap_or(0)
+        };
+
+        ServerInfo {
+            raft_id: peer.id,
+            id: info.map_or_else(|| node_uuid(peer.id), |info| info.node_id.clone()),
+            name: info.map(|info| info.name.clone()).unwrap_or_default(),
+            address: self.address_of(peer),
+            leader: status
+                .leader
+                .as_ref()
+                .is_some_and(|leader| leader.id == peer.id),
+            voter,
+            last_index,
+        }
     }
 
     /// Removes a server from the Raft cluster.

@@ -37,23 +37,24 @@ pub async fn watch(all: Vec<Arc<Tls>>, stop: CancellationToken) {
 /// Of the certificates of a node and the CAs that have signed them, the one that expires first.
 #[must_use]
 pub fn first_to_expire(all: &[Arc<Tls>]) -> Option<Certificate> {
-    let with_ca = |tls: &Arc<Tls>| {
-        let own = Certificate::from_der(&tls.own_certificate()?)?;
-        let (roots, _) = tls.credentials();
-        let issuers = roots
-            .iter()
-            .filter_map(|root| Certificate::from_der(root))
-            .filter(|it| it.subject == own.origin.0);
-        Some(
-            issuers
-                .max_by_key(|ca| ca.not_after)
-                .filter(|ca| ca.not_after < own.not_after)
-                .unwrap_or(own),
-        )
-    };
     all.iter()
-        .filter_map(with_ca)
+        .filter_map(|tls| first_in_chain(tls))
         .min_by_key(|certificate| certificate.not_after)
+}
+
+/// The certificate of `tls`, or that of its CA if that expires earlier.
+fn first_in_chain(tls: &Tls) -> Option<Certificate> {
+    let own = Certificate::from_der(&tls.own_certificate()?)?;
+    let (roots, _) = tls.credentials();
+    let issuers = roots
+        .iter()
+        .filter_map(|root| Certificate::from_der(root))
+        .filter(|it| it.subject == own.origin.0);
+
+    // A renewed CA may be listed beside its former certificate, and one valid issuer is enough.
+    let issuer = issuers.max_by_key(|ca| ca.not_after);
+    let earlier = issuer.filter(|ca| ca.not_after < own.not_after);
+    Some(earlier.unwrap_or(own))
 }
 
 /// Reloads all certificates now.

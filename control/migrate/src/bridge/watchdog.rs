@@ -77,23 +77,29 @@ impl Cover {
             ),
         );
 
+        writes
+            .chunks(NODES)
+            .map(|writes| self.transaction(writes))
+            .collect()
+    }
+
+    /// The id and the body of the transaction with these writes.
+    fn transaction(&self, writes: &[Value]) -> (String, String) {
+        let id = format!(
+            "{:016x}",
+            digest(&[json!([writes, self.secret]).to_string().as_bytes()])
+        );
+
         // The guards make a transaction fail while a bridge is alive, and after it has succeeded
         // once, because it deletes the key that arms it.
-        let transaction = |writes: &[Value]| {
-            let id = format!(
-                "{:016x}",
-                digest(&[json!([writes, self.secret]).to_string().as_bytes()])
-            );
-            let armed = format!("{ARMED}{id}");
-            let guards = [
-                ("check-not-exists", ALIVE),
-                ("get", &armed),
-                ("delete", &armed),
-            ];
-            let guards = guards.map(|(verb, key)| json!({"KV": {"Verb": verb, "Key": key}}));
-            (id, json!([&guards, writes].concat()).to_string())
-        };
-        writes.chunks(NODES).map(transaction).collect()
+        let armed = format!("{ARMED}{id}");
+        let guards = [
+            ("check-not-exists", ALIVE),
+            ("get", &armed),
+            ("delete", &armed),
+        ];
+        let guards = guards.map(|(verb, key)| json!({"KV": {"Verb": verb, "Key": key}}));
+        (id, json!([&guards, writes].concat()).to_string())
     }
 }
 
@@ -218,24 +224,7 @@ pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<Str
     let doing = "removing it";
     // Without these keys, a watchdog that cannot be removed does nothing.
     store::erase(remote, ARMED).await?;
-    let remove = async |agent: &Remote| {
-        let removed = agent
-            .put(
-                doing,
-                Target::of("/v1/agent/service/deregister/", BRIDGE),
-                "",
-            )
-            .await;
-        // Versions differ in their response for a service that is already gone, so an error counts
-        // only if the agent still lists the service.
-        let services: BTreeMap<String, Value> =
-            agent.json(doing, Target::new("/v1/agent/services")).await?;
-        if services.contains_key(BRIDGE) {
-            removed.map(drop)
-        } else {
-            Ok(())
-        }
-    };
+    let remove = async |agent: &Remote| remove_at(agent, doing).await;
     let results = servers::at_each(remote, urls, remove).await;
 
     // An agent that was not reached has left its service in the catalog.
@@ -250,4 +239,25 @@ pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<Str
         .into_iter()
         .filter_map(|(url, result)| Some(format!("the watchdog at {url}: {}", result.err()?)))
         .collect())
+}
+
+/// Deregisters the watchdogs' service at one agent.
+async fn remove_at(agent: &Remote, doing: &str) -> Result<(), Error> {
+    let removed = agent
+        .put(
+            doing,
+            Target::of("/v1/agent/service/deregister/", BRIDGE),
+            "",
+        )
+        .await;
+
+    // Versions differ in their response for a service that is already gone, so an error counts
+    // only if the agent still lists the service.
+    let services: BTreeMap<String, Value> =
+        agent.json(doing, Target::new("/v1/agent/services")).await?;
+    if services.contains_key(BRIDGE) {
+        removed.map(drop)
+    } else {
+        Ok(())
+    }
 }

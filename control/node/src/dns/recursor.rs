@@ -176,23 +176,29 @@ async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> 
         return Vec::new();
     };
 
-    // Only addresses of the requested family are passed on, with the aliases that lead to them.
-    let usable = |record: hickory_proto::rr::Record| {
-        let data = match record.data {
-            RData::A(address) if asked == RecordType::A => RecordData::A(Ipv4Addr::from(address)),
-            RData::AAAA(address) if asked == RecordType::Aaaa => {
-                RecordData::Aaaa(Ipv6Addr::from(address))
-            }
-            RData::CNAME(target) => RecordData::Cname(plain(&target.0)?),
-            _ => return None,
-        };
-        Some(Record {
-            name: plain(&record.name)?,
-            ttl: record.ttl,
-            data,
-        })
+    reply
+        .answers
+        .into_iter()
+        .filter_map(|record| address_or_alias(record, asked))
+        .collect()
+}
+
+/// Converts a recursor's record if it is an address of the requested family, or an alias that may
+/// lead to one.
+fn address_or_alias(record: hickory_proto::rr::Record, asked: RecordType) -> Option<Record> {
+    let data = match record.data {
+        RData::A(address) if asked == RecordType::A => RecordData::A(Ipv4Addr::from(address)),
+        RData::AAAA(address) if asked == RecordType::Aaaa => {
+            RecordData::Aaaa(Ipv6Addr::from(address))
+        }
+        RData::CNAME(target) => RecordData::Cname(plain(&target.0)?),
+        _ => return None,
     };
-    reply.answers.into_iter().filter_map(usable).collect()
+    Some(Record {
+        name: plain(&record.name)?,
+        ttl: record.ttl,
+        data,
+    })
 }
 
 /// A name as text; `None` if it would need escapes.

@@ -114,7 +114,7 @@ impl ChildProcess {
     /// # Errors
     /// If the system cannot start it.
     pub(crate) fn piped(command: Command) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
-        ChildProcess::spawn_piped(command, Stdio::null())
+        ChildProcess::spawn_piped(command, Stdio::null()).map_err(ProgramError::Start)
     }
 
     /// As [`ChildProcess::piped`], with bytes on standard input.
@@ -125,7 +125,8 @@ impl ChildProcess {
         command: Command,
         input: Vec<u8>,
     ) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
-        let (mut program, output) = ChildProcess::spawn_piped(command, Stdio::piped())?;
+        let (mut program, output) =
+            ChildProcess::spawn_piped(command, Stdio::piped()).map_err(ProgramError::Start)?;
         if let Some(mut pipe) = program.child.stdin.take() {
             // The write fails if the program does not read all of its input, which it is free to
             // do.
@@ -137,26 +138,24 @@ impl ChildProcess {
     fn spawn_piped(
         mut command: Command,
         input: Stdio,
-    ) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
-        let start = || {
-            let (reader, writer) = io::pipe()?;
-            // Before the start: a failure afterwards would leave a process running unobserved.
-            let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
-            command
-                .stdout(writer.try_clone()?)
-                .stderr(writer)
-                .stdin(input);
-            // Dropping the command closes our copies of the writing end, so that the pipe ends with
-            // the processes.
-            Ok((
-                ChildProcess::spawn(command)?,
-                ProcessOutput {
-                    pipe,
-                    is_open: true,
-                },
-            ))
-        };
-        start().map_err(ProgramError::Start)
+    ) -> io::Result<(ChildProcess, ProcessOutput)> {
+        let (reader, writer) = io::pipe()?;
+        // Before the start: a failure afterwards would leave a process running unobserved.
+        let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
+        command
+            .stdout(writer.try_clone()?)
+            .stderr(writer)
+            .stdin(input);
+
+        // Dropping the command closes our copies of the writing end, so that the pipe ends with
+        // the processes.
+        Ok((
+            ChildProcess::spawn(command)?,
+            ProcessOutput {
+                pipe,
+                is_open: true,
+            },
+        ))
     }
 
     fn spawn(mut command: Command) -> io::Result<ChildProcess> {

@@ -611,7 +611,20 @@ impl Entries {
     /// Forgets deregistered entries that the registry does not have, and checks of services that
     /// other clients registered and that are gone. Returns their keys.
     pub(super) fn forget_gone(&mut self, registry: &Registry) -> Vec<Key> {
-        let is_gone = |key: &Key, entry: &Entry| match entry {
+        let gone: Vec<Key> = self
+            .by_key
+            .iter()
+            .filter(|(key, entry)| self.is_gone(key, entry, registry))
+            .map(|(key, _)| key.clone())
+            .collect();
+        for key in &gone {
+            self.by_key.remove(key);
+        }
+        gone
+    }
+
+    fn is_gone(&self, key: &Key, entry: &Entry, registry: &Registry) -> bool {
+        match entry {
             Entry::Deregistered(_) => !self.is_in(key, registry),
             Entry::Registered(Registered {
                 instance: None,
@@ -628,18 +641,7 @@ impl Entries {
                     .any(|service| !self.is_in(&service, registry))
             }
             Entry::Registered(_) => false,
-        };
-
-        let gone: Vec<Key> = self
-            .by_key
-            .iter()
-            .filter(|(key, entry)| is_gone(key, entry))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for key in &gone {
-            self.by_key.remove(key);
         }
-        gone
     }
 }
 

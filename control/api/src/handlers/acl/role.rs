@@ -74,21 +74,22 @@ const MISSING: Missing = (StatusCode::NOT_FOUND, "Role not found");
 
 fn list(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let policy = call.params.filled("policy").map(str::to_owned);
-    let shown = move |registry: &Registry, _: &Access| {
-        let wanted = |row: &&Arc<RoleRow>| {
-            policy
-                .as_ref()
-                .is_none_or(|id| row.sources.policies.iter().any(|linked| **linked == **id))
-        };
-        let mut roles: Vec<Role> = registry
-            .acl_roles()
-            .filter(wanted)
-            .map(|row| shown_role(registry, row))
-            .collect();
-        roles.sort_by(|one, other| one.name.cmp(&other.name));
-        roles
-    };
+    let shown = move |registry: &Registry, _: &Access| sorted_roles(registry, policy.as_deref());
     rows::<Roles, _>(&options, AclTopic::Roles, shown)
+}
+
+/// The roles in the order of their names; with a `policy` id, only those that link to it.
+fn sorted_roles(registry: &Registry, policy: Option<&str>) -> Vec<Role> {
+    let wanted = |row: &&Arc<RoleRow>| {
+        policy.is_none_or(|id| row.sources.policies.iter().any(|linked| **linked == *id))
+    };
+    let mut roles: Vec<Role> = registry
+        .acl_roles()
+        .filter(wanted)
+        .map(|row| shown_role(registry, row))
+        .collect();
+    roles.sort_by(|one, other| one.name.cmp(&other.name));
+    roles
 }
 
 fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {

@@ -291,25 +291,31 @@ struct Matched<'a> {
 /// The intentions that can apply to calls of some services.
 fn matched(end: End, names: Vec<String>) -> Query {
     let query = Query::new(topics(), move |registry, _, pretty| {
-        let of = |name: &String| {
-            let found = match end {
-                End::Destination => sorted(registry.intentions_to(name)),
-                End::Source => {
-                    sorted(all(registry).filter(|intention| intention.concerns(End::Source, name)))
-                }
-            };
-            let row = |intention| Matched {
-                shown: show(registry, intention),
-                jwt: registry.required_jwt(intention),
-            };
-            (name.clone(), found.iter().map(row).collect::<Vec<_>>())
-        };
-        Answer::Json(encode(
-            &names.iter().map(of).collect::<BTreeMap<_, _>>(),
-            pretty,
-        ))
+        let by_name: BTreeMap<_, _> = names
+            .iter()
+            .map(|name| (name, matches_of(registry, end, name)))
+            .collect();
+        Answer::Json(encode(&by_name, pretty))
     });
     query.cacheable()
+}
+
+/// The intentions that can apply to calls with the service `name` at this end, by precedence.
+fn matches_of<'a>(registry: &'a Registry, end: End, name: &str) -> Vec<Matched<'a>> {
+    let found = match end {
+        End::Destination => sorted(registry.intentions_to(name)),
+        End::Source => {
+            sorted(all(registry).filter(|intention| intention.concerns(End::Source, name)))
+        }
+    };
+
+    found
+        .iter()
+        .map(|intention| Matched {
+            shown: show(registry, intention),
+            jwt: registry.required_jwt(intention),
+        })
+        .collect()
 }
 
 /// Selects one intention.

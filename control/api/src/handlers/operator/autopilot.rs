@@ -149,7 +149,21 @@ fn since(row: &callboard_cluster::ServerHealth) -> Text {
 /// The health of each server. As in Consul, the status is 429 unless all are healthy.
 async fn health(call: &Call<'_>) -> Result<Response, Failure> {
     let health = servers(call).await?;
-    let one = |row: &callboard_cluster::ServerHealth| ServerHealth {
+
+    let shown = AutopilotHealth {
+        healthy: health.is_healthy(),
+        failure_tolerance: health.tolerance(),
+        servers: health.servers.iter().map(shown_health).collect(),
+    };
+    let mut response = json(&shown, call.pretty());
+    if !shown.healthy {
+        *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+    }
+    Ok(response)
+}
+
+fn shown_health(row: &callboard_cluster::ServerHealth) -> ServerHealth {
+    ServerHealth {
         id: row.server.id.as_str().into(),
         name: row.server.name.as_str().into(),
         address: row.server.address.as_str().into(),
@@ -162,18 +176,7 @@ async fn health(call: &Call<'_>) -> Result<Response, Failure> {
         healthy: row.healthy,
         voter: row.server.voter,
         stable_since: since(row),
-    };
-
-    let shown = AutopilotHealth {
-        healthy: health.is_healthy(),
-        failure_tolerance: health.tolerance(),
-        servers: health.servers.iter().map(one).collect(),
-    };
-    let mut response = json(&shown, call.pretty());
-    if !shown.healthy {
-        *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
     }
-    Ok(response)
 }
 
 fn server_state(row: &callboard_cluster::ServerHealth) -> ServerState {

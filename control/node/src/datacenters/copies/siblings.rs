@@ -24,24 +24,13 @@ type CopiesInUse = Vec<(String, ServiceName, SystemTime)>;
 
 impl Copies {
     pub(super) async fn inform_siblings(&self) {
-        let row = |entry: &Entry| {
-            let read = if entry.is_held() {
-                SystemTime::now()
-            } else {
-                *entry.copy.last_read.lock()
-            };
-            (
-                entry.copy.datacenter.clone(),
-                entry.copy.service.clone(),
-                read,
-            )
-        };
         loop {
-            let wanted: CopiesInUse = self.0.entries.lock().values().map(row).collect();
+            let wanted: CopiesInUse = self.0.entries.lock().values().map(last_use).collect();
             if wanted.is_empty() {
                 self.0.begun.notified().await;
                 continue;
             }
+
             let list =
                 postcard::to_allocvec(&wanted).expect("names and times since 1970 always encode");
             self.links().tell_siblings(PATH, list.into()).await;
@@ -50,6 +39,20 @@ impl Copies {
             _ = tokio::time::timeout(REPEAT, self.0.begun.notified()).await;
         }
     }
+}
+
+/// The datacenter and the service of a copy, and when it was last in use.
+fn last_use(entry: &Entry) -> (String, ServiceName, SystemTime) {
+    let read = if entry.is_held() {
+        SystemTime::now()
+    } else {
+        *entry.copy.last_read.lock()
+    };
+    (
+        entry.copy.datacenter.clone(),
+        entry.copy.service.clone(),
+        read,
+    )
 }
 
 impl LinkHandler for Copies {

@@ -68,24 +68,7 @@ impl Difference {
     /// Names the entries that would be removed or replaced, except those that every cluster begins
     /// with.
     pub(super) fn erased(&self, own: &Rows) -> Vec<String> {
-        let name = |entry: (&GlobalKey, &GlobalRow)| match entry {
-            (_, GlobalRow::Policy(policy)) => {
-                (!is_builtin(&policy.id)).then(|| format!("policy {}", policy.name))
-            }
-            (_, GlobalRow::Role(role)) => Some(format!("role {}", role.name)),
-            (_, GlobalRow::Token(token, _)) => {
-                let is_initial = &*token.accessor == ANONYMOUS
-                    && token.roles.is_empty()
-                    && token.sources == Sources::default();
-                (!is_initial).then(|| format!("token {}", token.accessor))
-            }
-            (_, GlobalRow::Release(release)) => release
-                .in_effect
-                .then(|| format!("the release of {}", release.service)),
-            (GlobalKey::Config(kind, name), _) => Some(format!("{kind} {name}")),
-            _ => Some("the roots of the mesh".to_owned()),
-        };
-        self.outdated(own).filter_map(name).collect()
+        self.outdated(own).filter_map(name_of_loss).collect()
     }
 
     /// Returns the writes that make the replicated entries of this datacenter, `own_rows`, equal to
@@ -149,5 +132,26 @@ impl Difference {
             });
         }
         writes
+    }
+}
+
+/// Names an entry for an operator; `None` if erasing it loses nothing.
+fn name_of_loss(entry: (&GlobalKey, &GlobalRow)) -> Option<String> {
+    match entry {
+        (_, GlobalRow::Policy(policy)) => {
+            (!is_builtin(&policy.id)).then(|| format!("policy {}", policy.name))
+        }
+        (_, GlobalRow::Role(role)) => Some(format!("role {}", role.name)),
+        (_, GlobalRow::Token(token, _)) => {
+            let is_initial = &*token.accessor == ANONYMOUS
+                && token.roles.is_empty()
+                && token.sources == Sources::default();
+            (!is_initial).then(|| format!("token {}", token.accessor))
+        }
+        (_, GlobalRow::Release(release)) => release
+            .in_effect
+            .then(|| format!("the release of {}", release.service)),
+        (GlobalKey::Config(kind, name), _) => Some(format!("{kind} {name}")),
+        _ => Some("the roots of the mesh".to_owned()),
     }
 }
