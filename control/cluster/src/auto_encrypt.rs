@@ -151,8 +151,11 @@ impl AutoEncrypt {
         // This agent may have no certificate yet, so it proves that it belongs to the cluster by
         // encrypting the request with the gossip key.
         let body = cluster.gossip().keyring().encrypt_secret(&encode(&request));
-        let client =
-            RpcClient::new(Arc::new(TcpDialer), Some(self.rpc.of_applicant())).of_agent(&self.node);
+        let client = RpcClient::new(
+            Arc::new(TcpDialer),
+            Some(self.rpc.for_certificate_request()),
+        )
+        .of_agent(&self.node);
         let response = client
             .call_for(cluster.own_token().as_ref(), server, PATH, body, TIMEOUT)
             .await?;
@@ -160,12 +163,13 @@ impl AutoEncrypt {
             return Ok(None);
         };
 
-        // The agent works without the stored copy, so a failure to write it is only a warning.
         let issued = Issued {
             certificate: certificate.chain.clone(),
             key: key.serialize_pem(),
         };
         self.present(&issued)?;
+
+        // The agent works without the stored copy, so a failure to write it is only a warning.
         let stored = serde_json::to_vec(&issued)?;
         if let Some(path) = &self.file
             && let Err(error) = private_files::replace_aside(path, stored).await

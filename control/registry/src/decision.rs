@@ -204,11 +204,11 @@ impl Registry {
             // their row keeps the instance as registered, so that the weights can be reset.
             Some(row) if row.is_about(&registered) => {
                 weights = row.weights(weights);
-                let registered = row.passing.map(|_| registered.clone());
+                let overrides_weights = row.passing.is_some();
                 self.put_decisions(
                     DecisionRow {
                         gone: None,
-                        registered,
+                        registered: overrides_weights.then(|| registered.clone()),
                         ..DecisionRow::clone(&row)
                     },
                     change,

@@ -218,6 +218,7 @@ impl Sources {
             self.tree(origin.clone(), translated)?;
         }
 
+        // Keys of Consul's that have no effect here are set aside in `unneeded`.
         let checked = schema::check::<FileConfig>(tree, &mut self.unneeded);
         let mut tree = match checked {
             Ok(tree) => tree,
@@ -232,6 +233,8 @@ impl Sources {
         for warning in loose::mistaken_durations(&tree) {
             self.warnings.push(format!("{origin}: {warning}"));
         }
+
+        // Services and checks of all sources add up, so they are taken out before the merge.
         if let Err(reason) = self.definitions.take(&mut tree) {
             return Err(ConfigError::Parse { origin, reason });
         }

@@ -1,4 +1,7 @@
 //! Accepts the connections of the admin port, and passes their requests to a function.
+//!
+//! The accept loop of the other ports does not fit: this port must still respond while those are at
+//! their limit of connections, or have closed for a shutdown.
 
 use std::convert::Infallible;
 use std::sync::Arc;

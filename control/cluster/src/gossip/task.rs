@@ -187,8 +187,10 @@ impl GossipTask {
                     Some(request) => self.handle(request),
                     None => return,
                 },
+                // This tick is not about failures. It feeds the network coordinates, and repeats
+                // what this node says about itself, such as its release, in case that was lost.
                 _ = probing.tick(), if has_others => {
-                    self.probe_member();
+                    self.measure_round_trip();
                     self.repeat_statement();
                 }
                 _ = removal.tick() => self.remove_expired_members(),
@@ -261,8 +263,8 @@ impl GossipTask {
         }
     }
 
-    /// Sends a probe to a random member.
-    fn probe_member(&mut self) {
+    /// Sends a probe to a random member, for the network coordinates.
+    fn measure_round_trip(&mut self) {
         let Some(probe) = &mut self.probe else { return };
         let others: Vec<&MemberInfo> = self.foca.iter_members().map(|member| member.id()).collect();
         let Some(member) = fastrand::choice(others) else {

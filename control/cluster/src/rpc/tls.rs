@@ -73,7 +73,7 @@ impl RpcTls {
     }
 
     /// For the request for that certificate.
-    pub(crate) fn of_applicant(&self) -> RpcTls {
+    pub(crate) fn for_certificate_request(&self) -> RpcTls {
         RpcTls {
             protocol: Some(APPLICANT),
             ..self.clone()

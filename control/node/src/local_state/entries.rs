@@ -121,7 +121,8 @@ impl Entries {
     }
 
     /// Returns the keys of all entries of the local state that a write may have changed. An *entry*
-    /// is a service with its checks, or a check of its own.
+    /// is a service with its checks, or a check of its own. The caller updates these entries, and
+    /// marks those whose rows are gone for deregistration.
     fn keys_touched(&self, write: LocalWrite<'_>, effect: &Effect<'_>) -> BTreeSet<Key> {
         let (service, mut checks) = match write {
             LocalWrite::Register(registration) => {
@@ -149,6 +150,7 @@ impl Entries {
         }
 
         // A check that has moved touches the entry that it left and the one that it joined.
+        // `keys` tells `key_of` about a service that this write registers for the first time.
         for id in checks {
             let rows = [effect.before, effect.after]
                 .map(|registry| registry.check(&self.node, id.as_str()));
