@@ -87,6 +87,27 @@ fn an_edit_loses_neither_the_text_nor_the_write_of_another_client() {
 }
 
 #[test]
+fn an_edit_drops_only_the_line_break_that_the_editor_appends() {
+    let shop = Shop::open();
+    for (before, saved, stored) in [
+        ("1", "2\n", "2"),
+        ("1", "2\r\n", "2"),
+        ("a\r\nb", "a\r\nc\r\n", "a\r\nc"),
+        ("1\r\n", "2\r\n", "2\r\n"),
+        ("1\r", "2\r\n", "2\r"),
+    ] {
+        drop(shop.node.http.put("/v1/kv/edited", before).ok());
+
+        let edit = shop.run(&format!(
+            "EDITOR='printf {saved:?} >' callboard kv edit edited"
+        ));
+
+        assert_eq!(edit.code, 0, "{edit:?}");
+        assert_eq!(shop.node.http.get("/v1/kv/edited?raw").text(), stored);
+    }
+}
+
+#[test]
 fn a_locked_key_is_not_moved() {
     let shop = Shop::open();
     let session = shop.node.http.put("/v1/session/create", "").ok().json();

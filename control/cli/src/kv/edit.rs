@@ -45,6 +45,10 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
     // Editors append a line break; a value such as a number must not get that line break.
     if !before.ends_with(b"\n") && after.ends_with(b"\n") {
         after.pop();
+        // The line break may be CRLF. A value that ended with CR keeps it.
+        if !before.ends_with(b"\r") && after.ends_with(b"\r") {
+            after.pop();
+        }
     }
     if after == before {
         print_note("The value is unchanged; nothing was written");
