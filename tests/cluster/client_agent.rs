@@ -156,6 +156,26 @@ fn a_blocked_read_goes_on_at_another_server() {
 }
 
 #[test]
+fn statistics_count_peers_and_name_the_architecture_as_consul_does() {
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let (servers, agent) = cluster(dir.path());
+    let replica = Member::start("replica", dir.path(), &["-server", "-read-replica"]);
+    replica.join(&servers[0]);
+    wait_for_leader(&replica);
+    let stats = |member: &Member| ask(member, "/v1/agent/self").json()["Stats"].take();
+
+    wait::until_true("a server to have two peers", LONG, || {
+        stats(&servers[0])["raft"]["num_peers"] == "2"
+    });
+    assert_eq!(stats(&replica)["raft"]["num_peers"], "0");
+    assert_eq!(stats(&agent)["raft"]["num_peers"], "0");
+
+    if cfg!(target_arch = "x86_64") {
+        assert_eq!(stats(&agent)["runtime"]["arch"], "amd64");
+    }
+}
+
+#[test]
 fn an_agent_answers_for_itself_and_passes_on_what_concerns_other_nodes() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let server = bootstrapped("server", dir.path());

@@ -74,6 +74,16 @@ fn stats(api: &Api) -> Value {
     let members = api.cluster.members();
     let cpu_count = std::thread::available_parallelism().map_or(1, usize::from);
 
+    // As in Consul, only a voter has peers, and architectures have the names that Go gives them.
+    let is_voter = status.voters.iter().any(|peer| peer.id == status.node_id);
+    let peers = if is_voter { status.voters.len() - 1 } else { 0 };
+    let architecture = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "x86" => "386",
+        other => other,
+    };
+
     json!({
         "agent": agent_stats(api),
         "build": {"prerelease": "", "revision": "", "version": VERSION, "version_metadata": ""},
@@ -92,10 +102,10 @@ fn stats(api: &Api) -> Value {
             "applied_index": status.applied.to_string(),
             "last_snapshot_index": status.checkpoint.to_string(),
             "state": format!("{:?}", status.role),
-            "num_peers": status.voters.len().saturating_sub(1).to_string(),
+            "num_peers": peers.to_string(),
         },
         "runtime": {
-            "arch": std::env::consts::ARCH,
+            "arch": architecture,
             "os": std::env::consts::OS,
             "cpu_count": cpu_count.to_string(),
         },
