@@ -190,7 +190,8 @@ impl Cluster {
     /// the leader is longer ago than `stale_max`.
     ///
     /// # Errors
-    /// [`Error::NoLeader`], except for a stale read.
+    /// [`Error::NoLeader`], unless the read stays a stale one. [`Error::Diverged`] if this node's
+    /// registry differs from that of the others.
     pub async fn query_within(
         &self,
         consistency: Consistency,

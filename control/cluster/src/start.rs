@@ -210,7 +210,8 @@ struct OpenLog {
 
 impl OpenLog {
     /// Rebuilds the registry from the data directory, and starts Raft. An observer, which is a
-    /// client agent, has no log: it gets a `Feed`, which fetches its rows from the servers.
+    /// client agent, has no log: it gets a `Feed`, which fetches its rows from the servers. A read
+    /// replica is neither `server` nor `observer`: it has the log, but no vote.
     async fn open(
         options: &ClusterOptions,
         tasks: &Tasks,
@@ -250,7 +251,8 @@ impl OpenLog {
         let raft = if network.observer {
             start_observer(runtime, raft_options, machine, stored).await?
         } else {
-            // A recovery applies the log to a machine of its own, which no reader sees.
+            // If an operator has left a `peers.json` after a lost quorum, the recovery applies the
+            // log to a machine of its own, which no reader sees.
             let scratch = RegistryMachine::new(
                 Arc::default(),
                 hub.clone(),

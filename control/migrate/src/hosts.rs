@@ -81,7 +81,8 @@ impl Host {
         // Only an agent gives its node both an id and this check.
         let has_id = !text(&found, "ID").is_empty();
         let has_agent = has_id && checks.iter().any(|check| check["CheckID"] == SERF_HEALTH);
-        // Mirrored rows on a node with an agent are left from before the agent arrived.
+        // The bridge mirrors the rows of the other registry. On a node with an agent, such rows are
+        // left from before the agent arrived.
         let leftovers = if has_agent {
             take_mirrored(&mut services, &mut checks)
         } else {
@@ -91,7 +92,9 @@ impl Host {
         let mut services = by_id(services, "ID", &SERVICE);
         let mut checks = by_id(checks, "CheckID", &CHECK);
 
-        // What a registry or the bridge keeps by itself is not copied.
+        // What a registry or the bridge keeps by itself is not copied: the servers' service, the
+        // check that hides a moving host, and the agent's check. If the latter fails, it is copied,
+        // because the instances of a dead host would otherwise look healthy.
         let is_server = services.remove(CONSUL_SERVICE).is_some();
         let is_masked = checks.remove(MASK).is_some();
         checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
@@ -99,7 +102,7 @@ impl Host {
         // is not copied to the other cluster.
         checks.retain(|id, _| !id.starts_with(RELEASE_HOLD));
 
-        let node = kept(&unreserved(found, "Meta"), &NODE);
+        let node = kept(&without_reserved(found, "Meta"), &NODE);
         Host {
             name: text(&node, "Node"),
             node,
@@ -158,7 +161,7 @@ fn by_id(list: Vec<Value>, id: &str, fields: &[&str]) -> BTreeMap<String, Value>
         .map(|row| {
             (
                 text(&row, id),
-                kept(&unreserved(row, "TaggedAddresses"), fields),
+                kept(&without_reserved(row, "TaggedAddresses"), fields),
             )
         })
         .collect()
@@ -186,7 +189,7 @@ fn is_mirrored_check(check: &Value) -> bool {
 }
 
 /// A row without the entries of a map that a registry sets itself.
-fn unreserved(mut row: Value, field: &str) -> Value {
+fn without_reserved(mut row: Value, field: &str) -> Value {
     if let Some(Value::Object(map)) = row.get_mut(field) {
         map.retain(|key, _| !key.starts_with(RESERVED));
     }

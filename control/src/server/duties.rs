@@ -164,7 +164,7 @@ impl Node {
             let expire = acl::delete_expired_tokens(self.cluster(), acl::now, self.stop());
             tasks.duty("token expiry", expire);
         }
-        // Ends operators' decisions about instances and nodes that have been gone long enough.
+        // Deletes the maintenance and weights of instances and nodes that have long been gone.
         tasks.duty(
             "decision expiry",
             expire_decisions(self.cluster(), self.stop()),
@@ -177,7 +177,7 @@ impl Node {
             "CA upkeep",
             connect::watch(api.authority.clone(), self.stop()),
         );
-        // Publishes the leader's verdicts on the traffic of instances, each as a check.
+        // Tells all callers, by a check, which instances fail the calls of other callers.
         let publish = publish_verdicts(self.cluster(), api.traffic.clone(), self.stop());
         tasks.duty("traffic verdicts", publish);
 
@@ -192,6 +192,7 @@ impl Node {
         );
         tasks.duty("presences", presences);
 
+        // A single server keeps the time of the last heartbeat of TTL checks across restarts.
         let last_heartbeat = data_folder(config)
             .filter(|_| api.cluster.is_server())
             .map(|folder| folder.join("local-state/last-heartbeat"));

@@ -22,8 +22,8 @@ use crate::response::byte_cache::{ByteCache, byte_cache, store};
 /// The maximum size of all responses, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 /// The estimated size of a response besides its path and body, mostly headers, in bytes.
-const HEAD: usize = 1024;
-const ENTRIES_MAX: usize = BYTES_MAX / HEAD;
+const OVERHEAD_BYTES: usize = 1024;
+const ENTRIES_MAX: usize = BYTES_MAX / OVERHEAD_BYTES;
 /// How a server's refusal begins when the token lacks a permission. As with Consul, an unknown
 /// token gets the same status, so the text tells them apart.
 const DENIED: &[u8] = b"Permission denied";
@@ -126,45 +126,56 @@ impl LastResponses {
     /// `may_be_old` (it accepts old data), or if it replaces an earlier one.
     pub(crate) fn record(&self, key: &ReadKey, answer: &LastResponse, may_be_old: bool) {
         let mut facts = self.facts.lock();
-        let [token, token_at_rows] = self.scopes(key);
-        if answer.status == StatusCode::FORBIDDEN {
-            // A missing permission invalidates the token's responses for these rows. Any other
-            // refusal, such as that of a deleted token, invalidates all of them.
-            let scope = if answer.body.starts_with(DENIED) {
-                token_at_rows
-            } else {
-                token
-            };
-            if let Some(mut validity) = facts.permitted.get_mut(&scope) {
-                *validity = Validity::AskedAfter(answer.at);
-            }
-        }
-        if ![StatusCode::OK, StatusCode::NOT_FOUND].contains(&answer.status) {
-            return;
+        match answer.status {
+            StatusCode::OK | StatusCode::NOT_FOUND => {}
+            StatusCode::FORBIDDEN => return self.invalidate(&mut facts, key, answer),
+            // A failure says nothing about the rows or the token.
+            _ => return,
         }
 
-        // Reads of the same rows share their latest index, whatever their token and form. A kept
-        // response with another index is outdated, and `get` does not return it.
+        // Reads of the same rows share their latest index, whatever their token and filters. A
+        // kept response with another index is outdated, and `get` does not return it.
         let rows = self.hasher.hash_one(&key.rows);
         match facts.indexes.get(&rows) {
             // A lower index is ignored if its request was sent before the newest response arrived:
             // the two overtook each other. For a later request, it means a restored registry.
             Some((index, at)) if answer.index() < *index && answer.asked < *at => return,
+            // Without a known index, no response for these rows is served, so none needs replacing.
             None if !may_be_old => return,
             _ => {}
         }
         facts.indexes.insert(rows, (answer.index(), answer.at));
 
         if may_be_old || self.answers.contains_key(key) {
-            for scope in [token, token_at_rows] {
+            // The token is accepted. A remembered refusal stays, because it excludes only earlier
+            // requests. If nothing is remembered, a refusal may have been evicted, so only
+            // responses from this one on are valid.
+            for scope in self.scopes(key) {
                 if facts.permitted.get(&scope).is_none() {
                     facts
                         .permitted
                         .insert(scope, Validity::ReceivedSince(answer.at));
                 }
             }
-            let size = HEAD + key.rows.len() + key.form.len() + answer.body.len();
+            let size = OVERHEAD_BYTES + key.rows.len() + key.form.len() + answer.body.len();
             store(&self.answers, key.clone(), answer.clone(), size);
+        }
+    }
+
+    /// Stops serving the responses that a server's refusal of the token contradicts.
+    fn invalidate(&self, facts: &mut Facts, key: &ReadKey, refusal: &LastResponse) {
+        // A missing permission invalidates the token's responses for these rows. Any other refusal,
+        // such as that of a deleted token, invalidates all of them.
+        let [token, token_at_rows] = self.scopes(key);
+        let scope = if refusal.body.starts_with(DENIED) {
+            token_at_rows
+        } else {
+            token
+        };
+
+        // A refusal adds no entry, so that requests with unknown tokens evict nothing.
+        if let Some(mut validity) = facts.permitted.get_mut(&scope) {
+            *validity = Validity::AskedAfter(refusal.at);
         }
     }
 

@@ -42,6 +42,8 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
     };
 
     // The other side is in the registry, or is a file: one value, or with `-recurse` an export.
+    // A side has values and flags by the part of the key after its prefix, so that equal names are
+    // compared. A single value has the empty name, and no flags if it comes from a file.
     let other = without_leading_slash(given);
     let old = stored(&api, key, diff.recurse).await?;
     let (new, other) = match (given.starts_with('@') || given == "-", diff.recurse) {
@@ -65,7 +67,6 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
         return Err(missing(key, true));
     }
 
-    // Each side has its keys without its prefix, so that equal names are compared.
     let mut code = 0;
     for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         if unified_diff::print(

@@ -233,7 +233,7 @@ impl Links {
     }
 
     /// Tells other datacenters whether this one replicates the primary.
-    pub fn state_following(&self, following: Option<Result<(), String>>) {
+    pub fn announce_replication(&self, following: Option<Result<(), String>>) {
         *self.0.following.lock() = following;
     }
 

@@ -160,16 +160,18 @@ impl Replication {
             return Some(written.map_or(RETRY_PAUSE, |()| Duration::ZERO));
         }
 
+        // The primary replicates nothing, so it has no result to show or to announce.
         if !self.is_secondary() {
             *self.status.lock() = ReplicationStatus::default();
-            self.links.state_following(None);
+            self.links.announce_replication(None);
             return None;
         }
 
         let status = self.status();
         let result = self.replicate_once(leads, &status).await;
         // The other datacenters are told whether replication works here.
-        self.links.state_following(Some(result.clone().map(drop)));
+        self.links
+            .announce_replication(Some(result.clone().map(drop)));
 
         let now = SystemTime::now();
         match result {
