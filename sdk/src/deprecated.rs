@@ -126,30 +126,30 @@ pub(crate) mod registration {
     pub type Plan = ReconcilePlan;
     #[deprecated(since = "0.3.1", note = "renamed to `RuntimeWatchdog`")]
     pub type Pulse = RuntimeWatchdog;
-    #[deprecated(since = "0.6.1", note = "renamed to `RegistrationState`")]
+    #[deprecated(since = "0.7.0", note = "renamed to `RegistrationState`")]
     pub type Standing = RegistrationState;
 
     impl ReconcilePlan {
         #[doc(hidden)]
-        #[deprecated(since = "0.6.1", note = "renamed to `record_result`")]
+        #[deprecated(since = "0.7.0", note = "renamed to `record_result`")]
         pub fn told(&mut self, act: Act, result: Told, now: Instant, random: u32) {
             self.record_result(act, result, now, random);
         }
 
         #[doc(hidden)]
-        #[deprecated(since = "0.6.1", note = "renamed to `request_audit`")]
+        #[deprecated(since = "0.7.0", note = "renamed to `request_audit`")]
         pub fn doubt(&mut self, now: Instant) {
             self.request_audit(now);
         }
 
         #[doc(hidden)]
-        #[deprecated(since = "0.6.1", note = "renamed to `request_heartbeat`")]
+        #[deprecated(since = "0.7.0", note = "renamed to `request_heartbeat`")]
         pub fn news(&mut self) {
             self.request_heartbeat();
         }
 
         #[doc(hidden)]
-        #[deprecated(since = "0.6.1", note = "renamed to `audit_if_reconnected`")]
+        #[deprecated(since = "0.7.0", note = "renamed to `audit_if_reconnected`")]
         pub fn beaten_over(&mut self, fresh: bool, now: Instant) -> bool {
             self.audit_if_reconnected(fresh, now)
         }
@@ -157,7 +157,7 @@ pub(crate) mod registration {
 
     impl Registered {
         /// Returns the state of the registration.
-        #[deprecated(since = "0.6.1", note = "renamed to `state`")]
+        #[deprecated(since = "0.7.0", note = "renamed to `state`")]
         #[must_use]
         pub fn standing(&self) -> RegistrationState {
             self.state()
@@ -168,7 +168,7 @@ pub(crate) mod registration {
 /// Former names in [`crate::check`].
 #[cfg(feature = "check")]
 pub(crate) mod check {
-    #[deprecated(since = "0.6.1", note = "renamed to `CheckResult`")]
+    #[deprecated(since = "0.7.0", note = "renamed to `CheckResult`")]
     pub type Verdict = crate::check::CheckResult;
 }
 

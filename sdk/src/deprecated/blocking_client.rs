@@ -14,13 +14,13 @@ use crate::watch::{Value, Values};
 
 impl Client {
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().get`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().get`")]
     pub fn kv_get(&self, key: &str, options: &ReadOptions) -> Result<Read<Option<KvShown>>, Error> {
         self.kv().get(key, options)
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().list`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().list`")]
     pub fn kv_list(
         &self,
         prefix: &str,
@@ -30,7 +30,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().keys`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().keys`")]
     pub fn kv_keys(
         &self,
         prefix: &str,
@@ -41,19 +41,19 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().put`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().put`")]
     pub fn kv_put(&self, key: &str, value: impl Into<Bytes>, how: &KvPut) -> Result<bool, Error> {
         self.kv().put(key, value, how)
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().delete`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().delete`")]
     pub fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
         self.kv().delete(key, what)
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().get_as`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().get_as`")]
     pub fn kv_get_as<T: DeserializeOwned + 'static>(
         &self,
         key: &str,
@@ -62,13 +62,13 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().put_as`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().put_as`")]
     pub fn kv_put_as<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Error> {
         self.kv().put_as(key, value)
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().cas_as`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().cas_as`")]
     pub fn kv_cas_as<T: Serialize>(
         &self,
         key: &str,
@@ -79,7 +79,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().update`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().update`")]
     pub fn kv_update<T: Serialize + DeserializeOwned + 'static>(
         &self,
         key: &str,
@@ -89,7 +89,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().watch`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().watch`")]
     pub fn watch_key<T>(&self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
@@ -98,7 +98,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().watch_prefix`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().watch_prefix`")]
     pub fn watch_prefix<T>(&self, prefix: &str) -> Result<WatchedValue<Values<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,

@@ -29,43 +29,43 @@ use crate::watch::{EventWatch, Value, Values, WatchView, WatchedValue};
 
 impl Client {
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().info`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().info`")]
     pub async fn agent_self(&self) -> Result<serde_json::Value, Error> {
         self.agent().info().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().members`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().members`")]
     pub async fn agent_members(&self) -> Result<Vec<serde_json::Value>, Error> {
         self.agent().members().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().services`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().services`")]
     pub async fn agent_services(&self) -> Result<BTreeMap<String, AgentService>, Error> {
         self.agent().services().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().checks`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().checks`")]
     pub async fn agent_checks(&self) -> Result<BTreeMap<String, HealthCheck>, Error> {
         self.agent().checks().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().register_service`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().register_service`")]
     pub async fn agent_service_register(&self, service: &ServiceRequest) -> Result<(), Error> {
         self.agent().register_service(service).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().deregister_service`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().deregister_service`")]
     pub async fn agent_service_deregister(&self, id: &str) -> Result<(), Error> {
         self.agent().deregister_service(id).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().service_maintenance`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().service_maintenance`")]
     pub async fn agent_service_maintenance(
         &self,
         id: &str,
@@ -76,25 +76,25 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().node_maintenance`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().node_maintenance`")]
     pub async fn agent_maintenance(&self, on: bool, reason: &str) -> Result<(), Error> {
         self.agent().node_maintenance(on, reason).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().register_check`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().register_check`")]
     pub async fn agent_check_register(&self, check: &CheckRequest) -> Result<(), Error> {
         self.agent().register_check(check).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().deregister_check`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().deregister_check`")]
     pub async fn agent_check_deregister(&self, id: &str) -> Result<(), Error> {
         self.agent().deregister_check(id).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `agent().update_check`")]
+    #[deprecated(since = "0.7.0", note = "use `agent().update_check`")]
     pub async fn agent_check_update(
         &self,
         id: &str,
@@ -106,19 +106,19 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `status().leader`")]
+    #[deprecated(since = "0.7.0", note = "use `status().leader`")]
     pub async fn status_leader(&self) -> Result<String, Error> {
         self.status().leader().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `status().peers`")]
+    #[deprecated(since = "0.7.0", note = "use `status().peers`")]
     pub async fn status_peers(&self) -> Result<Vec<String>, Error> {
         self.status().peers().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `health().service`")]
+    #[deprecated(since = "0.7.0", note = "use `health().service`")]
     pub async fn health_service(
         &self,
         service: &str,
@@ -129,7 +129,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `health().node`")]
+    #[deprecated(since = "0.7.0", note = "use `health().node`")]
     pub async fn health_node(
         &self,
         node: &str,
@@ -139,7 +139,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `health().checks`")]
+    #[deprecated(since = "0.7.0", note = "use `health().checks`")]
     pub async fn health_checks(
         &self,
         service: &str,
@@ -149,7 +149,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `health().state`")]
+    #[deprecated(since = "0.7.0", note = "use `health().state`")]
     pub async fn health_state(
         &self,
         state: &str,
@@ -159,7 +159,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `catalog().services`")]
+    #[deprecated(since = "0.7.0", note = "use `catalog().services`")]
     pub async fn catalog_services(
         &self,
         options: &ReadOptions,
@@ -168,7 +168,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `catalog().service`")]
+    #[deprecated(since = "0.7.0", note = "use `catalog().service`")]
     pub async fn catalog_service(
         &self,
         service: &str,
@@ -178,7 +178,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `catalog().nodes`")]
+    #[deprecated(since = "0.7.0", note = "use `catalog().nodes`")]
     pub async fn catalog_nodes(
         &self,
         options: &ReadOptions,
@@ -187,7 +187,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `catalog().node`")]
+    #[deprecated(since = "0.7.0", note = "use `catalog().node`")]
     pub async fn catalog_node(
         &self,
         node: &str,
@@ -197,13 +197,13 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `catalog().datacenters`")]
+    #[deprecated(since = "0.7.0", note = "use `catalog().datacenters`")]
     pub async fn catalog_datacenters(&self) -> Result<Vec<String>, Error> {
         self.catalog().datacenters().await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `events().fire`")]
+    #[deprecated(since = "0.7.0", note = "use `events().fire`")]
     pub async fn event_fire(
         &self,
         name: &str,
@@ -214,7 +214,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `events().list`")]
+    #[deprecated(since = "0.7.0", note = "use `events().list`")]
     pub async fn event_list(
         &self,
         name: &str,
@@ -224,13 +224,13 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `events().watch`")]
+    #[deprecated(since = "0.7.0", note = "use `events().watch`")]
     pub async fn watch_events(&self, name: &str) -> Result<EventWatch, Error> {
         self.events().watch(name).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().get`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().get`")]
     pub async fn kv_get(
         &self,
         key: &str,
@@ -240,7 +240,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().list`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().list`")]
     pub async fn kv_list(
         &self,
         prefix: &str,
@@ -250,7 +250,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().keys`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().keys`")]
     pub async fn kv_keys(
         &self,
         prefix: &str,
@@ -261,7 +261,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().put`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().put`")]
     pub async fn kv_put(
         &self,
         key: &str,
@@ -272,37 +272,37 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().delete`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().delete`")]
     pub async fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
         self.kv().delete(key, what).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `sessions().start`")]
+    #[deprecated(since = "0.7.0", note = "use `sessions().start`")]
     pub async fn session(&self, settings: &SessionSettings) -> Result<lock::Session, Error> {
         self.sessions().start(settings).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `sessions().create`")]
+    #[deprecated(since = "0.7.0", note = "use `sessions().create`")]
     pub async fn session_create(&self, request: &SessionRequest) -> Result<String, Error> {
         self.sessions().create(request).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `sessions().destroy`")]
+    #[deprecated(since = "0.7.0", note = "use `sessions().destroy`")]
     pub async fn session_destroy(&self, id: &str) -> Result<(), Error> {
         self.sessions().destroy(id).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `sessions().renew`")]
+    #[deprecated(since = "0.7.0", note = "use `sessions().renew`")]
     pub async fn session_renew(&self, id: &str) -> Result<Option<Session>, Error> {
         self.sessions().renew(id).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `sessions().info`")]
+    #[deprecated(since = "0.7.0", note = "use `sessions().info`")]
     pub async fn session_info(
         &self,
         id: &str,
@@ -312,13 +312,13 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `sessions().list`")]
+    #[deprecated(since = "0.7.0", note = "use `sessions().list`")]
     pub async fn session_list(&self, options: &ReadOptions) -> Result<Read<Vec<Session>>, Error> {
         self.sessions().list(options).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `raw().request`")]
+    #[deprecated(since = "0.7.0", note = "use `raw().request`")]
     pub async fn request(
         &self,
         method: Method,
@@ -329,7 +329,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `raw().request_within`")]
+    #[deprecated(since = "0.7.0", note = "use `raw().request_within`")]
     pub async fn request_within(
         &self,
         method: Method,
@@ -343,7 +343,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `raw().request_streamed`")]
+    #[deprecated(since = "0.7.0", note = "use `raw().request_streamed`")]
     pub async fn request_streamed(
         &self,
         method: Method,
@@ -357,7 +357,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `raw().upload`")]
+    #[deprecated(since = "0.7.0", note = "use `raw().upload`")]
     pub async fn upload(
         &self,
         target: &str,
@@ -368,28 +368,28 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `stats().calls`")]
+    #[deprecated(since = "0.7.0", note = "use `stats().calls`")]
     #[must_use]
     pub fn calls(&self) -> Vec<ServiceCallStats> {
         self.stats().calls()
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `stats().watches`")]
+    #[deprecated(since = "0.7.0", note = "use `stats().watches`")]
     #[must_use]
     pub fn watches(&self) -> Vec<WatchView> {
         self.stats().watches()
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `stats().balancers`")]
+    #[deprecated(since = "0.7.0", note = "use `stats().balancers`")]
     #[must_use]
     pub fn balancers(&self) -> Vec<Balancer> {
         self.stats().balancers()
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().get_as`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().get_as`")]
     pub async fn kv_get_as<T: DeserializeOwned + 'static>(
         &self,
         key: &str,
@@ -398,13 +398,13 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().put_as`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().put_as`")]
     pub async fn kv_put_as<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Error> {
         self.kv().put_as(key, value).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().cas_as`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().cas_as`")]
     pub async fn kv_cas_as<T: Serialize>(
         &self,
         key: &str,
@@ -415,7 +415,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().update`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().update`")]
     pub async fn kv_update<T>(
         &self,
         key: &str,
@@ -428,7 +428,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().watch`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().watch`")]
     pub fn watch_key<T>(&self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
@@ -437,7 +437,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().watch_with`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().watch_with`")]
     pub fn watch_key_with<T, D>(
         &self,
         key: &str,
@@ -451,7 +451,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().watch_prefix`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().watch_prefix`")]
     pub fn watch_prefix<T>(&self, prefix: &str) -> Result<WatchedValue<Values<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
@@ -460,7 +460,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `kv().watch_prefix_with`")]
+    #[deprecated(since = "0.7.0", note = "use `kv().watch_prefix_with`")]
     pub fn watch_prefix_with<T, D>(
         &self,
         prefix: &str,
@@ -474,7 +474,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `config_entries().list`")]
+    #[deprecated(since = "0.7.0", note = "use `config_entries().list`")]
     pub async fn config_list<T: DeserializeOwned>(
         &self,
         kind: &str,
@@ -484,7 +484,7 @@ impl Client {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.6.1", note = "use `config_entries().watch`")]
+    #[deprecated(since = "0.7.0", note = "use `config_entries().watch`")]
     pub fn watch_config<T>(&self, kind: &str, name: &str) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
