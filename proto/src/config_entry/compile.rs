@@ -41,7 +41,7 @@ pub struct CompileRequest<'a> {
 }
 
 /// The former name of [`CompileRequest`].
-#[deprecated(since = "0.6.0", note = "renamed to `CompileRequest`")]
+#[deprecated(since = "0.7.0", note = "renamed to `CompileRequest`")]
 pub type Asked<'a> = CompileRequest<'a>;
 
 /// Compiles the config entries of a service to the response of `/v1/discovery-chain/:service`: the

@@ -29,5 +29,5 @@ pub use settings::{ServiceTtl, Settings, Soa};
 pub use LookupResult as Found;
 
 /// The former name of [`ParsedName`].
-#[deprecated(since = "0.6.0", note = "renamed to `ParsedName`")]
+#[deprecated(since = "0.7.0", note = "renamed to `ParsedName`")]
 pub type Asked<'z> = ParsedName<'z>;

@@ -11,8 +11,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use callboard_tests::http::{Http, Reply};
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::tls::certificates;
-use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use parking_lot::Mutex;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -115,13 +116,17 @@ impl Key {
 
     /// The identity of a service in a job of Nomad.
     fn token(&self) -> String {
-        let header = Header {
-            kid: Some(self.id.to_owned()),
-            ..Header::new(Algorithm::ES256)
-        };
+        let header = json!({"alg": "ES256", "kid": self.id});
         let claims = json!({"aud": "consul.io", "iat": 1, "exp": 9e9, "nomad_service": "web"});
-        let key = EncodingKey::from_ec_der(&self.pair.serialize_der());
-        jsonwebtoken::encode(&header, &claims, &key).unwrap()
+        let message = [header, claims]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+
+        let random = SystemRandom::new();
+        let private = self.pair.serialize_der();
+        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &private, &random);
+        let signature = key.unwrap().sign(&random, message.as_bytes()).unwrap();
+        format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 }
 

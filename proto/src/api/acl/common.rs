@@ -99,7 +99,7 @@ pub struct TemplatedPolicy {
 }
 
 /// The former name of [`PolicySources`].
-#[deprecated(since = "0.6.0", note = "renamed to `PolicySources`")]
+#[deprecated(since = "0.7.0", note = "renamed to `PolicySources`")]
 pub type Given = PolicySources;
 
 /// The sources of the rights of a token or a role, as requests and responses list them.

@@ -13,6 +13,7 @@ use serde_json::{Map, Value as Json};
 use super::claims::{Claims, mapped};
 use super::error::LoginError;
 use super::keys::PublicKeys;
+use super::signature;
 use crate::tls::Certificate;
 
 /// The maximum number of public keys of one auth method.
@@ -180,6 +181,7 @@ impl JwtMethod {
             return Err(refused("the algorithm of BearerToken is not accepted"));
         }
 
+        signature::install_provider();
         let validation = self.validation(header.alg);
         for key in keys.matching(header.kid.as_deref()) {
             let error = match decode::<Map<String, Json>>(proof, key, &validation) {

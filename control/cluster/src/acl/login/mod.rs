@@ -10,6 +10,7 @@ mod error;
 mod jwt;
 mod keys;
 mod rules;
+mod signature;
 #[cfg(test)]
 mod tests;
 mod token;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use callboard_proto::Index;
 use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow, TokenRow};
 use callboard_proto::api::acl::LoginRequest;
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, ChangedTopics, Command, Outcome, Registry, Write};
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+use ring::hmac;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value as Json, json};
@@ -26,7 +26,7 @@ const SPKI: [u8; 26] = [
 ];
 
 struct Signer {
-    key: EncodingKey,
+    pair: EcdsaKeyPair,
     pem: String,
 }
 
@@ -39,10 +39,7 @@ impl Signer {
                 .unwrap();
         let body = STANDARD.encode([&SPKI[..], pair.public_key().as_ref()].concat());
         let pem = format!("-----BEGIN PUBLIC KEY-----\n{body}\n-----END PUBLIC KEY-----\n");
-        Signer {
-            key: EncodingKey::from_ec_der(made.as_ref()),
-            pem,
-        }
+        Signer { pair, pem }
     }
 
     fn proof(&self, change: impl Fn(&mut Json)) -> String {
@@ -54,8 +51,19 @@ impl Signer {
             "groups": ["dev", "ops"],
         });
         change(&mut claims);
-        encode(&Header::new(Algorithm::ES256), &claims, &self.key).unwrap()
+        encode("ES256", &claims, |message| {
+            self.pair.sign(&SystemRandom::new(), message).unwrap()
+        })
     }
+}
+
+fn encode<S: AsRef<[u8]>>(algorithm: &str, claims: &Json, sign: impl Fn(&[u8]) -> S) -> String {
+    let header = json!({"alg": algorithm});
+    let message = [&header, claims]
+        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    let signature = URL_SAFE_NO_PAD.encode(sign(message.as_bytes()));
+    format!("{message}.{signature}")
 }
 
 fn check(config: &Json) -> Result<(), String> {
@@ -197,9 +205,11 @@ fn a_token_that_is_not_signed_or_not_valid_now_is_refused() {
         "invalid service or node name",
     );
     // The public key, misused as an HMAC secret.
-    let key = EncodingKey::from_secret(signer.pem.as_bytes());
+    let key = hmac::Key::new(hmac::HMAC_SHA256, signer.pem.as_bytes());
     check(
-        &encode(&Header::new(Algorithm::HS256), &json!({"exp": 9e9}), &key).unwrap(),
+        &encode("HS256", &json!({"exp": 9e9}), |message| {
+            hmac::sign(&key, message)
+        }),
         "algorithm",
     );
     let accepted = |change: fn(&mut Json)| log_in(&signer, ANY, &signer.proof(change)).is_ok();
