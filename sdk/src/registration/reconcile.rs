@@ -159,6 +159,8 @@ impl Reconciler {
         let registers_again =
             act == Act::Register && self.state.published.borrow().registrations > 0;
         self.plan.begin();
+        // Read before the status, which is certain to be that of the drain then.
+        let is_draining = self.state.is_draining();
         let (status, output) = self.state.status();
 
         let mut used_new_connection = false;
@@ -195,6 +197,9 @@ impl Reconciler {
         // error.
         self.log(act, &result, registers_again);
         self.publish_result(act, result, status);
+        if is_draining && act == Act::Beat && outcome == ActResult::Done {
+            self.state.drain_confirmed.cancel();
+        }
 
         // A registration lacks the check's output and other data that only heartbeats carry.
         if act == Act::Register && outcome == ActResult::Done && self.needs_first_heartbeat() {
@@ -299,10 +304,11 @@ impl Reconciler {
         let id = escape(self.service.instance_id());
         let path = format!("/v1/agent/service/maintenance/{id}?enable=true&reason={DRAINING}");
         match self.put(&self.api.agent_target(&path), Bytes::new()).await {
-            // The drain waits for this status.
-            Ok(_) => self
-                .state
-                .publish(|state| state.status = Some(CheckStatus::Critical)),
+            Ok(_) => {
+                self.state
+                    .publish(|state| state.status = Some(CheckStatus::Critical));
+                self.state.drain_confirmed.cancel();
+            }
             Err(error) => warn!(
                 instance = self.state.instance(),
                 error = chain(&error),

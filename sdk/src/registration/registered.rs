@@ -278,8 +278,7 @@ impl Registered {
         self.state.set_draining();
         let callers_noticed = async {
             if self.state().phase == Phase::Registered {
-                self.wait_for(|state| state.status == Some(CheckStatus::Critical))
-                    .await;
+                self.state.drain_confirmed.cancelled().await;
             }
             tokio::time::sleep(drain.settle).await;
         };

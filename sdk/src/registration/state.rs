@@ -11,6 +11,7 @@ use callboard_proto::definition::Figures;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::attributes::DesiredAttributes;
 use super::in_flight::InFlight;
@@ -77,6 +78,9 @@ pub(crate) struct SharedState {
     // The largest number while nothing was measured.
     lag_us: AtomicU64,
     handed_over: AtomicBool,
+    /// Cancelled when the registry has confirmed the drain. A confirmed critical status does not
+    /// prove that: it may be an earlier one, with a passing heartbeat still on its way.
+    pub(super) drain_confirmed: CancellationToken,
 }
 
 /// Everything from which the status of the instance is derived.
@@ -130,6 +134,7 @@ impl SharedState {
             in_flight: service.in_flight.clone(),
             lag_us: AtomicU64::new(u64::MAX),
             handed_over: AtomicBool::new(false),
+            drain_confirmed: CancellationToken::new(),
         }
     }
 

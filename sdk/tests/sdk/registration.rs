@@ -303,6 +303,38 @@ async fn a_drained_instance_is_deregistered_and_stays_so() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_does_not_take_an_earlier_critical_status_for_its_own() {
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let me = client.register(web()).await.unwrap();
+    me.set_status(CheckStatus::Critical, "warming up");
+    me.wait_for(|state| state.status == Some(CheckStatus::Critical))
+        .await;
+
+    // The drain begins while a passing heartbeat is on its way.
+    registry.fault(
+        "",
+        "/v1/agent/check/update",
+        Fault::Slow(Duration::from_secs(1)),
+    );
+    me.set_status(CheckStatus::Passing, "");
+    tokio::time::sleep(Duration::from_millis(500)).await;
+
+    let drain = Drain {
+        settle: Duration::from_secs(1),
+        ..Drain::default()
+    };
+    let close_listener = async {
+        assert_eq!(
+            registry.look(|state| status(state, "web-1")),
+            CheckStatus::Critical
+        );
+    };
+    assert!(me.drain_with(drain, close_listener).await.finished);
+    client.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn another_process_continues_a_registration_without_a_gap() {
     let registry = Registry::start();
     let old = registry.client().unwrap();
