@@ -8,9 +8,20 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The commit of the sources. Only this file depends on it, so a commit compiles no library again.
+const COMMIT: &str = match option_env!("CALLBOARD_COMMIT") {
+    Some(commit) if !commit.is_empty() => commit,
+    _ => git_version::git_version!(
+        args = ["--always", "--abbrev=8", "--exclude=*", "--dirty=-modified"],
+        fallback = "unknown"
+    ),
+};
+
 fn main() -> ExitCode {
     if let Some(failed) = callboard::check::open_files::launch() {
         return failed;
     }
+
+    callboard_cluster::commit::set(COMMIT);
     callboard_control::cli::run(std::env::args_os())
 }

@@ -1,6 +1,11 @@
 //! Commands for keys, sessions, services, the catalog and the agent.
 
+use std::process::Command;
+
+use callboard_tests::member::LONG;
 use callboard_tests::node::Node;
+use callboard_tests::process::{Process, succeed};
+use callboard_tests::{binaries, wait};
 
 use crate::run::{check, check_error, run, run_with_input};
 
@@ -336,6 +341,42 @@ fn agent_commands_show_members_info_maintenance_events_and_version() {
             .starts_with("Consul v1.")
     );
     assert!(run(&node, "version").stdout.starts_with("Callboard v"));
+}
+
+#[test]
+fn a_build_names_its_commit() {
+    let node = Node::dev();
+    let version = run(&node, "version").stdout;
+    let (_, commit) = version.trim().split_once("\nRevision ").unwrap();
+
+    let head = Command::new("git")
+        .current_dir(binaries::workspace())
+        .args(["rev-parse", "--short=8", "HEAD"])
+        .output();
+    let expected = match (std::env::var("CALLBOARD_COMMIT"), head) {
+        (Ok(given), _) => given,
+        (_, Ok(head)) if head.status.success() => String::from_utf8(head.stdout).unwrap(),
+        _ => "unknown".to_owned(),
+    };
+    assert!(commit.starts_with(expected.trim()), "{version}");
+
+    let members = run(&node, "members -detailed").stdout;
+    assert!(members.contains(&format!("commit={commit},")), "{members}");
+    let of_sidecar = succeed(Command::new(binaries::sidecar()).arg("--version"));
+    assert!(of_sidecar.contains(commit), "{of_sidecar}");
+
+    let sidecar = Process::start(
+        Command::new(binaries::sidecar())
+            .args(["--control", &node.http.address.to_string()])
+            .args(["--upstream", "web=127.0.0.1:0", "--admin", "127.0.0.1:0"]),
+    );
+    let fields = format!("version={:?} commit={commit:?}", env!("CARGO_PKG_VERSION"));
+    for process in [&node.process, &sidecar] {
+        let first = wait::until("a line in the log", LONG, || {
+            Some(process.stderr().split_once('\n')?.0.to_owned())
+        });
+        assert!(first.ends_with(&fields), "{first}");
+    }
 }
 
 #[test]

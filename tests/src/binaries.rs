@@ -33,8 +33,9 @@ pub fn example(name: &str) -> PathBuf {
     existing(profile_folder().join(name))
 }
 
-/// The commits that count as released, oldest first.
-pub const RELEASES: [&str; 4] = ["6f27ba6", "5d1e73a", "ed799add", "a75944dd"];
+/// The commits that count as released, oldest first. `control/docs/earlier-versions.md` has their
+/// versions.
+pub const RELEASES: [&str; 5] = ["6f27ba6", "5d1e73a", "ed799add", "a75944dd", "1ffcaaff"];
 /// The newest of them.
 pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 

@@ -1,6 +1,6 @@
 //! Checks of the sources: which package and directory may import which, import cycles, the form of
-//! every source file, links between pages, and the page of limits. `cargo deny` checks the
-//! dependencies.
+//! every source file, links between pages, the page of limits, and the version. `cargo deny`
+//! checks the dependencies.
 
 mod cycles;
 mod directions;
@@ -13,3 +13,4 @@ mod nulls;
 mod prose;
 mod sources;
 mod tuples;
+mod version;

@@ -47,6 +47,7 @@ pub mod acl;
 mod agent;
 pub mod auto_encrypt;
 pub mod client_connections;
+pub mod commit;
 mod comparison;
 pub mod descriptors;
 mod error;

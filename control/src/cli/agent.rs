@@ -70,6 +70,11 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    info!(
+        version = env!("CARGO_PKG_VERSION"),
+        commit = callboard_cluster::commit::get(),
+        "starting"
+    );
 
     // The limit on open files bounds how many connections the node accepts.
     if let Some(limit) = callboard::check::open_files::raise() {

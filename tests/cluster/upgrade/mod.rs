@@ -29,6 +29,7 @@ macro_rules! release {
                 logins::stored_mistakes_open_and_admit_nobody,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
                 mixed::rollback_and_restore_work_beside_a_released_server,
+                problems::the_manual_has_the_version_of_the_release,
                 rolling::servers_are_upgraded_under_load,
                 services::services_in_data_directories_stay,
                 services::services_registered_after_a_downgrade_stay
@@ -73,6 +74,16 @@ release!(
     releases::a_release_moves_when_the_last_server_is_upgraded,
     releases::released_agents_and_callers_respect_an_abort,
     releases::a_released_datacenter_gets_the_rules_of_a_release,
+    data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::facts_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
+    datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
+);
+release!(
+    from_1ffcaaff,
+    super::RELEASES[4],
+    cache::cached_rules_are_followed,
+    releases::releases_survive_in_the_data_directory_and_in_a_snapshot,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::facts_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::two_datacenters_replicate_while_either_is_upgraded_first,

@@ -219,6 +219,16 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     (
         "GET /v1/agent/members",
+        "Tags.commit",
+        "addition: the tags commit and reads",
+    ),
+    (
+        "GET /v1/agent/members",
+        "Tags.reads",
+        "addition: the tags commit and reads",
+    ),
+    (
+        "GET /v1/agent/members",
         "Tags.rpc_tls",
         "addition: the tag rpc_tls",
     ),

@@ -47,6 +47,8 @@ pub struct Statement {
     pub cut_off: bool,
     /// By how many seconds its clock is ahead of the leader's; 0 unless the difference matters.
     pub clock_ahead_s: i64,
+    /// The commit from which it was built; empty from earlier releases.
+    pub commit: String,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later
@@ -94,6 +96,7 @@ impl Statements {
             start,
             &Statement {
                 release,
+                commit: crate::commit::get().to_owned(),
                 reads: NEWEST_COMMANDS,
                 ..Statement::default()
             },
@@ -248,6 +251,7 @@ mod tests {
             None::<bool>,
             false,
             0i64,
+            "0123abcd",
             8u32,
         ))
         .unwrap();
@@ -263,6 +267,7 @@ mod tests {
             kept: 5,
             observes: true,
             reads: 7,
+            commit: "0123abcd".into(),
             ..Statement::default()
         };
         assert_eq!(statements.of(2), Some(expected.clone()));
@@ -277,6 +282,7 @@ mod tests {
             Some(Statement {
                 observes: false,
                 reads: 0,
+                commit: String::new(),
                 ..expected
             })
         );

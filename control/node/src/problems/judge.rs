@@ -360,6 +360,21 @@ mod tests {
     }
 
     #[test]
+    fn servers_of_one_release_are_mixed_if_one_reads_less() {
+        let mut facts = facts([1, 1, 1], "10.0.0.1:2");
+        facts.members = facts.members.map(|mut members| {
+            for (member, reads) in members.iter_mut().zip(["10", "7", "10"]) {
+                member.tags.insert("reads".into(), reads.into());
+            }
+            members
+        });
+        assert_eq!(
+            texts(&judge(&facts)),
+            ["upgrade: n1 cannot read all that the newest server can write"]
+        );
+    }
+
+    #[test]
     fn a_lost_quorum_is_told_by_gossip() {
         let report = judge(&facts([1, 4, 4], ""));
         let expect =

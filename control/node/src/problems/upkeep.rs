@@ -20,7 +20,7 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
     certificates(report, facts, members);
     quota(report, members);
     snapshots(report, facts);
-    releases(report);
+    releases(report, members);
     rejections(report, facts);
 }
 
@@ -195,24 +195,53 @@ fn snapshots(report: &mut Report, facts: &Facts) {
     report.add(warning, "snapshots", text, remedy);
 }
 
-fn releases(report: &mut Report) {
+/// Adds a problem if the servers differ in their release, or in the commands that they read. Two
+/// builds can have the same release although one cannot read the log of the other.
+fn releases(report: &mut Report, members: &[Member]) {
     let running = report
         .servers
         .iter()
         .filter(|server| server.status == "alive" && !server.release.is_empty());
     let releases: BTreeSet<&str> = running.map(|server| server.release.as_str()).collect();
+
+    let mut findings = Vec::new();
     if releases.len() > 1 {
-        let text = format!(
-            "the servers run different releases: {}",
-            Vec::from_iter(releases).join(", ")
-        );
+        let releases = Vec::from_iter(releases).join(", ");
+        findings.push(format!("the servers run different releases: {releases}"));
+    }
+    let older = servers_that_read_less(members).join(", ");
+    if !older.is_empty() {
+        findings.push(format!(
+            "{older} cannot read all that the newest server can write"
+        ));
+    }
+
+    if !findings.is_empty() {
         report.add(
             (Severity::Warning, Kind::Releases),
             "upgrade",
-            text,
+            findings.join("; "),
             "finish the upgrade, one server after the other",
         );
     }
+}
+
+/// The running servers that state fewer readable commands than another one.
+fn servers_that_read_less(members: &[Member]) -> Vec<&str> {
+    let stated: Vec<(&str, u32)> = members
+        .iter()
+        .filter(|member| member.is_server() && member.status == ALIVE)
+        .filter_map(|server| {
+            Some((
+                server.name.as_str(),
+                server.tags.get("reads")?.parse().ok()?,
+            ))
+        })
+        .collect();
+
+    let newest = stated.iter().map(|(_, reads)| *reads).max().unwrap_or(0);
+    let older = stated.into_iter().filter(|(_, reads)| *reads < newest);
+    older.map(|(name, _)| name).collect()
 }
 
 /// Adds a problem for each configuration that an xDS client has rejected.

@@ -15,7 +15,7 @@ use std::future::pending;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use anyhow::Context;
 use application::{Application, OwnSignal};
@@ -27,11 +27,25 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+/// The commit of the sources. Only this file depends on it, so a commit compiles no library again.
+const COMMIT: &str = match option_env!("CALLBOARD_COMMIT") {
+    Some(commit) if !commit.is_empty() => commit,
+    _ => git_version::git_version!(
+        args = ["--always", "--abbrev=8", "--exclude=*", "--dirty=-modified"],
+        fallback = "unknown"
+    ),
+};
+
+/// What `--version` prints. Scripts read the version from the first line.
+static VERSION_TEXT: LazyLock<String> =
+    LazyLock::new(|| format!("{}\nRevision {COMMIT}", env!("CARGO_PKG_VERSION")));
+
 /// Give an application a local port for each service that it calls, and register it
 #[derive(Parser)]
 #[command(
     name = "callboard-sidecar",
     version,
+    long_version = VERSION_TEXT.as_str(),
     max_term_width = 100,
     args_conflicts_with_subcommands = true
 )]
@@ -295,6 +309,12 @@ fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::R
         }
         .into());
     }
+
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        commit = COMMIT,
+        "starting"
+    );
     callboard::check::open_files::raise();
 
     // This runtime carries watches, the registration and the admin port; requests have threads of

@@ -68,10 +68,18 @@ fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
         .gossip()
         .statement(info.raft_id)
         .unwrap_or_default();
-    for (name, value) in [("release", stated.release), ("cluster", stated.cluster)] {
+    let texts = [
+        ("release", stated.release),
+        ("commit", stated.commit),
+        ("cluster", stated.cluster),
+    ];
+    for (name, value) in texts {
         if !value.is_empty() {
             tags[name] = json!(value);
         }
+    }
+    if stated.reads > 0 {
+        tags["reads"] = json!(stated.reads.to_string());
     }
     if let Some(is_on) = stated.rpc_tls {
         tags["rpc_tls"] = json!(u8::from(is_on).to_string());

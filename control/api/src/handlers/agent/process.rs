@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use callboard_cluster::commit;
 use callboard_cluster::identity::VERSION;
 use callboard_node::host;
 use callboard_node::telemetry::log_stream::{Received, SUBSCRIBERS_MAX};
@@ -126,7 +127,7 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 fn version(call: &Call<'_>) -> Result<Response, Failure> {
-    let body = json!({"SHA": "", "BuildDate": "", "HumanVersion": VERSION, "FIPS": ""});
+    let body = json!({"SHA": commit::get(), "BuildDate": "", "HumanVersion": VERSION, "FIPS": ""});
     Ok(reply::json(&body, call.pretty()))
 }
 

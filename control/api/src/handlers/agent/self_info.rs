@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use callboard_cluster::MemberStatus;
+use callboard_cluster::commit;
 use callboard_cluster::identity::VERSION;
 use callboard_proto::acl::Level;
 use callboard_proto::check::CheckOwner;
@@ -48,7 +49,7 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
             "PrimaryDatacenter": api.links.primary(),
             "NodeName": identity.node_name,
             "NodeID": identity.node_id,
-            "Revision": "",
+            "Revision": commit::get(),
             "Server": identity.server,
             "Version": VERSION,
             "BuildDate": "",
@@ -86,7 +87,12 @@ fn stats(api: &Api) -> Value {
 
     json!({
         "agent": agent_stats(api),
-        "build": {"prerelease": "", "revision": "", "version": VERSION, "version_metadata": ""},
+        "build": {
+            "prerelease": "",
+            "revision": commit::get(),
+            "version": VERSION,
+            "version_metadata": "",
+        },
         "consul": {
             "acl": if api.acl.is_enabled() { "enabled" } else { "disabled" },
             "bootstrap": identity.bootstrap.to_string(),
