@@ -15,7 +15,7 @@ use callboard_tests::dns::Dns;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
 use callboard_tests::node::{MANAGEMENT, Node};
-use callboard_tests::port::free_port;
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::Process;
 use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
@@ -96,10 +96,7 @@ struct Site {
 
 /// Starts a member on ports that the system gives to no other test while the member is stopped.
 fn on_fixed_ports(name: &str, dir: &Path, flags: &[&str], settings: &Value) -> Member {
-    let ports = ["-http-port", "-server-port", "-serf-lan-port"]
-        .map(|flag| format!("{flag}={}", free_port()));
-    let flags = [flags, &ports.each_ref().map(String::as_str)].concat();
-    Member::configured(name, dir, &flags, &settings.to_string())
+    Member::configured(name, dir, &with_fixed_ports(flags), &settings.to_string())
 }
 
 impl Site {

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, length, wait};
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ const OUTAGE: Duration = Duration::from_secs(6);
 fn servers(dir: &Path) -> Vec<Member> {
     let flags = ["-server", "-bootstrap-expect", "3"];
     let servers: Vec<Member> = ["s1", "s2", "s3"]
-        .map(|name| Member::on_fixed_ports(name, dir, &flags))
+        .map(|name| Member::start(name, dir, &with_fixed_ports(&flags)))
         .into();
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
@@ -114,7 +115,7 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     };
     let settings = json!({"services": (1..=5).map(defined).collect::<Vec<_>>()}).to_string();
     let mut host = Member::configured("host", dir.path(), &[], &settings);
-    let other = Member::on_fixed_ports("other", dir.path(), &[]);
+    let other = Member::start("other", dir.path(), &with_fixed_ports(&[]));
     host.join(&servers[0]);
     other.join(&servers[1]);
     wait_for_leader(&other);

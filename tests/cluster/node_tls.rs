@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use callboard_tests::datacenter::tls;
 use callboard_tests::member::{Member, wait_for_leader, wait_for_voters};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::succeed;
 use callboard_tests::{binaries, tools, wait};
 use serde_json::{Value, json};
@@ -19,7 +20,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 fn restart_with(member: &mut Member, dir: &Path, tls: &Value) {
     let settings = json!({"tls": tls}).to_string();
     fs::write(dir.join(format!("{}.json", member.name)), settings).unwrap();
-    member.keep_ports();
     member.process.terminate();
     assert!(member.process.wait(LIMIT).success());
     member.restart();
@@ -68,8 +68,9 @@ fn status_names_the_nodes_that_are_cut_off_until_all_have_tls() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path();
     let flags = ["-server", "-bootstrap-expect", "3"];
-    let mut servers = ["s1", "s2", "s3"].map(|name| Member::start(name, dir, &flags));
-    let mut agent = Member::start("app1", dir, &[]);
+    let mut servers =
+        ["s1", "s2", "s3"].map(|name| Member::start(name, dir, &with_fixed_ports(&flags)));
+    let mut agent = Member::start("app1", dir, &with_fixed_ports(&[]));
     for member in [&servers[1], &servers[2], &agent] {
         member.join(&servers[0]);
     }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use callboard::Client;
 use callboard::registration::Service;
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
@@ -66,8 +67,7 @@ fn add_ghosts(server: &Member) {
 async fn an_agent_removes_what_it_does_not_know_and_leaves_applications_alone() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let server = bootstrapped("server", dir.path());
-    let mut agent = Member::start("agent", dir.path(), &[]);
-    agent.keep_ports();
+    let mut agent = Member::start("agent", dir.path(), &with_fixed_ports(&[]));
     agent.join(&server);
     wait_for_leader(&agent);
     let own = json!({"Name": "own", "Check": {"CheckID": "own-ttl", "TTL": "1h"}});

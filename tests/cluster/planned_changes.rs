@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use callboard_tests::member::{Member, bootstrapped, wait_for_leader, wait_for_voters};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::wait;
 use serde_json::json;
 
@@ -234,7 +235,14 @@ fn a_stopped_server_loses_its_vote_when_the_others_expect_fewer() {
         json!({"bootstrap_expect": expect, "autopilot": autopilot}).to_string()
     };
     let mut servers: Vec<Member> = ["s1", "s2", "s3", "s4", "s5"]
-        .map(|name| Member::configured(name, dir.path(), &["-server"], &settings(5)))
+        .map(|name| {
+            Member::configured(
+                name,
+                dir.path(),
+                &with_fixed_ports(&["-server"]),
+                &settings(5),
+            )
+        })
         .into();
     for server in &servers[1..] {
         server.join(&servers[0]);
@@ -257,7 +265,6 @@ fn a_stopped_server_loses_its_vote_when_the_others_expect_fewer() {
             settings(3),
         )
         .unwrap();
-        server.keep_ports();
         server.restart();
         wait_for_leader(server);
     }

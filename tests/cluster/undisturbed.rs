@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use callboard_tests::http::{Connection, Http, Reply};
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader, wait_for_voters};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
@@ -26,7 +27,8 @@ fn three_servers(dir: &Path) -> [Member; 3] {
     // An election that a busy machine causes is no planned stop.
     let patient = "performance { raft_multiplier = 4 }";
     let flags = ["-server", "-bootstrap-expect", "3", "-hcl", patient];
-    let servers = ["s1", "s2", "s3"].map(|name| Member::on_fixed_ports(name, dir, &flags));
+    let servers =
+        ["s1", "s2", "s3"].map(|name| Member::start(name, dir, &with_fixed_ports(&flags)));
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     wait_for_voters(&servers);

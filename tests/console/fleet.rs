@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use callboard_tests::member::{LONG, Member, wait_for_leader};
 use callboard_tests::node::MANAGEMENT;
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, length};
 use serde_json::{Value, json};
@@ -32,18 +33,17 @@ fn run_at<const N: usize>(names: [&str; N], script: &str, acl: &Value, variables
         "ports": {"serf_wan": -1},
     });
     let mut members = names.map(|name| {
-        let flags: &[&str] = if name == "agent" {
-            &[]
+        let flags = if name == "agent" {
+            Vec::new()
         } else {
-            &["-server", "-bootstrap-expect", &servers]
+            with_fixed_ports(&["-server", "-bootstrap-expect", &servers])
         };
-        Member::configured(name, folder.path(), flags, &settings.to_string())
+        Member::configured(name, folder.path(), &flags, &settings.to_string())
     });
     members[1..]
         .iter()
         .for_each(|member| member.join(&members[0]));
     members.iter().for_each(wait_for_leader);
-    members[..N - 1].iter_mut().for_each(Member::keep_ports);
     let mut command = command(script, members[0].http.address);
     let mut sidecars = Vec::new();
     converse(

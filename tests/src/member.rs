@@ -41,28 +41,6 @@ impl Member {
         Member::configured(name, dir, flags, r#"{"ui_config": {"enabled": true}}"#)
     }
 
-    /// The same on ports that the system gives to no other socket while the member is stopped.
-    #[must_use]
-    pub fn on_fixed_ports(name: &str, dir: &Path, flags: &[&str]) -> Member {
-        let [http, rpc, gossip] = [(); 3].map(|()| crate::port::free_port().to_string());
-        Member::start(
-            name,
-            dir,
-            &[
-                &[
-                    "-http-port",
-                    &http,
-                    "-server-port",
-                    &rpc,
-                    "-serf-lan-port",
-                    &gossip,
-                ],
-                flags,
-            ]
-            .concat(),
-        )
-    }
-
     /// The same with another configuration.
     #[must_use]
     pub fn configured(name: &str, dir: &Path, flags: &[&str], settings: &str) -> Member {
@@ -130,7 +108,7 @@ impl Member {
     }
 
     /// Kills the process with SIGKILL and starts it again on the same data directory. Its ports
-    /// change.
+    /// change, unless it was started [`with_fixed_ports`](crate::port::with_fixed_ports).
     pub fn restart(&mut self) {
         self.process.kill();
         (self.process, self.http, self.dns, self.gossip) = run(&mut self.command);
@@ -150,20 +128,6 @@ impl Member {
             self.process.stderr()
         );
         self.process.stderr()
-    }
-
-    /// Has later restarts use the present ports.
-    ///
-    /// # Panics
-    /// When the member does not respond.
-    pub fn keep_ports(&mut self) {
-        let own = own_data(&self.http);
-        let server = own["DebugConfig"]["ServerPort"].to_string();
-        let gossip = own["Member"]["Port"].to_string();
-        self.command
-            .args(["-http-port", &self.http.address.port().to_string()]);
-        self.command
-            .args(["-server-port", &server, "-serf-lan-port", &gossip]);
     }
 
     /// Joins the cluster of another member.

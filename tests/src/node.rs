@@ -22,7 +22,8 @@ pub const START_LIMIT: Duration = Duration::from_secs(30);
 /// The management token of a node with ACLs; other nodes ignore it.
 pub const MANAGEMENT: &str = "root";
 
-/// The flag for a fixed HTTP port; the default is a free one.
+/// The flag for the HTTP port. Its default is a [`free_port`] instead of 0, so that no other socket
+/// gets it during [`Node::killed_and_started_in_place`].
 const HTTP_PORT: &str = "-http-port";
 
 /// With this environment variable, nodes are client agents beside a server of their own, so that
@@ -123,7 +124,7 @@ impl Node {
         command.args(["-node", "n1"]);
         add_listeners(&mut command);
         if flags.iter().all(|flag| flag != HTTP_PORT) {
-            command.args([HTTP_PORT, "0"]);
+            command.args([HTTP_PORT, &free_port().to_string()]);
         }
         command.args(flags);
         command
@@ -224,7 +225,7 @@ impl Node {
             .args(["-retry-join", &server.gossip, "-data-dir"])
             .arg(server.folder.path().join("agent"));
         if flags.iter().all(|flag| flag != HTTP_PORT) {
-            command.args([HTTP_PORT, "0"]);
+            command.args([HTTP_PORT, &free_port().to_string()]);
         }
         command.args(&flags);
 

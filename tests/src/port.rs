@@ -1,9 +1,11 @@
 //! Free ports: flags that have a control node bind port 0, and ports for programs that cannot do
-//! that and report the result.
+//! that, or that return on the same port.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
+
+use socket2::{Domain, Socket, Type};
 
 /// The flags that keep a control node off the default ports between nodes.
 pub const FREE_NODE_PORTS: [&str; 6] = [
@@ -14,6 +16,19 @@ pub const FREE_NODE_PORTS: [&str; 6] = [
     "-serf-wan-port",
     "0",
 ];
+
+/// Adds ports for HTTP, RPC and gossip to the flags of a node that must keep them at a restart. One
+/// that the system has chosen could go to another socket while the node is stopped.
+#[must_use]
+pub fn with_fixed_ports<'a>(flags: &[&'a str]) -> Vec<&'a str> {
+    let mut all = Vec::new();
+    for flag in ["-http-port", "-server-port", "-serf-lan-port"] {
+        // Leaked, so that tests can pass the result wherever they pass constant flags.
+        all.extend([flag, &*free_port().to_string().leak()]);
+    }
+    all.extend(flags);
+    all
+}
 
 /// Returns a free loopback port below the ephemeral range, so that the system does not assign it to
 /// another socket.
@@ -27,11 +42,22 @@ pub fn free_port() -> u16 {
     let mut given = GIVEN
         .lock()
         .expect("no thread panics while holding the lock");
-    let is_free =
-        |port: &u16| given.insert(*port) && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+    let is_free = |port: &u16| given.insert(*port) && can_bind(*port);
     // Not seeded: test processes that run in parallel must choose different ports.
     std::iter::repeat_with(|| fastrand::u16(10_000..32_768))
         .take(1000)
         .find(is_free)
         .expect("a port is free")
+}
+
+/// The probe does not listen. A child that another thread is starting holds a copy of it for a
+/// moment, and a listening copy would block the port.
+fn can_bind(port: u16) -> bool {
+    let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("creating a socket succeeds");
+    probe
+        .set_reuse_address(true)
+        .expect("a TCP socket has this option");
+    probe
+        .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
+        .is_ok()
 }

@@ -8,14 +8,18 @@ use crate::member::{Member, wait_for_leader};
 use crate::network::Network;
 
 /// Starts a cluster. The first server is in a network namespace of its own; `purpose` names it.
+/// `flags` is called for each server.
 ///
 /// # Panics
 /// When the cluster does not form.
 #[must_use]
-pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, Vec<Member>) {
+pub fn three_servers(
+    purpose: &str,
+    folder: &Path,
+    flags: fn() -> Vec<&'static str>,
+) -> (Network, Vec<Member>) {
     let network = Network::make(purpose).expect("creating a network succeeds");
     let program = binaries::control();
-    let flags = [&["-server", "-bootstrap-expect", "3"], flags].concat();
 
     let settings = r#"{"limits": {"http_max_conns_per_client": 1000}}"#;
     let hosts = [
@@ -26,6 +30,7 @@ pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, 
     let servers: Vec<Member> = hosts
         .into_iter()
         .map(|(name, address, command)| {
+            let flags = [vec!["-server", "-bootstrap-expect", "3"], flags()].concat();
             Member::at(address, command, name, folder, &flags, settings)
         })
         .collect();

@@ -9,6 +9,7 @@ use std::{fs, thread};
 
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, downgrade, text, wait_for_leader};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::Process;
 use callboard_tests::stop::Stop;
 use callboard_tests::{binaries, wait};
@@ -36,7 +37,7 @@ fn three_servers_lose_no_write_to_kills_and_damage() {
             program,
             &format!("s{n}"),
             dir.path(),
-            &flags,
+            &with_fixed_ports(&flags),
             settings,
         )
     });
@@ -44,7 +45,6 @@ fn three_servers_lose_no_write_to_kills_and_damage() {
         .iter()
         .for_each(|server| server.join(&servers[0]));
     servers.iter().for_each(wait_for_leader);
-    servers.iter_mut().for_each(Member::keep_ports);
     let mut acknowledged = Vec::new();
     for round in 0..rounds {
         let victim = dice.usize(..3);

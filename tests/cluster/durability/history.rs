@@ -9,6 +9,7 @@ use std::process::Command;
 
 use callboard_tests::dns::{Dns, RecordType, ResponseCode};
 use callboard_tests::member::{LONG, Member, leader_of, text};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -212,7 +213,7 @@ fn cluster(dir: &Path, network: u8, count: usize) -> Vec<Member> {
             program,
             &format!("s{n}"),
             dir,
-            &flags,
+            &with_fixed_ports(&flags),
             settings,
         )
     };
@@ -223,7 +224,6 @@ fn cluster(dir: &Path, network: u8, count: usize) -> Vec<Member> {
     for server in &servers {
         put(server, "before");
     }
-    servers.iter_mut().for_each(Member::keep_ports);
     let leader = leader_of(&servers[0]);
     servers.sort_by_cached_key(|server| address(server) != leader);
     servers

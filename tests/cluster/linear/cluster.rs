@@ -49,7 +49,7 @@ struct Stage {
 
 impl Stage {
     fn open(folder: &Path) -> Stage {
-        let (network, servers) = three_servers("failover", folder, &[]);
+        let (network, servers) = three_servers("failover", folder, Vec::new);
         Stage { network, servers }
     }
 

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use callboard_tests::member::{self, Member};
 use callboard_tests::node::Node;
+use callboard_tests::port::with_fixed_ports;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -92,13 +93,17 @@ async fn until_ended(calls: Vec<JoinHandle<()>>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn open_calls_outlive_restarts_renewals_and_other_intentions_but_not_a_denial() {
     let folder = tempfile::tempdir().unwrap();
-    let mut servers = ["s1", "s2", "s3"]
-        .map(|name| Member::start(name, folder.path(), &["-server", "-bootstrap-expect", "3"]));
+    let mut servers = ["s1", "s2", "s3"].map(|name| {
+        Member::start(
+            name,
+            folder.path(),
+            &with_fixed_ports(&["-server", "-bootstrap-expect", "3"]),
+        )
+    });
     servers[1..]
         .iter()
         .for_each(|server| server.join(&servers[0]));
     member::wait_for_voters(&servers);
-    servers.iter_mut().for_each(Member::keep_ports);
     let registry = servers[0].http;
     let addresses = servers.each_ref().map(|server| server.http.address);
     let web = Caller::new(&registry, "web");

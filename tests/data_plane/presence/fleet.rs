@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use callboard_tests::dns::Dns;
 use callboard_tests::member::{LONG, Member, text, wait_for_voters};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::Process;
 use callboard_tests::servers::three_servers;
 use callboard_tests::{binaries, wait};
@@ -117,8 +118,9 @@ fn processes_stay_through_faults_and_leave_when_they_are_killed() {
         .map(|count| count.parse().expect("a number of processes"));
     let count: usize = long.unwrap_or(8);
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (network, mut servers) = three_servers("presence", folder.path(), &["-dns-port", "0"]);
-    servers.iter_mut().for_each(Member::keep_ports);
+    let (network, mut servers) = three_servers("presence", folder.path(), || {
+        with_fixed_ports(&["-dns-port", "0"])
+    });
     let proxy = Proxy::start(servers[2].http.address);
     let addresses = [
         proxy.address,

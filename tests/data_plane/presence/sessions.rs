@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use callboard::Client;
 use callboard::lock::SessionSettings;
 use callboard_tests::member::{LONG, Member, bootstrapped, wait_for_leader};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 
@@ -73,8 +74,9 @@ fn a_killed_holder_is_replaced_after_the_lock_delay_at_any_node() {
 #[ignore = "needs a quiet machine: cargo verify"]
 async fn a_living_holder_keeps_its_lock_when_a_proxy_closes_or_the_server_restarts() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let mut server = bootstrapped("server", dir.path());
-    server.keep_ports();
+    let flags = with_fixed_ports(&["-bootstrap", "-server"]);
+    let mut server = Member::start("server", dir.path(), &flags);
+    wait_for_leader(&server);
     let proxy = Proxy::start(server.http.address);
     let client = Client::builder()
         .server(proxy.address.to_string())

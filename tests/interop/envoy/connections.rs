@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream};
 
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, wait_for_leader, wait_for_voters};
+use callboard_tests::port::with_fixed_ports;
 use callboard_tests::wait;
 use serde_json::json;
 
@@ -129,7 +130,7 @@ fn connections_outlive_a_rolling_restart_of_the_servers() {
         Member::start(
             name,
             directory.path(),
-            &["-server", "-bootstrap-expect", "3"],
+            &with_fixed_ports(&["-server", "-bootstrap-expect", "3"]),
         )
     });
     servers[1..]
@@ -139,7 +140,6 @@ fn connections_outlive_a_rolling_restart_of_the_servers() {
     let agent = agent_of(&servers[0], directory.path());
     let mut calls = Calls::start(&agent.http);
     for server in &mut servers {
-        server.keep_ports();
         server.restart();
         wait::until_true("a write", LONG, || {
             [server.http, agent.http]
