@@ -1,10 +1,12 @@
 //! Tries every fenced block of every page with the real binaries. `CONTRIBUTING.md#pages` has the
 //! rules for authors.
 //!
-//! `page` reads the blocks, `plan` decides what to do with each, and `run` does it. `names` checks
-//! the commands and flags of all blocks and of the text between them.
+//! `page` reads the blocks, `plan` decides what to do with each, and `run` does it. `pasted` has a
+//! test for each page. `names` checks the commands and flags of all blocks and of the text between
+//! them.
 
 mod names;
 pub(crate) mod page;
+mod pasted;
 mod plan;
 pub(crate) mod run;

@@ -18,9 +18,6 @@ use crate::shell::Session;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Selects the pages whose paths contain its value.
-const PAGE_VARIABLE: &str = "CALLBOARD_TEST_PAGE";
-
 /// The beginnings of the blocks that only read.
 const READS: [&str; 13] = [
     "curl ",
@@ -171,12 +168,9 @@ impl Drop for Terminal {
     }
 }
 
-/// Returns the number of blocks that ran.
-fn run(page: &Page) -> Result<usize, String> {
+/// Runs the blocks of a page, up to the first one that fails.
+pub(super) fn run(page: &Page) -> Result<(), String> {
     let steps = steps(page)?;
-    if steps.is_empty() {
-        return Ok(0);
-    }
 
     // The first node that a page starts is its own. One with another port comes beside that.
     let has_own_node = steps
@@ -194,32 +188,7 @@ fn run(page: &Page) -> Result<usize, String> {
             .check(step)
             .map_err(|error| format!("{}:{}: {error}", page.path, step.line))?;
     }
-    Ok(steps.len())
-}
-
-#[test]
-#[ignore = "needs Nomad, and root for network namespaces: cargo verify"]
-fn the_blocks_of_all_pages_work_when_pasted() {
-    for program in ["curl", "dig", "dnsmasq", "jq", "nginx", "python3"] {
-        needs::program(program);
-    }
-    assert!(tools::NOMAD.program().is_file());
-
-    let selection = std::env::var(PAGE_VARIABLE).unwrap_or_default();
-    let mut pages = Page::all();
-    pages.retain(|page| page.path.contains(&selection));
-    let results: Vec<_> = pages.iter().map(run).collect();
-
-    let errors: Vec<String> = results
-        .iter()
-        .filter_map(|result| result.clone().err())
-        .collect();
-    assert!(errors.is_empty(), "{}", errors.join("\n"));
-
-    let count: usize = results.into_iter().flatten().sum();
-    let expected = if selection.is_empty() { 200 } else { 1 };
-    assert!(count >= expected, "only {count} blocks ran");
-    println!("{count} blocks ran");
+    Ok(())
 }
 
 #[test]
