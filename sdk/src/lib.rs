@@ -73,6 +73,7 @@ mod recorder;
 mod registry;
 mod retry;
 mod snapshot;
+mod system;
 mod thread_index;
 
 // Only for our own programs.

@@ -1,15 +1,18 @@
-//! The shutdown signals of the process: SIGTERM and Ctrl-C.
+//! The shutdown signals of the process: SIGTERM and Ctrl-C. On Windows they are Ctrl-C, Ctrl-Break,
+//! the closing of the console, and the shutdown of the system.
 //!
 //! What happens then is the caller's decision: see [`crate::Registered::run_until_drained`].
 
-#[cfg(unix)]
-use tokio::signal::unix::{Signal, SignalKind};
+use std::future::{pending, poll_fn};
+use std::io;
+use std::task::{Context, Poll};
+
 use tracing::{error, info};
 
 /// Completes when the process is asked to stop. The signal handlers are installed when this
 /// function returns, not when the future is first polled, so that no signal is missed; from then on
 /// these signals do not end the process by themselves. Must be called within a tokio runtime with
-/// I/O. If a handler cannot be installed, that is logged and only the other signal counts.
+/// I/O. If a handler cannot be installed, that is logged and only the other signals count.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), callboard::Error> {
@@ -26,46 +29,71 @@ use tracing::{error, info};
 /// # }
 /// ```
 pub fn shutdown() -> impl Future<Output = ()> + Send + 'static {
-    #[cfg(unix)]
-    {
-        let mut terminate = install_handler(SignalKind::terminate(), "SIGTERM");
-        let mut interrupt = install_handler(SignalKind::interrupt(), "SIGINT");
-
-        async move {
-            let name = tokio::select! {
-                () = wait(&mut terminate) => "SIGTERM",
-                () = wait(&mut interrupt) => "SIGINT",
-            };
-            info!(signal = name, "received shutdown signal");
-        }
-    }
-
-    #[cfg(not(unix))]
+    let first = first_signal();
     async move {
-        if let Err(error) = tokio::signal::ctrl_c().await {
-            error!(error = %error, "could not install the Ctrl-C handler");
-            std::future::pending::<()>().await;
-        }
-        info!(signal = "Ctrl-C", "received shutdown signal");
+        let name = first.await;
+        info!(signal = name, "received shutdown signal");
     }
 }
 
 #[cfg(unix)]
-fn install_handler(kind: SignalKind, name: &'static str) -> Option<Signal> {
-    match tokio::signal::unix::signal(kind) {
-        Ok(signal) => Some(signal),
-        Err(error) => {
-            error!(signal = name, error = %error, "could not install the signal handler");
-            None
+fn first_signal() -> impl Future<Output = &'static str> {
+    use tokio::signal::unix::{Signal, SignalKind, signal};
+
+    let terminate = wait(
+        "SIGTERM",
+        signal(SignalKind::terminate()),
+        Signal::poll_recv,
+    );
+    let interrupt = wait("SIGINT", signal(SignalKind::interrupt()), Signal::poll_recv);
+
+    async move {
+        tokio::select! {
+            name = terminate => name,
+            name = interrupt => name,
         }
     }
 }
 
-/// Waits for a signal; forever if its handler could not be installed.
-#[cfg(unix)]
-async fn wait(signal: &mut Option<Signal>) {
-    match signal {
-        Some(signal) => drop(signal.recv().await),
-        None => std::future::pending().await,
+#[cfg(windows)]
+fn first_signal() -> impl Future<Output = &'static str> {
+    use tokio::signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown};
+
+    let ctrl_c = wait("Ctrl-C", windows::ctrl_c(), CtrlC::poll_recv);
+    let ctrl_break = wait("Ctrl-Break", windows::ctrl_break(), CtrlBreak::poll_recv);
+    let close = wait("close", windows::ctrl_close(), CtrlClose::poll_recv);
+    let shutdown = wait(
+        "shutdown",
+        windows::ctrl_shutdown(),
+        CtrlShutdown::poll_recv,
+    );
+
+    async move {
+        tokio::select! {
+            name = ctrl_c => name,
+            name = ctrl_break => name,
+            name = close => name,
+            name = shutdown => name,
+        }
+    }
+}
+
+/// Waits for a signal and returns its name; waits forever if its handler could not be installed.
+/// The types of tokio's handlers share no trait, so the caller names their method `poll`.
+fn wait<Handler>(
+    name: &'static str,
+    installed: io::Result<Handler>,
+    poll: fn(&mut Handler, &mut Context<'_>) -> Poll<Option<()>>,
+) -> impl Future<Output = &'static str> {
+    if let Err(error) = &installed {
+        error!(signal = name, error = %error, "could not install the signal handler");
+    }
+
+    async move {
+        let Ok(mut handler) = installed else {
+            return pending().await;
+        };
+        poll_fn(|cx| poll(&mut handler, cx)).await;
+        name
     }
 }

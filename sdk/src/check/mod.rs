@@ -64,7 +64,8 @@ pub use crate::deprecated::check::*;
 /// The memory and CPU usage of a process, and which process listens on a port.
 #[doc(hidden)]
 pub mod process {
-    pub use super::process_usage::{ProcessError, ProcessMonitor, Reading, Usage, listener, read};
+    pub use super::process_usage::{ProcessMonitor, Usage};
     #[doc(hidden)]
     pub use crate::deprecated::check_process::*;
+    pub use crate::system::process::{ProcessError, Reading, listener, read};
 }

@@ -2,7 +2,8 @@
 //!
 //! Programs that use `select`, or close every possible descriptor, fail or slow down under a high
 //! limit. Safe Rust runs no code between `fork` and `exec`, so a child starts as this binary,
-//! lowers its limit, and then becomes the program.
+//! lowers its limit, and then becomes the program. That needs Linux; elsewhere the program inherits
+//! the raised limit.
 
 use std::ffi::OsStr;
 use std::io::{self, Write as _};
@@ -16,8 +17,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::process::Command;
 use tracing::warn;
 
-/// The running binary, even after an upgrade has replaced its file.
-const THIS_BINARY: &str = "/proc/self/exe";
+use crate::system::{OPEN_FILES_MAX, THIS_BINARY};
+
 /// The name under which this binary only starts another program.
 const LAUNCHER: &str = "callboard-launcher";
 /// The exit code of shells for a program that cannot be executed.
@@ -26,12 +27,13 @@ const NOT_EXECUTED: u8 = 126;
 /// The soft limit at the start, if it was raised.
 static ORIGINAL: OnceLock<u64> = OnceLock::new();
 
-/// Raises the soft limit to the hard one, and returns the limit in effect; none if there is no
+/// Raises the soft limit as far as possible, and returns the limit in effect; none if there is no
 /// limit. The binary's `main` must begin with [`launch`].
 pub fn raise() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let original = current?;
-    if current == maximum {
+    let maximum = maximum.into_iter().chain(OPEN_FILES_MAX).min();
+    if maximum.is_some_and(|maximum| maximum <= original) {
         return current;
     }
 
@@ -51,15 +53,15 @@ pub fn raise() -> Option<u64> {
 /// Builds a command whose program runs with the limit that this process was started with.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let program = program.as_ref();
-    let Some(original) = ORIGINAL.get() else {
+    let Some((original, this_binary)) = ORIGINAL.get().zip(THIS_BINARY) else {
         return Command::new(program);
     };
     // A missing program is started directly, so that the caller gets the error of the system.
-    if !is_executable(program) || !Path::new(THIS_BINARY).exists() {
+    if !is_executable(program) || !Path::new(this_binary).exists() {
         return Command::new(program);
     }
 
-    let mut command = Command::new(THIS_BINARY);
+    let mut command = Command::new(this_binary);
     command
         .arg0(LAUNCHER)
         .arg(original.to_string())

@@ -13,12 +13,14 @@ pub fn clip(mut text: String, max: usize) -> String {
 
 /// Keeps the last bytes of a stream and counts all of them.
 #[derive(Debug)]
+#[cfg_attr(windows, allow(dead_code, reason = "only script checks use it"))]
 pub(crate) struct Tail {
     kept: VecDeque<u8>,
     max: usize,
     total: u64,
 }
 
+#[cfg_attr(windows, allow(dead_code, reason = "only script checks use it"))]
 impl Tail {
     /// Builds the buffer for a stream of which at most `max` bytes are kept.
     pub(crate) fn new(max: usize) -> Tail {

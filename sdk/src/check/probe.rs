@@ -244,5 +244,7 @@ async fn script(
     _: usize,
     _: Duration,
 ) -> Result<ProbeResponse, ProbeError> {
-    Err(ProbeError::new("script checks are not supported here"))
+    Err(ProbeError::new(
+        "script checks are not supported on Windows",
+    ))
 }

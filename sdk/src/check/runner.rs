@@ -16,8 +16,9 @@ use tokio_util::sync::CancellationToken;
 use super::closure::Closure;
 use super::limits::Quality;
 use super::probe::{Context, Report, call, probe};
-use super::process_usage::{ProcessError, ProcessMonitor, Usage};
+use super::process_usage::{ProcessMonitor, Usage};
 use super::schedule::{Debounce, Step, first_delay, pause};
+use crate::system::process::ProcessError;
 
 /// The change since the previous result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -44,8 +44,9 @@ async fn exchange(to: SocketAddr, deadline: Instant) -> std::io::Result<bool> {
     socket.connect(to).await?;
     socket.send(MESSAGE).await?;
 
-    // A longer reply is truncated, since its content does not matter.
-    match timeout_at(deadline, socket.recv(&mut [0; 16])).await {
+    // The content does not matter, but Windows reports a truncated datagram as an error.
+    let mut reply = Vec::with_capacity(usize::from(u16::MAX));
+    match timeout_at(deadline, socket.recv_buf(&mut reply)).await {
         Ok(received) => received.map(|_| true),
         Err(_elapsed) => Ok(false),
     }

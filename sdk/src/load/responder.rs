@@ -63,6 +63,8 @@ async fn respond(socket: UdpSocket, reporter: LoadReporter) {
     loop {
         let (len, sender) = match socket.recv_from(&mut bytes).await {
             Ok(received) => received,
+            // Windows reports here that the receiver of an earlier reply has closed its port.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => continue,
             Err(error) => {
                 debug!(%error, "could not receive load probes; retrying");
                 tokio::time::sleep(PAUSE).await;

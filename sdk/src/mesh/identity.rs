@@ -52,6 +52,7 @@ impl Mesh {
         timeout: Duration,
     ) -> Result<Self, Error> {
         let settings = Arc::default();
+        let store = |name: &str| store(name).and_then(Store::for_private_data);
 
         // Watched from the start, because the first caller may come during a registry outage.
         let intentions_file = store(&format!("mesh/intentions/{service}"));

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
+#[cfg(unix)]
+use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
 use super::address::UNIX;
@@ -19,6 +21,7 @@ use super::small_write::poll_write_joined;
 use super::tls::{Tls, has_mesh_peer};
 #[cfg(feature = "tls")]
 use crate::error::explain_tls;
+use crate::system;
 
 /// Capacity of a pipe in each direction, in bytes.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -131,7 +134,7 @@ impl Dialer {
         match self {
             Dialer::Tcp => {
                 if let Some(path) = authority.strip_prefix(UNIX) {
-                    return UnixStream::connect(path).await.map(Stream::Unix);
+                    return unix(path).await;
                 }
                 tcp(authority, socket).await.map(Stream::Tcp)
             }
@@ -162,12 +165,24 @@ async fn tcp(authority: &str, socket: Option<SocketAddr>) -> io::Result<TcpStrea
     Ok(stream)
 }
 
+#[cfg(unix)]
+async fn unix(path: &str) -> io::Result<Stream> {
+    UnixStream::connect(path).await.map(Stream::Unix)
+}
+
+#[cfg(windows)]
+async fn unix(path: &str) -> io::Result<Stream> {
+    let reason = format!("the Unix socket {path} is not supported on Windows; use a TCP address");
+    Err(io::Error::new(io::ErrorKind::Unsupported, reason))
+}
+
 /// An open connection.
 #[derive(Debug)]
 pub enum Stream {
     /// TCP.
     Tcp(TcpStream),
     /// A Unix socket.
+    #[cfg(unix)]
     Unix(UnixStream),
     /// A pipe within this process.
     Memory(DuplexStream),
@@ -188,12 +203,13 @@ impl Stream {
             Stream::Tcp(stream) => stream,
             #[cfg(feature = "tls")]
             Stream::Tls(stream) => stream.get_ref().0,
-            Stream::Unix(_) | Stream::Memory(_) => return Ok(()),
+            #[cfg(unix)]
+            Stream::Unix(_) => return Ok(()),
+            Stream::Memory(_) => return Ok(()),
         });
 
         // The user timeout covers data that is not acknowledged, the keepalive an idle connection.
-        #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
+        system::set_user_timeout(&socket, SILENCE_MAX)?;
         socket.set_tcp_keepalive(
             &TcpKeepalive::new()
                 .with_time(SILENCE_MAX / 2)
@@ -204,6 +220,7 @@ impl Stream {
     fn io(self: Pin<&mut Self>) -> Pin<&mut dyn Io> {
         match self.get_mut() {
             Stream::Tcp(stream) => Pin::new(stream),
+            #[cfg(unix)]
             Stream::Unix(stream) => Pin::new(stream),
             Stream::Memory(stream) => Pin::new(stream),
             #[cfg(feature = "tls")]
@@ -255,6 +272,7 @@ impl AsyncWrite for Stream {
     fn is_write_vectored(&self) -> bool {
         match self {
             Stream::Tcp(stream) => stream.is_write_vectored(),
+            #[cfg(unix)]
             Stream::Unix(stream) => stream.is_write_vectored(),
             Stream::Memory(stream) => stream.is_write_vectored(),
             #[cfg(feature = "tls")]

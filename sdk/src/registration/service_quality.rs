@@ -2,7 +2,7 @@
 //! failures over the last half minute, and resident memory.
 //!
 //! The window has six slots of five seconds, each with a count and a histogram of four steps per
-//! octave, so a percentile is at most 25 % too high. Pure except for [`resident`]: time is an
+//! octave, so a percentile is at most 25 % too high. Pure: time is an
 //! argument. Filled by [`super::InFlight`], sent with every heartbeat.
 
 use std::time::Duration;
@@ -192,21 +192,6 @@ pub(super) fn figures(
     (figures != Figures::default()).then_some(figures)
 }
 
-/// Returns the resident memory of this process in bytes, on systems with `/proc`.
-pub(super) fn resident() -> Option<u64> {
-    // Every client compiles this function, and `procfs` would add six packages for one number. The
-    // value is in KiB.
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace()
-        .next()?
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(1024)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -290,8 +275,6 @@ mod tests {
             "without a request there is no latency"
         );
         assert_eq!(figures(None, None, None), None);
-        #[cfg(target_os = "linux")]
-        assert!(resident().is_some_and(|bytes| bytes > 100_000));
     }
 
     proptest! {

@@ -246,7 +246,7 @@ impl SharedState {
         service_quality::figures(
             reported,
             self.in_flight.quality(),
-            service_quality::resident(),
+            crate::system::resident_memory(),
         )
     }
 }

@@ -72,8 +72,8 @@ pub(crate) fn wrong_clock() -> Option<WrongClock> {
 
 /// Returns the name of this host for a traffic summary.
 pub(crate) fn host_name() -> String {
-    // Without this file, the name of the caller has to lead to the host.
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    // If it is unknown, the name of the caller has to lead to the host.
+    let host = crate::system::host_name().unwrap_or_default();
     let printable = host.chars().filter(char::is_ascii_graphic);
     printable.take(FAILURE_TEXT_MAX).collect()
 }

@@ -35,6 +35,10 @@ const HEADER_LEN: usize = SAVED_AT + 8;
 
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
+/// The standard library can neither set nor read who has access to a file on Windows.
+#[cfg(feature = "tls")]
+const NOT_PRIVATE: &str = "private cache files are not supported on Windows";
+
 /// Why a cache file cannot be used. The file stays as it is until the next response replaces it.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -178,6 +182,16 @@ impl Store {
         }
     }
 
+    /// Returns the location if this system can keep the file from other users.
+    #[cfg(feature = "tls")]
+    pub(crate) fn for_private_data(self) -> Option<Self> {
+        if cfg!(windows) {
+            warn!(path = %self.path.display(), "{NOT_PRIVATE}; continuing without this one");
+            return None;
+        }
+        Some(self)
+    }
+
     /// Returns the path of the file.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -317,7 +331,7 @@ fn write_private(path: &Path, response: &LastGood) -> io::Result<()> {
 }
 
 /// Reads a file, unless another user owns it or has access to it.
-#[cfg(feature = "tls")]
+#[cfg(all(unix, feature = "tls"))]
 fn read_private(path: &Path) -> io::Result<Vec<u8>> {
     use std::io::Read as _;
     use std::os::unix::fs::MetadataExt as _;
@@ -336,6 +350,11 @@ fn read_private(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+#[cfg(all(windows, feature = "tls"))]
+fn read_private(_path: &Path) -> io::Result<Vec<u8>> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, NOT_PRIVATE))
 }
 
 /// Accepts responses to be written.

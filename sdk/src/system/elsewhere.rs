@@ -1,0 +1,33 @@
+//! What macOS and Windows do in place of the module `linux`.
+
+use std::io;
+use std::time::Duration;
+
+use socket2::Socket;
+
+/// No path leads to the running binary once an upgrade has replaced its file.
+#[cfg(all(unix, feature = "check"))]
+pub(crate) const THIS_BINARY: Option<&str> = None;
+/// `OPEN_MAX` of macOS, which may refuse a higher soft limit although it reports no hard one.
+#[cfg(all(unix, feature = "check"))]
+pub(crate) const OPEN_FILES_MAX: Option<u64> = Some(10_240);
+
+/// Returns the name of this host.
+pub(crate) fn host_name() -> Option<String> {
+    #[cfg(unix)]
+    let name = rustix::system::uname().nodename().to_owned();
+    #[cfg(windows)]
+    let name = std::env::var_os("COMPUTERNAME")?;
+
+    Some(name.to_string_lossy().into_owned())
+}
+
+/// The resident memory is unknown, so heartbeats have only what the application reports.
+pub(crate) fn resident_memory() -> Option<u64> {
+    None
+}
+
+/// There is no `TCP_USER_TIMEOUT`, so the system's own limit on retransmissions applies.
+pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Result<()> {
+    Ok(())
+}
