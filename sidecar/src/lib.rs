@@ -8,7 +8,7 @@
 //!
 //! Each module imports only those before it.
 //!
-//! 1. `error`: why the process did not start, or stopped early.
+//! 1. `system`, `error`: what only Linux has; why the process did not start, or stopped early.
 //! 2. `config`: the settings, from flags, the environment and a file.
 //! 3. `outcome`: how a call ends, and the status for each kind of failure.
 //! 4. `ports`: listening sockets, which are bound, inherited, or handed to a new process.
@@ -36,6 +36,9 @@
 //!
 //! A connection that is not HTTP goes from step 1 to `forward::tcp`, which copies its bytes.
 
+#[cfg(windows)]
+compile_error!("the sidecar does not support Windows; use Linux or macOS");
+
 mod admin;
 mod clients;
 mod config;
@@ -48,6 +51,7 @@ mod ports;
 mod registration;
 mod routing;
 mod server;
+mod system;
 mod telemetry;
 mod upstreams;
 mod worker;

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustix::rand::{GetRandomFlags, getrandom};
+use ring::rand::{SecureRandom as _, SystemRandom};
 
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::print_line;
@@ -16,14 +16,8 @@ pub(crate) fn run() -> CommandResult {
 /// 32 random bytes as base64.
 pub(crate) fn gossip_key() -> Result<String, Failure> {
     let mut key = [0u8; 32];
-    let read = getrandom(&mut key[..], GetRandomFlags::empty());
-    let read =
-        read.map_err(|error| Failure::caused_by(Kind::Failed, "reading random bytes", &error))?;
-    if read != key.len() {
-        return Err(Failure::new(
-            Kind::Failed,
-            "reading random bytes: too few available",
-        ));
-    }
+    SystemRandom::new().fill(&mut key).map_err(|_unspecified| {
+        Failure::new(Kind::Failed, "the system supplied no random bytes")
+    })?;
     Ok(STANDARD.encode(key))
 }

@@ -47,6 +47,10 @@
 //!
 //! It is a package of its own because instantiating openraft takes about a minute of compile time.
 
+// This is the first package of the control node that needs Unix.
+#[cfg(windows)]
+compile_error!("the control node does not support Windows; use Linux or macOS");
+
 mod abstention;
 #[cfg(feature = "bugs")]
 pub mod bugs;

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
@@ -12,12 +11,10 @@ use super::inherited::Inherited;
 use super::socket::BoundSocket;
 use crate::config::ListenAddress;
 use crate::error::Error;
+use crate::system::{APPLICATION_PORTS, REUSE_PORT_BALANCES};
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
-/// Above the ephemeral range of Linux, so that the kernel gives none of them to another socket while
-/// the application starts.
-const APPLICATION_PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
 
 /// Makes a further handle to each socket of a port. The workers take the sockets themselves, and
 /// these are kept for a process that replaces this one.
@@ -45,7 +42,10 @@ pub(crate) fn bind(
     let taken = inherited.take(what, address);
     let bound = match address {
         _ if !taken.is_empty() => share(taken, count),
-        ListenAddress::Tcp(address) => bind_tcp(*address, count),
+        ListenAddress::Tcp(address) if REUSE_PORT_BALANCES => bind_tcp(*address, count),
+        ListenAddress::Tcp(address) => {
+            bind_tcp(*address, 1).and_then(|(_, single)| share(single, count))
+        }
         ListenAddress::Unix(path) => bind_unix(path, count),
     };
     bound.map_err(|source| Error::Listen {
@@ -157,7 +157,15 @@ mod tests {
         let _application = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, first)).unwrap();
 
         let second = free_port_from(0).unwrap();
-        assert!(60_999 < first && first < second, "{first}, {second}");
+        let ephemeral = if cfg!(target_os = "linux") {
+            32_768..=60_999
+        } else {
+            49_152..=u16::MAX
+        };
+        assert!(
+            !ephemeral.contains(&first) && first < second,
+            "{first}, {second}"
+        );
     }
 
     #[test]

@@ -18,14 +18,15 @@ use std::time::Duration;
 use callboard::check::open_files;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer,
+    SendAncillaryMessage, recvmsg, sendmsg,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::process::Child;
 
 use super::socket::BoundSocket;
+use crate::system;
 
 /// The environment variable with the id of the process that is replaced.
 const REPLACES: &str = "CALLBOARD_SIDECAR_REPLACES";
@@ -56,12 +57,7 @@ impl Successor {
     pub(crate) fn start<'a>(
         sockets: impl IntoIterator<Item = (String, &'a BoundSocket)>,
     ) -> io::Result<Successor> {
-        let (ours, theirs) = socketpair(
-            AddressFamily::UNIX,
-            SocketType::SEQPACKET,
-            SocketFlags::CLOEXEC,
-            None,
-        )?;
+        let (ours, theirs) = system::handover_pair()?;
         set_socket_timeout(&ours, Timeout::Send, Some(SEND_MAX))?;
 
         let mut arguments = std::env::args_os();
@@ -228,7 +224,7 @@ fn send(link: &OwnedFd, message: &[u8], socket: Option<BorrowedFd<'_>>) -> io::R
         link,
         &[IoSlice::new(message)],
         &mut control,
-        SendFlags::NOSIGNAL,
+        system::HANDOVER_SEND,
     )?;
     Ok(())
 }
@@ -242,7 +238,7 @@ fn receive(link: &OwnedFd) -> io::Result<(Vec<u8>, Option<OwnedFd>)> {
         link,
         &mut [IoSliceMut::new(&mut message)],
         &mut control,
-        RecvFlags::CMSG_CLOEXEC,
+        system::HANDOVER_RECEIVE,
     )?;
 
     let socket = control.drain().find_map(|part| match part {
@@ -259,14 +255,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: hot restart")]
     fn sockets_arrive_with_their_names() {
-        let (ours, theirs) = socketpair(
-            AddressFamily::UNIX,
-            SocketType::SEQPACKET,
-            SocketFlags::CLOEXEC,
-            None,
-        )
-        .unwrap();
+        let (ours, theirs) = system::handover_pair().unwrap();
         let sent = BoundSocket::tcp(TcpListener::bind("127.0.0.1:0").unwrap(), true);
         send(&ours, b"+upstream web", Some(sent.as_fd())).unwrap();
         send(&ours, &[END], None).unwrap();
@@ -277,13 +268,7 @@ mod tests {
         assert_eq!((name.as_str(), socket.is_shared), ("upstream web", true));
         assert_eq!(socket.address().unwrap(), sent.address().unwrap());
 
-        let (ours, theirs) = socketpair(
-            AddressFamily::UNIX,
-            SocketType::SEQPACKET,
-            SocketFlags::CLOEXEC,
-            None,
-        )
-        .unwrap();
+        let (ours, theirs) = system::handover_pair().unwrap();
         drop(ours);
         let ended = Predecessor { link: theirs }.sockets().unwrap_err();
         assert_eq!(ended.kind(), io::ErrorKind::UnexpectedEof);

@@ -8,7 +8,8 @@ _callboard() {
     printf -v word %q "$word"
     COMPREPLY+=("${word#"$kept"}")
   done < <("$1" completion bash -line "$line" 2>/dev/null)
-  if [[ ${COMPREPLY[0]-} == */ ]]; then
+  # Bash 3.2, which macOS has, lacks compopt.
+  if [[ ${COMPREPLY[0]-} == */ && ${BASH_VERSINFO[0]} -ge 4 ]]; then
     compopt -o nospace
   fi
 }

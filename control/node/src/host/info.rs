@@ -1,6 +1,6 @@
 //! Memory, CPU, disk and system data of the host, for `/v1/agent/host`.
 //!
-//! Reads `/proc`, so only Linux is supported. A value that cannot be read is zero and named in
+//! Most of it is in `/proc`, which only Linux has. A value that cannot be read is zero and named in
 //! `Errors`.
 
 use std::collections::BTreeMap;
@@ -191,7 +191,19 @@ fn processes() -> usize {
         .count()
 }
 
-fn disk(unit: u64, [blocks, free, available, files, files_free]: [u64; 5]) -> Value {
+/// The number of files that this process has open; 0 where the system does not list them.
+pub(crate) fn open_files() -> usize {
+    let directory = if cfg!(target_os = "linux") {
+        "/proc/self/fd"
+    } else {
+        "/dev/fd"
+    };
+    std::fs::read_dir(directory).map_or(0, Iterator::count)
+}
+
+/// The `counts` have 64 bits on Linux, and 32 on macOS.
+fn disk(unit: u64, counts: [impl Into<u64>; 5]) -> Value {
+    let [blocks, free, available, files, files_free]: [u64; 5] = counts.map(Into::into);
     let total = blocks * unit;
     let used = blocks.saturating_sub(free) * unit;
     let files_used = files.saturating_sub(files_free);
@@ -245,7 +257,7 @@ mod tests {
             release("ID=debian\nVERSION_ID=\"12\"\n")["VERSION_ID"],
             "12"
         );
-        assert_eq!(disk(512, [100, 50, 40, 10, 5])["used"], json!(25_600));
+        assert_eq!(disk(512, [100_u64, 50, 40, 10, 5])["used"], json!(25_600));
     }
 
     #[test]
@@ -260,6 +272,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
     fn data_of_this_host_is_read() {
         let host = read();
         assert!(host["Memory"]["total"].as_u64() > Some(0), "{host}");

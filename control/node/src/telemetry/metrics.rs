@@ -391,9 +391,7 @@ impl StateGauges {
         let process_usage = callboard::check::process::read(std::process::id());
         self.resident
             .set(process_usage.map_or(0, |usage| usage.memory as i64));
-        // 0 where there is no /proc.
-        self.open_files
-            .set(std::fs::read_dir("/proc/self/fd").map_or(0, |files| count(files.count())));
+        self.open_files.set(count(crate::host::info::open_files()));
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         self.open_files_max
             .set(limit.map_or(0, |limit| i64::try_from(limit).unwrap_or(i64::MAX)));
