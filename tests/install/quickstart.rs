@@ -10,11 +10,10 @@ use std::time::Duration;
 use callboard_tests::binaries::workspace;
 use callboard_tests::node::Node;
 use callboard_tests::process::{Process, succeed};
+use callboard_tests::sdk_project::{self, PATH};
 
 /// The packages that the project needs, with the directory of each.
 const PACKAGES: [&str; 2] = ["callboard-proto", "callboard"];
-/// How the page names the SDK.
-const PATH: &str = r#"path = "../callboard/sdk""#;
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn cargo(folder: &Path) -> Command {
@@ -58,38 +57,15 @@ fn packages(into: &Path) -> Vec<(&'static str, PathBuf)> {
     PACKAGES.map(unpack).into()
 }
 
-/// Returns the first code block of a language.
-fn block<'a>(page: &'a str, language: &str) -> &'a str {
-    let (_, rest) = page
-        .split_once(&format!("```{language}"))
-        .expect("the page has such a block");
-    let (_, code) = rest.split_once('\n').expect("a block has lines");
-    code.split_once("```").expect("a block ends").0
-}
-
 /// Builds a project from the page, and returns its program. `source` replaces [`PATH`], and `more`
 /// is added to the manifest.
 fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
-    build_program(folder, name, source, more, block(&page(), "rust"))
-}
-
-fn page() -> String {
-    std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page")
+    build_program(folder, name, source, more, &sdk_project::program())
 }
 
 /// As [`build`], with the dependencies of the page and another program.
 fn build_program(folder: &Path, name: &str, source: &str, more: &str, program: &str) -> PathBuf {
-    let page = page();
-    let (before, after) = block(&page, "toml")
-        .split_once(PATH)
-        .expect("the page names the SDK by its path");
-    let project = folder.join("project");
-    std::fs::create_dir_all(project.join("src")).expect("creating a directory succeeds");
-    let package =
-        format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
-    let manifest = format!("{package}\n{before}{source}{after}\n{more}");
-    std::fs::write(project.join("Cargo.toml"), manifest).expect("writing succeeds");
-    std::fs::write(project.join("src/main.rs"), program).expect("writing succeeds");
+    let project = sdk_project::write(folder, name, source, more, program);
     // The projects share their dependencies.
     let built = workspace().join("target/quickstart/build");
     succeed(

@@ -29,6 +29,7 @@
 //! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
 //! | `sources` | the files of the workspace |
 //! | `manual` | the chapters of the manual, and the tests of its Rust examples |
+//! | `sdk_project` | a new Cargo project with the SDK's first example |
 //! | `usage` | memory and CPU time of a process |
 //!
 //! It is blocking, because suites read sockets byte by byte.
@@ -56,6 +57,7 @@ pub mod node;
 pub mod port;
 pub mod problems;
 pub mod process;
+pub mod sdk_project;
 pub mod seed;
 pub mod servers;
 pub mod silent_host;

@@ -121,6 +121,20 @@ pub const JAVA_CONSUL: Tool = Tool::new(
 /// out of the lock file.
 pub const RS_CONSUL: Tool = Tool::new("rs-consul", Source::CargoProject("tests/interop/rs_consul"));
 
+/// Rust with the standard libraries of other systems, in a version for which conda-forge has them
+/// all. It has none for Windows with MinGW, so that one is built from the sources.
+pub const CROSS_RUST: Tool = Tool::new(
+    "cross-rust",
+    Source::CondaWithoutDependencies(&[
+        "rust=1.94.0",
+        "rust-src=1.94.0",
+        "rust-std-aarch64-apple-darwin=1.94.0",
+        "rust-std-aarch64-unknown-linux-gnu=1.94.0",
+        "rust-std-x86_64-pc-windows-msvc=1.94.0",
+        "rust-std-x86_64-unknown-linux-gnu=1.94.0",
+    ]),
+);
+
 /// Software that is installed into a directory of its own.
 #[derive(Debug, Clone, Copy)]
 pub struct Tool {
@@ -135,6 +149,8 @@ pub struct Tool {
 pub enum Source {
     /// A version of a package of conda-forge.
     Conda(&'static str),
+    /// Packages of conda-forge with their versions. The machine supplies what they depend on.
+    CondaWithoutDependencies(&'static [&'static str]),
     /// A version of a crate.
     Crate(&'static str),
     /// The requirements of a Python environment.
@@ -221,9 +237,9 @@ impl Tool {
             | Source::Crate(version)
             | Source::GoModule(_, version)
             | Source::Commit(version) => version.to_owned(),
-            Source::Python(packages) | Source::Npm(packages) => {
-                checksum(packages.join("\n").as_bytes())
-            }
+            Source::CondaWithoutDependencies(packages)
+            | Source::Python(packages)
+            | Source::Npm(packages) => checksum(packages.join("\n").as_bytes()),
             Source::GoProject(path)
             | Source::MavenProject(path)
             | Source::MavenLibraries(path)

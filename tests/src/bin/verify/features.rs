@@ -1,9 +1,8 @@
 //! Checks the SDK without features, with each feature alone, and with all of them.
 
 use callboard_tests::cargo::cargo;
-use serde_json::Value;
 
-use crate::step::{Outcome, all, output, run};
+use crate::step::{Outcome, all, metadata, run};
 
 /// Leaves out the tests, because their dependencies would enable further features.
 pub(crate) fn check() -> Outcome {
@@ -27,13 +26,7 @@ pub(crate) fn check() -> Outcome {
 }
 
 fn features() -> Result<Vec<String>, String> {
-    let printed = output(&mut cargo(&["metadata", "--no-deps", "--format-version=1"]))?;
-    let metadata: Value = serde_json::from_slice(&printed.stdout).map_err(|error| {
-        format!(
-            "cargo metadata: {error}\n{}",
-            String::from_utf8_lossy(&printed.stderr)
-        )
-    })?;
+    let metadata = metadata(&["--no-deps"])?;
     let sdk = metadata["packages"]
         .as_array()
         .into_iter()

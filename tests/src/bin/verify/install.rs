@@ -18,7 +18,7 @@ use crate::step::{Outcome, missing, run};
 /// The target directory of the tools that Cargo builds.
 const TARGET: &str = "target/tools";
 
-/// A program, and the Debian package that contains it.
+/// A program or the absolute path of a file, and the Debian package that contains it.
 pub(crate) type Package = (&'static str, &'static str);
 
 /// Installs what is missing of these. Tools whose toolchain the machine lacks are left out.
@@ -94,18 +94,12 @@ fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
     };
 
     match tool.source {
-        Source::Conda(version) => run(Command::new("micromamba")
-            .args([
-                "create",
-                "--quiet",
-                "--yes",
-                "--override-channels",
-                "--channel",
-                "conda-forge",
-                "--prefix",
-            ])
-            .arg(directory)
-            .arg(format!("{}={version}", tool.name))),
+        Source::Conda(version) => {
+            run(conda_create(directory).arg(format!("{}={version}", tool.name)))
+        }
+        Source::CondaWithoutDependencies(packages) => {
+            run(conda_create(directory).arg("--no-deps").args(packages))
+        }
         Source::Crate(version) => {
             run(cargo_install(directory).args(["--version", version, tool.name]))
         }
@@ -136,6 +130,16 @@ fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
         Source::CargoProject(project) => run(cargo_install(directory).args(["--path", project])),
         Source::Commit(commit) => release(commit, directory),
     }
+}
+
+fn conda_create(directory: &Path) -> Command {
+    let mut command = Command::new("micromamba");
+    command
+        .args(["create", "--quiet", "--yes"])
+        .args(["--override-channels", "--channel", "conda-forge"])
+        .arg("--prefix")
+        .arg(directory);
+    command
 }
 
 /// Compiling these programs takes far longer than running them, so they are not optimized, whatever

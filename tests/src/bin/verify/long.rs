@@ -13,7 +13,7 @@ use crate::install::Package;
 use crate::nextest::{self, Build};
 use crate::step::{Outcome, Step, Stop, run};
 use crate::steps::{self, INSTALL};
-use crate::{features, fuzz, install, semver};
+use crate::{features, fuzz, install, semver, systems};
 
 /// All long steps, in order.
 pub(crate) const STEPS: &[Step] = &[
@@ -37,6 +37,16 @@ pub(crate) const STEPS: &[Step] = &[
         "semver",
         "programs written for the released interfaces still compile",
         semver::check,
+    ),
+    Step::new(
+        "wine",
+        "the SDK's first example, built for Windows, runs under Wine",
+        systems::wine::check,
+    ),
+    Step::new(
+        "arm64",
+        "the README's sidecar example runs under qemu-user, and the rest compiles",
+        systems::arm64::check,
     ),
     INSTALL,
     Step::new(

@@ -18,6 +18,7 @@ mod nextest;
 mod semver;
 mod step;
 mod steps;
+mod systems;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

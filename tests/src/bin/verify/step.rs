@@ -2,7 +2,9 @@
 
 use std::process::{Command, Output, Stdio};
 
+use callboard_tests::cargo::cargo;
 use callboard_tests::needs;
+use serde_json::Value;
 
 /// A step.
 pub(crate) struct Step {
@@ -77,4 +79,15 @@ pub(crate) fn output(command: &mut Command) -> Result<Output, String> {
         .stdin(Stdio::null())
         .output()
         .map_err(|error| format!("starting {command:?} failed: {error}"))
+}
+
+/// Returns what `cargo metadata` prints with these arguments.
+pub(crate) fn metadata(arguments: &[&str]) -> Result<Value, String> {
+    let printed = output(cargo(&["metadata", "--format-version=1"]).args(arguments))?;
+    serde_json::from_slice(&printed.stdout).map_err(|error| {
+        format!(
+            "cargo metadata: {error}\n{}",
+            String::from_utf8_lossy(&printed.stderr)
+        )
+    })
 }

@@ -8,10 +8,10 @@ use callboard_tests::cargo::cargo;
 use callboard_tests::node::AT_AGENT_VARIABLE;
 use callboard_tests::tools::{self, Source, Tool};
 
-use crate::book;
 use crate::install::{self, Package};
 use crate::nextest::{self, Build, LONG};
 use crate::step::{Outcome, Step, Stop, missing, run};
+use crate::{book, systems};
 
 /// All steps, in order.
 pub(crate) const STEPS: &[Step] = &[
@@ -45,6 +45,11 @@ pub(crate) const STEPS: &[Step] = &[
         book::build,
     ),
     Step::new("clippy", "clippy reports no warning", clippy),
+    Step::new(
+        "systems",
+        "the SDK compiles for Windows, and the workspace for macOS",
+        systems::check,
+    ),
     INSTALL,
     Step::new(
         "at-agent",
