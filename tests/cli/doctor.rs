@@ -62,6 +62,7 @@ fn register(node: &Node, service: &Value) {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     let node = Node::dev();
     let facade = Facade::of(node.http);
@@ -419,6 +420,7 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn dns_on_loopback_is_examined_from_another_address() {
     let acl = format!(
         r#"acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{MANAGEMENT}" }} }}"#

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use callboard_tests::binaries;
 use callboard_tests::node::{MANAGEMENT, Node};
-use callboard_tests::process::Process;
+use callboard_tests::process::{self, Process};
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
@@ -236,9 +236,7 @@ fn a_node_warns_if_exec_needs_no_token() {
 }
 
 fn until_ended(pid: u32) {
-    wait::until_true("the program's end", LONG, || {
-        !std::path::Path::new(&format!("/proc/{pid}")).exists()
-    });
+    wait::until_true("the program's end", LONG, || !process::exists(pid));
 }
 
 #[test]
@@ -260,7 +258,7 @@ fn the_remote_program_ends_with_the_session_of_its_caller() {
     assert_eq!(sessions[0]["Name"], "Remote Exec");
     let session = sessions[0]["ID"].as_str().expect("an id").to_owned();
     assert!(
-        std::path::Path::new(&format!("/proc/{pid}")).exists(),
+        process::exists(pid),
         "the program runs as long as the session exists"
     );
     let _ = node

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use callboard_tests::binaries;
 use callboard_tests::node::Node;
-use callboard_tests::process::Process;
+use callboard_tests::process::{self, Process};
 use callboard_tests::wait;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
@@ -94,9 +94,7 @@ fn waiting_for_a_held_lock_ends_after_the_timeout() {
     assert_eq!((found.code, found.stdout.as_str()), (1, ""), "{found:?}");
     holder.terminate();
     assert!(holder.wait(LIMIT).success());
-    wait::until_true("the program's end", LIMIT, || {
-        !std::path::Path::new(&format!("/proc/{pid}")).exists()
-    });
+    wait::until_true("the program's end", LIMIT, || !process::exists(pid));
     check(&node, "lock -timeout=10s jobs 'echo in'", "in");
 }
 

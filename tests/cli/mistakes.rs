@@ -1,6 +1,7 @@
 //! What operators get wrong: each mistake has its exit code, says what is wrong and what to do, and
 //! changes nothing.
 
+use crate::run::TIMEOUT;
 use crate::shop::Shop;
 
 /// The arguments, the exit code, and parts of the error and of the hint.
@@ -46,7 +47,7 @@ fn each_mistake_has_a_code_a_reason_and_a_hint() {
     };
     let before = state();
     let is_wrong = |(line, code, error, hint): (&str, i32, &str, &str)| {
-        let found = shop.run(&format!("timeout 30 callboard {line}"));
+        let found = shop.run(&format!("{TIMEOUT} callboard {line}"));
         let has = |start: &str, part: &str| {
             found
                 .stderr
@@ -77,8 +78,8 @@ fn an_edit_loses_neither_the_text_nor_the_write_of_another_client() {
         .1
         .trim();
     shop.check(
-        &format!("callboard kv get app/limit; cat {kept}; stat -c %a {kept}; rm {kept}"),
-        &["theirs", "mine", "600"],
+        &format!("callboard kv get app/limit; cat {kept}; ls -l {kept} | cut -c -10; rm {kept}"),
+        &["theirs", "mine", "-rw-------"],
     );
     shop.check(
         "EDITOR='false >' callboard kv edit app/limit || echo $?; callboard kv get app/limit; ls",

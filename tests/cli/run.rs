@@ -79,16 +79,24 @@ pub(crate) fn agent(folder: &Path, name: &str, flags: &[&str]) -> (Process, Stri
     (process, address)
 }
 
-/// The command for a line, sent to the node; `timeout` ends it after 30 s.
+/// The start of a command line that ends its program after 30 s. macOS has Perl, but no `timeout`.
+pub(crate) const TIMEOUT: &str = if cfg!(target_os = "linux") {
+    "timeout 30"
+} else {
+    "perl -e 'alarm 30; exec @ARGV or die $!'"
+};
+
+/// The command for a line, sent to the node; [`TIMEOUT`] ends it after 30 s.
 pub(crate) fn command(node: &Node, line: &str) -> Command {
     command_at(&node.http.address.to_string(), line)
 }
 
 /// As `command`, for an address.
 pub(crate) fn command_at(address: &str, line: &str) -> Command {
-    let mut command = Command::new("timeout");
+    let timeout = arguments(TIMEOUT);
+    let mut command = Command::new(&timeout[0]);
     command
-        .arg("30")
+        .args(&timeout[1..])
         .arg(binaries::control())
         .args(arguments(line));
     for name in ["HTTP_ADDR", "HTTP_TOKEN", "HTTP_AUTH", "HTTP_SSL"] {

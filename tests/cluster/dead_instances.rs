@@ -78,6 +78,7 @@ fn a_single_server_counts_the_time_for_which_it_was_stopped() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn a_renamed_server_lists_only_its_new_address() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut server = bootstrapped("old", dir.path());

@@ -97,6 +97,7 @@ fn call_until(stop: &Stop, agent: Http) -> usize {
     clippy::too_many_lines,
     reason = "one scenario, whose steps build on each other"
 )]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     let outage =
         length::from_env(OUTAGE_VARIABLE, OUTAGE).unwrap_or_else(|error| panic!("{error}"));

@@ -34,6 +34,8 @@ mod disclosure;
 mod durability;
 mod events;
 mod expensive_writes;
+// Only Linux can change the limits of another process.
+#[cfg(target_os = "linux")]
 mod full_host;
 mod history;
 mod identity;

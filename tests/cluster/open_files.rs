@@ -90,6 +90,7 @@ fn the_log_checks_and_peers_go_on_while_clients_are_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn the_soft_limit_is_raised_but_not_for_child_processes() {
     const SHOW: &str = "echo own=$(ulimit -Sn) $(grep 'open files' /proc/$PPID/limits)";
     const EXPECTED: &str = "own=128 Max open files 256 256";

@@ -229,6 +229,7 @@ fn configuration_is_validated_without_an_agent() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn a_node_asks_its_bound_dns_address_after_a_reload_that_names_another() {
     let folder = tempfile::tempdir().unwrap();
     let configure = |address: &str| {
@@ -277,6 +278,7 @@ fn the_log_is_streamed_over_http() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn the_agent_reports_version_metrics_and_configuration() {
     let node = Node::dev_with(&["-node-meta", "a:b"]);
     let version = node.http.get("/v1/agent/version").ok().json();

@@ -126,6 +126,7 @@ fn blocked_reads_are_answered_when_the_node_stops() {
 /// The private memory of an idle node is a few megabytes. The limit leaves room for an unoptimized
 /// build and for one thread per core.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn an_idle_node_uses_little_memory() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::durable(folder.path());

@@ -87,13 +87,7 @@ impl WanServer {
     pub fn hang(&self) {
         self.member.process.signal(rustix::process::Signal::STOP);
         wait::until_true("the process to stop", START_LIMIT, || {
-            let threads = std::fs::read_dir(format!("/proc/{}/task", self.member.process.pid()));
-            let mut threads = threads.expect("the process exists").flatten();
-            // `T` is the state of a stopped thread; it follows the name in parentheses.
-            threads.all(|thread| {
-                std::fs::read_to_string(thread.path().join("stat"))
-                    .is_ok_and(|stat| stat.contains(") T "))
-            })
+            self.member.process.is_stopped()
         });
     }
 

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kill_process, waitid,
+};
 
 use crate::wait;
 
@@ -136,6 +138,18 @@ impl Process {
         matches!(self.child.try_wait(), Ok(None))
     }
 
+    /// Whether a signal has stopped all threads of the process.
+    ///
+    /// # Panics
+    /// When the process has ended.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(Pid::from_child(&self.child)), options)
+            .expect("the process exists")
+            .is_some()
+    }
+
     /// Sends SIGTERM.
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
@@ -195,6 +209,12 @@ impl Drop for Process {
             );
         }
     }
+}
+
+/// Whether this user has a process with this id.
+#[must_use]
+pub fn exists(pid: u32) -> bool {
+    Pid::from_raw(pid.cast_signed()).is_some_and(|pid| test_kill_process(pid).is_ok())
 }
 
 /// Runs a command that must succeed, and returns both of its outputs.

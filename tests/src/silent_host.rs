@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 /// A listener whose queue is full, so that the system drops further requests for a connection.
+/// That needs Linux: macOS takes a length of 0 for its maximum.
 #[derive(Debug)]
 pub struct SilentHost {
     /// Its address on loopback.

@@ -227,6 +227,7 @@ async fn control(ip: Ipv4Addr, port: u16) -> (u16, tokio::task::JoinHandle<()>) 
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 async fn all_addresses_of_a_name_are_used_and_resolved_again_after_a_failure() {
     let [first, second, third] = [1, 2, 3].map(|last| Ipv4Addr::new(127, 0, 0, last));
     let (port, serving) = control(first, 0).await;

@@ -91,6 +91,7 @@ async fn exchange(program: &Program, is_http2: bool, length: usize) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_large_body_takes_no_more_memory_than_a_small_one() {
     for is_http2 in [false, true] {
         let echo = |request: Request<Incoming>| {
@@ -129,6 +130,7 @@ async fn settled(program: &Program) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_client_that_hardly_reads_holds_little_memory() {
     const CLIENTS: u64 = 50;
     for is_http2 in [false, true] {

@@ -74,6 +74,7 @@ fn register(server: &Member, service: &str, id: &str, address: &str, port: u16) 
     clippy::too_many_lines,
     reason = "one scenario, whose steps build on each other"
 )]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leader() {
     let dir = tempfile::tempdir().expect("a directory");
     let runtime = Runtime::new().expect("a runtime");

@@ -242,7 +242,8 @@ fn a_thousand_watchers_cost_one_stream() {
     rustix::process::setrlimit(
         rustix::process::Resource::Nofile,
         rustix::process::Rlimit {
-            current: limit.maximum,
+            // macOS reports no hard limit, but may refuse to lift the soft one.
+            current: limit.maximum.or(limit.current),
             ..limit
         },
     )

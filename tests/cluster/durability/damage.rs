@@ -22,6 +22,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn three_servers_lose_no_write_to_kills_and_damage() {
     let rounds = number("CALLBOARD_DAMAGE").unwrap_or(4);
     let seed = callboard_tests::seed::seed();

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use twox_hash::XxHash3_64;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = cluster(dir.path(), 61, 5);
@@ -55,6 +56,7 @@ fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() 
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn a_late_survivor_and_a_read_replica_take_the_history_of_the_leader() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut nodes = cluster(dir.path(), 62, 5);
@@ -97,6 +99,7 @@ fn a_late_survivor_and_a_read_replica_take_the_history_of_the_leader() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn a_server_whose_registry_differs_stops_serving_and_takes_the_copy_of_the_leader() {
     diverge_and_repair(63, |_| {});
 }

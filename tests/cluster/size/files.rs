@@ -40,6 +40,7 @@ fn filled(start: &str, item: &str, end: &str, mebibytes: usize) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: ulimit -v")]
 fn a_file_of_many_small_values_is_refused_by_name() {
     let node = Node::dev();
     let json = filled(r#"{"services":["#, r#"{"a":1},"#, "{}]}", 16);

@@ -20,6 +20,7 @@ fn assert_cost_stays(change: Change, many: usize) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn a_key_does_not_cost_its_streamed_prefix() {
     assert_cost_stays(Change::StreamedKey, 10_000);
 }
@@ -31,6 +32,7 @@ fn a_check_does_not_cost_the_other_services_of_its_agent() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn an_intention_does_not_cost_the_others() {
     assert_cost_stays(Change::Intention, 1_500);
 }

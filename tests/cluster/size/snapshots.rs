@@ -110,6 +110,7 @@ fn added_memory(size: u64) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn a_snapshot_is_not_held_in_memory() {
     // Buffers, pages of code and the allocator's reserve weigh much at this size.
     assert!(added_memory(24 * MIB) < 48 * MIB);
@@ -154,6 +155,7 @@ fn has_pieces(server: &Member) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn every_node_streams_snapshots_and_an_interrupted_restore_leaves_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let members = one_of_each(directory.path(), &json!({}));

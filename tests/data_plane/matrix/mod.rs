@@ -402,6 +402,7 @@ fn retries() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a silent host")]
 fn deadlines() {
     let silent = SilentHost::start();
     row("deadlines", async |cell| {
@@ -431,6 +432,7 @@ fn deadlines() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a silent host")]
 fn connect_timeouts() {
     let silent = SilentHost::start();
     row("connect timeouts", async |cell| {
@@ -551,6 +553,7 @@ fn traffic_summaries() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a silent host")]
 fn start_from_the_cache() {
     let silent = SilentHost::start();
     row("start from the cache", async |cell| {

@@ -20,6 +20,7 @@ fn until_doctor_says(node: &Node, text: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn an_application_on_loopback_fails_its_check_until_it_listens_for_callers() {
     let node = Node::dev();
     let port = free_port();
@@ -38,6 +39,7 @@ fn an_application_on_loopback_fails_its_check_until_it_listens_for_callers() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn an_inbound_port_on_loopback_is_critical_even_without_a_check() {
     let node = Node::dev();
     let flags = format!("--service web --port 1 --inbound 127.0.0.1:0 {NODE}");
@@ -46,6 +48,7 @@ fn an_inbound_port_on_loopback_is_critical_even_without_a_check() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn the_remedy_lets_callers_reach_an_application_on_loopback() {
     let node = Node::dev();
     let application = Backend::start("web");

@@ -31,6 +31,7 @@ fn the_end_of_an_idle_connection_is_logged() -> io::Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn each_upstream_has_its_idle_limit_and_keepalive() -> io::Result<()> {
     let node = Node::dev();
     let probed = instance(&node, "pg", "one", &[]);
@@ -54,6 +55,7 @@ fn each_upstream_has_its_idle_limit_and_keepalive() -> io::Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn a_tunnel_over_mutual_tls_carries_data_and_has_keepalive() -> io::Result<()> {
     let node = Node::dev();
     let port = instance(&node, "application", "one", &[]);
@@ -170,6 +172,7 @@ impl Drop for Successor {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: hot restart")]
 fn a_replaced_process_ends_at_its_deadline() -> io::Result<()> {
     let node = Node::dev();
     instance(&node, "pg", "one", &[]);

@@ -170,6 +170,7 @@ fn changed_texts_are_read_or_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn ten_times_the_size_takes_about_ten_times_the_time() {
     for (name, read, _, make) in READERS {
         // The counter has steps of some milliseconds, so many runs are measured together.

@@ -291,7 +291,14 @@ fn normalized(path: &str, value: &Value) -> Value {
             kept
         }
         // Figures of the machine: only names and types are compared.
-        path if path.starts_with("/v1/agent/host") => types(value),
+        path if path.starts_with("/v1/agent/host") => {
+            // Other systems tell less about their processors and memory.
+            if cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+                types(value)
+            } else {
+                types(&value["Host"])
+            }
+        }
         path if path.starts_with("/v1/operator/") => servers(value),
         // Later versions add the partition to ids.
         path if path.starts_with("/v1/discovery-chain/") => {

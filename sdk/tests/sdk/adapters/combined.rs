@@ -256,6 +256,7 @@ async fn no_call_ignores_the_rules_when_the_registry_starts_late() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a silent host")]
 async fn reqwest_skips_a_silent_host() {
     let silent = SilentHost::start();
     let client = middleware(Balance::new(&catalog(&[

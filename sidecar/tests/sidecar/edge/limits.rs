@@ -45,6 +45,7 @@ async fn edge_with(limit: &str) -> (Sidecar, Instance) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 async fn a_client_has_a_limit_of_connections_that_counts_its_websockets() {
     let (edge, _web) = edge_with("client_connections_max = 1").await;
     let mut socket = Raw::connect(port(&edge, "http")).await;
@@ -65,6 +66,7 @@ async fn a_client_has_a_limit_of_connections_that_counts_its_websockets() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 async fn a_client_has_a_limit_of_requests_in_flight() {
     let (edge, web) = edge_with("client_requests_max = 1").await;
     let mut waiting = Raw::connect(port(&edge, "http")).await;
@@ -79,6 +81,7 @@ async fn a_client_has_a_limit_of_requests_in_flight() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 async fn a_flood_of_resets_ends_the_connection_of_its_client_only() {
     let (edge, web) = edge_with("").await;
     let socket = connect_from(2, port(&edge, "http")).await;

@@ -54,6 +54,7 @@ async fn a_listed_proxy_is_believed_about_its_own_client() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 async fn only_a_listed_load_balancer_may_send_the_proxy_protocol() {
     let (edge, _web) = echo("proxy_protocol_from = ['127.0.0.2']").await;
     let request =
@@ -131,6 +132,7 @@ async fn a_response_names_no_instance_and_has_none_of_our_headers() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 async fn one_client_does_not_get_a_healthy_instance_ejected() {
     assert_eq!(ejections_after_aimed_failures(|_| 3).await, 0);
 
