@@ -23,7 +23,8 @@ fn the_units_of_the_packages_start_both_programs() {
     let root = folder.path().join("root");
     let control = binaries::control();
     let programs = control.parent().expect("a program is in a directory");
-    let mut build = Command::new(programs.join("debian"));
+    let mut build = Command::new(programs.join("packaging"));
+    build.arg("debian");
     build.arg("--programs").arg(programs).arg("--out").arg(&out);
     // Programs with symbols are large.
     let built = succeed(build.env("DPKG_DEB_COMPRESSOR_TYPE", "none"));

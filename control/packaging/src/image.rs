@@ -3,34 +3,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
-use crate::{VERSION, output, write};
-
-/// A `tar` command that leaves out times and local permissions, so that equal files give an equal
-/// archive.
-fn tar(owner: &str, archive: &Path, directory: &Path) -> Command {
-    let mut command = Command::new("tar");
-    command.args([
-        "--sort=name",
-        "--mtime=@0",
-        "--numeric-owner",
-        "--mode=u=rwX,go=rX",
-        "--owner",
-        owner,
-        "--group",
-        owner,
-    ]);
-    command
-        .arg("--file")
-        .arg(archive)
-        .arg("--directory")
-        .arg(directory);
-    command
-}
+use crate::package::VERSION;
+use crate::system::{copy, output, sha256, tar, write};
 
 /// Carries out the container file in `context`: copies its files below `root`, and packs them as
 /// `layer`. Returns the settings of the image. Only the instructions that our files use are known.
@@ -47,13 +25,7 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
             ("#" | "HEALTHCHECK", _) | ("FROM", ["scratch"]) => {}
             ("COPY", [flags @ .., from, to]) => {
                 let to = format!(".{to}");
-                fs::create_dir_all(root.join(&to).parent().unwrap_or(root))?;
-                output(
-                    Command::new("cp")
-                        .arg("-rT")
-                        .arg(context.join(from))
-                        .arg(root.join(&to)),
-                )?;
+                copy(&context.join(from), &root.join(&to))?;
                 if let Some((_, owner)) = flags.first().and_then(|flag| flag.rsplit_once(':')) {
                     owned.push((owner.to_owned(), to));
                 }
@@ -102,11 +74,7 @@ fn oci_architecture(debian: &str) -> &str {
 
 /// Moves a file among the blobs. Returns its descriptor and its new path.
 fn blob(layout: &Path, file: &Path, kind: &str) -> Result<(Value, String)> {
-    let listed = output(Command::new("sha256sum").arg(file))?;
-    let digest = listed
-        .trim_start_matches('\\')
-        .get(..64)
-        .context("sha256sum printed no digest")?;
+    let digest = sha256(file)?;
     let size = file.metadata()?.len();
     let path = format!("blobs/sha256/{digest}");
     fs::rename(file, layout.join(&path))?;

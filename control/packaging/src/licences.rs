@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::output;
-use crate::programs::cargo;
+use crate::system::{cargo, output};
 
 const MIT: &str = include_str!("../../../LICENSE-MIT");
 /// How the names of licence files begin, in upper case.

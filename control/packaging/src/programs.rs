@@ -1,84 +1,58 @@
-//! Builds the static binaries.
+//! Directories with both binaries, and checks that they hold what a file's name will promise.
 
-use std::path::{self, PathBuf};
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::output;
+use crate::package::{PACKAGES, VERSION};
+use crate::system::output;
 
-/// The target of this machine.
-pub(crate) fn host() -> Result<String> {
-    let version = output(Command::new("rustc").arg("-vV"))?;
-    Ok(version
-        .lines()
-        .find_map(|line| line.strip_prefix("host: "))
-        .context("rustc names no host")?
-        .to_owned())
+/// The directories with the binaries.
+pub(crate) struct Programs {
+    pub(crate) packed: PathBuf,
+    /// Binaries that run on this machine, to print their manual pages and completion scripts.
+    pub(crate) native: PathBuf,
 }
 
-/// Builds both binaries and returns their directory.
-pub(crate) fn build(target: &str) -> Result<PathBuf> {
-    // One after the other, so that the sidecar does not get the features of the control node.
-    compile("callboard-control", target)?;
-    compile("callboard-sidecar", target)?;
-    let directory = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    Ok(path::absolute(directory)
-        .context("finding the directory of the build")?
-        .join(target)
-        .join("dist"))
-}
+/// Fails unless both binaries in `directory` are for `architecture`, which is amd64 or arm64.
+pub(crate) fn check_architecture(directory: &Path, architecture: &str) -> Result<()> {
+    for package in &PACKAGES {
+        let path = directory.join(package.name);
+        let mut header = [0; 20];
+        File::open(&path)
+            .and_then(|mut file| file.read_exact(&mut header))
+            .with_context(|| format!("reading {}", path.display()))?;
 
-/// The cargo that runs this program.
-pub(crate) fn cargo() -> Command {
-    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-}
-
-fn compile(package: &str, target: &str) -> Result<()> {
-    let mut command = cargo();
-    command.args(["build", "--profile", "dist", "--bins", "--package", package]);
-    // With an explicit target, the flags do not apply to build scripts and procedural macros, which
-    // must be dynamic.
-    command
-        .args(["--target", target])
-        .env("CARGO_ENCODED_RUSTFLAGS", flags(target).join("\x1f"));
-    // Cargo has set these for this program. Build scripts read them, so they would make other
-    // builds compile everything again.
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| {
-            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
-        }) {
-            command.env_remove(name);
-        }
+        // The last two of these bytes are the field `e_machine` of ELF.
+        let found = match header {
+            [0x7f, b'E', b'L', b'F', .., 62, 0] => "amd64",
+            [0x7f, b'E', b'L', b'F', .., 183, 0] => "arm64",
+            _ => "another system",
+        };
+        ensure!(
+            found == architecture,
+            "{} is for {found}, not for {architecture}",
+            path.display()
+        );
     }
-    let status = command.status().context("starting cargo")?;
-    ensure!(status.success(), "cargo build ended with {status}");
     Ok(())
 }
 
-fn flags<'a>(target: &str) -> Vec<&'a str> {
-    let mut flags = vec!["-C", "target-feature=+crt-static"];
-    // Rust brings its own linker for this target, which can merge equal functions.
-    if target == "x86_64-unknown-linux-gnu" {
-        flags.extend(match glibc_minor() {
-            Some(36..) => ["-C", "link-arg=-Wl,--icf=all,-z,pack-relative-relocs"],
-            // With an older C library, a binary with packed relocations would crash at its start.
-            _ => ["-C", "link-arg=-Wl,--icf=all"],
-        });
+/// Runs both binaries in `directory`, and fails unless they have the version of the sources.
+pub(crate) fn check_version(directory: &Path) -> Result<()> {
+    for package in &PACKAGES {
+        let path = directory.join(package.name);
+        let printed = output(Command::new(&path).arg("--version"))?;
+        let mut words = printed.split([' ', '\n', '+', ',']);
+        ensure!(
+            words.any(|word| word.trim_start_matches('v') == VERSION),
+            "{} is {:?}, but the sources are version {VERSION}; build it again",
+            path.display(),
+            printed.trim()
+        );
     }
-    flags
-}
-
-/// The number after "2." in the version of the GNU C library on this machine.
-fn glibc_minor() -> Option<u32> {
-    let output = Command::new("getconf")
-        .arg("GNU_LIBC_VERSION")
-        .output()
-        .ok()?;
-    String::from_utf8(output.stdout)
-        .ok()?
-        .trim()
-        .strip_prefix("glibc 2.")?
-        .parse()
-        .ok()
+    Ok(())
 }
