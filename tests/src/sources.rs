@@ -25,8 +25,8 @@ pub fn files(prefix: &str) -> Vec<String> {
     {
         let entry = entry.expect("reading the directory succeeds");
         let name = entry.file_name().into_string().expect("paths are UTF-8");
-        let is_hidden =
-            name.starts_with('.') && ![".cargo", ".ci", ".config"].contains(&name.as_str());
+        let is_hidden = name.starts_with('.')
+            && ![".cargo", ".ci", ".config", ".github"].contains(&name.as_str());
         let is_directory = entry.path().is_dir();
         let is_generated = name.starts_with("target")
             || ["node_modules", "corpus", "artifacts"].contains(&name.as_str());

@@ -39,7 +39,7 @@ pub(crate) fn all(packages: &[Package], tools: &[Tool]) -> Outcome {
     }
 }
 
-/// Returns the path of a cargo subcommand: the user's own, or that of the first source from which
+/// Returns the path of a tool's program: the user's own, or that of the first source from which
 /// it can be installed.
 pub(crate) fn cargo_tool(name: &'static str, sources: &[Source]) -> Result<PathBuf, String> {
     let tools = || sources.iter().map(|source| Tool::new(name, *source));

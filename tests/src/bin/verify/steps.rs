@@ -6,6 +6,7 @@ use std::process::Command;
 use callboard_tests::binaries::workspace;
 use callboard_tests::cargo::cargo;
 use callboard_tests::node::AT_AGENT_VARIABLE;
+use callboard_tests::sources;
 use callboard_tests::tools::{self, Source, Tool};
 
 use crate::install::{self, Package};
@@ -16,6 +17,7 @@ use crate::{book, systems};
 /// All steps, in order.
 pub(crate) const STEPS: &[Step] = &[
     Step::new("fmt", "the sources are formatted", fmt),
+    Step::new("workflows", "actionlint accepts the workflows", workflows),
     Step::new(
         "package",
         "every package contains its sources, readme and licences",
@@ -141,6 +143,15 @@ fn fmt() -> Outcome {
     Ok(run(&mut cargo(&["fmt", "--all", "--check"]))?)
 }
 
+fn workflows() -> Outcome {
+    let binary = install::cargo_tool("actionlint", &[Source::Conda("1.7.12")]).map_err(missing)?;
+    // By itself, actionlint finds the files only in a git repository.
+    let workflows = sources::files(".github/workflows/");
+    Ok(run(Command::new(binary)
+        .current_dir(workspace())
+        .args(workflows))?)
+}
+
 fn clippy() -> Outcome {
     Ok(run(&mut cargo(&[
         "clippy",
@@ -192,5 +203,24 @@ fn deny() -> Outcome {
                 .to_owned(),
         )),
         result => Ok(result?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_of_the_workflow_runs_every_step() {
+        let workflow = include_str!("../../../../.github/workflows/checks.yml");
+        let named: Vec<&str> = workflow
+            .lines()
+            .filter_map(|line| line.split_once("cargo verify "))
+            .flat_map(|(_, names)| names.split(' '))
+            .collect();
+
+        for Step { name, .. } in STEPS {
+            assert!(named.contains(name), "add {name} to a job of checks.yml");
+        }
     }
 }

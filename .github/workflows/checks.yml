@@ -1,0 +1,110 @@
+# The checks of .ci/run in parallel jobs, and those that need another system or another Rust.
+name: Checks
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+concurrency:
+  group: checks-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+env:
+  # A fresh checkout has no earlier build for incremental compilation to reuse.
+  CARGO_INCREMENTAL: "0"
+  # A fixed version, because a new Rust brings new lints.
+  RUSTUP_TOOLCHAIN: "1.95"
+
+jobs:
+  lints:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal --component clippy,rustfmt
+      - run: cargo verify fmt workflows package deny doc book clippy
+
+  systems:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - run: cargo verify systems
+
+  tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [ubuntu-24.04, macos-15]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          fetch-depth: 0 # Tests read the released commits.
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - run: cargo test --locked --no-fail-fast
+
+  suites:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          fetch-depth: 0 # Tests read the released commits.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/interop/go_client/go.mod
+          cache: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - name: Run the suites as root, to install packages and create network namespaces
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo verify install at-agent suites
+
+  # The tests of the SDK use the harness, which needs Unix.
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - run: cargo build --locked --package callboard --all-features
+
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check the workspace with the rust-version of Cargo.toml
+        run: |
+          oldest=$(grep '^rust-version' Cargo.toml | cut -d '"' -f 2)
+          rustup toolchain install "$oldest" --no-self-update --profile minimal
+          cargo "+$oldest" check --locked --workspace --all-targets
