@@ -3,8 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-/// The polling interval.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The polling interval grows with the wait, so that a long one leaves the CPU to other tests.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Polls `look` until it returns `Some`, and panics with `what` after `limit`.
 ///
@@ -27,14 +28,16 @@ pub fn until_true(what: &str, limit: Duration, mut look: impl FnMut() -> bool) {
 
 /// Polls `look` until it returns `Some`; `None` after `limit`.
 pub fn within<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
     loop {
+        // Taken before the look, so that a last one follows if this thread stalls past the limit.
+        let waited = start.elapsed();
         if let Some(found) = look() {
             return Some(found);
         }
-        if Instant::now() >= deadline {
+        if waited >= limit {
             return None;
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep((waited / 20).clamp(FIRST_PAUSE, LONGEST_PAUSE));
     }
 }
