@@ -22,7 +22,6 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn three_servers_lose_no_write_to_kills_and_damage() {
     let rounds = number("CALLBOARD_DAMAGE").unwrap_or(4);
     let seed = callboard_tests::seed::seed();
@@ -30,12 +29,8 @@ fn three_servers_lose_no_write_to_kills_and_damage() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let flags = ["-server", "-bootstrap-expect", "3"];
     let settings = r#"{"autopilot": {"cleanup_dead_servers": false}}"#;
-    // Addresses of their own, so that no other test takes their ports while they are down.
     let mut servers = [1, 2, 3].map(|n| {
-        let program = Command::new(binaries::control());
-        Member::at(
-            &format!("127.0.20.{n}"),
-            program,
+        Member::configured(
             &format!("s{n}"),
             dir.path(),
             &with_fixed_ports(&flags),

@@ -16,10 +16,9 @@ use serde_json::{Value, json};
 use twox_hash::XxHash3_64;
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let mut servers = cluster(dir.path(), 61, 5);
+    let mut servers = cluster(dir.path(), 5);
     let peers = peers(&servers[..2]);
     let leader = address(&servers[0]);
     servers[1..]
@@ -56,19 +55,10 @@ fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() 
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn a_late_survivor_and_a_read_replica_take_the_history_of_the_leader() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let mut nodes = cluster(dir.path(), 62, 5);
-    let program = Command::new(binaries::control());
-    let replica = Member::at(
-        "127.0.62.9",
-        program,
-        "replica",
-        dir.path(),
-        &[],
-        r#"{"read_replica": true}"#,
-    );
+    let mut nodes = cluster(dir.path(), 5);
+    let replica = Member::configured("replica", dir.path(), &[], r#"{"read_replica": true}"#);
     replica.join(&nodes[0]);
     let peers = peers(&nodes[2..]);
     nodes[3..]
@@ -99,15 +89,14 @@ fn a_late_survivor_and_a_read_replica_take_the_history_of_the_leader() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn a_server_whose_registry_differs_stops_serving_and_takes_the_copy_of_the_leader() {
-    diverge_and_repair(63, |_| {});
+    diverge_and_repair(|_| {});
 }
 
 #[test]
 #[ignore = "needs Chromium: cargo verify"]
 fn a_server_whose_registry_differs_is_among_the_problems() {
-    diverge_and_repair(163, |others| {
+    diverge_and_repair(|others| {
         callboard_tests::problems::find_everywhere(
             &[others[0].http, others[1].http],
             &["diverged"],
@@ -115,9 +104,9 @@ fn a_server_whose_registry_differs_is_among_the_problems() {
     });
 }
 
-fn diverge_and_repair(network: u8, meanwhile: impl FnOnce(&[Member])) {
+fn diverge_and_repair(meanwhile: impl FnOnce(&[Member])) {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let mut servers = cluster(dir.path(), network, 3);
+    let mut servers = cluster(dir.path(), 3);
     // A recovery leaves a checkpoint at every server.
     let peers = peers(&servers);
     for server in &mut servers {
@@ -198,9 +187,8 @@ fn diverge_and_repair(network: u8, meanwhile: impl FnOnce(&[Member])) {
     assert_eq!(entries(&servers[2]), entries(&servers[0]));
 }
 
-/// Starts servers that all have the key `before`; the leader comes first. They have addresses of
-/// their own, so that no other test takes their ports while they are down.
-fn cluster(dir: &Path, network: u8, count: usize) -> Vec<Member> {
+/// Starts servers that all have the key `before`; the leader comes first.
+fn cluster(dir: &Path, count: usize) -> Vec<Member> {
     let flags = [
         "-server",
         "-bootstrap-expect",
@@ -209,16 +197,8 @@ fn cluster(dir: &Path, network: u8, count: usize) -> Vec<Member> {
         "0",
     ];
     let start = |n| {
-        let program = Command::new(binaries::control());
         let settings = r#"{"autopilot": {"cleanup_dead_servers": false}}"#;
-        Member::at(
-            &format!("127.0.{network}.{n}"),
-            program,
-            &format!("s{n}"),
-            dir,
-            &with_fixed_ports(&flags),
-            settings,
-        )
+        Member::configured(&format!("s{n}"), dir, &with_fixed_ports(&flags), settings)
     };
     let mut servers: Vec<Member> = (1..=count).map(start).collect();
     servers[1..]
