@@ -173,3 +173,22 @@ fn signals_are_passed_on_by_request() {
         wait::until_true(name, LIMIT, || sidecar.stdout().contains(name));
     }
 }
+
+/// A script starts its background jobs with SIGQUIT ignored.
+#[test]
+fn a_signal_that_the_parent_ignores_reaches_the_application() {
+    let node = Node::dev();
+    let application = "trap 'exit 3' QUIT; echo running; while kill -0 $PPID; do sleep 0.05; done";
+    let mut sidecar = Process::start(
+        Command::new("sh")
+            .args(["-c", r#"trap '' QUIT; exec "$@""#, "sh"])
+            .arg(binaries::sidecar())
+            .args(["run", "--outbound", "127.0.0.1:0", "--settle", "100ms"])
+            .args(["--control", &node.http.address.to_string()])
+            .args(["--", "sh", "-c", application]),
+    );
+    wait::until_true("the start", LIMIT, || sidecar.stdout().contains("running"));
+
+    sidecar.signal(Signal::QUIT);
+    assert_eq!(sidecar.wait(LIMIT).code(), Some(3));
+}

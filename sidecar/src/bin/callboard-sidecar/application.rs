@@ -14,7 +14,7 @@ use anyhow::Context;
 use callboard::check::open_files;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 
 use crate::process_group::ProcessGroup;
@@ -55,6 +55,9 @@ impl Application {
         let (program, arguments) = command
             .split_first()
             .context("no command for the application")?;
+        // Before the application starts, or it would inherit a signal that our parent has ignored.
+        let listeners = listen(forwarded)?;
+
         // The new group is in the background, so reading from the terminal would suspend it
         // (SIGTTIN). Give it no input in that case.
         let stdin = if std::io::stdin().is_terminal() {
@@ -81,20 +84,14 @@ impl Application {
         let status = watch_exit(child);
         let application = Application { group, status };
 
-        let forwarded = forwarded.iter().map(|signal| match signal {
-            OwnSignal::Hup => Signal::HUP,
-            OwnSignal::Usr2 => Signal::USR2,
-        });
-        for signal in forwarded.chain([Signal::QUIT, Signal::USR1]) {
-            application.forward_signal(pid, signal)?;
+        for (signal, received) in listeners {
+            application.forward_signal(pid, signal, received);
         }
         Ok(application)
     }
 
     /// Passes a signal of this process on to the first process of the application, until that ends.
-    fn forward_signal(&self, pid: Pid, forwarded: Signal) -> anyhow::Result<()> {
-        let kind = SignalKind::from_raw(forwarded.as_raw());
-        let mut signals = signal(kind).context("listening for signals to pass on")?;
+    fn forward_signal(&self, pid: Pid, forwarded: Signal, mut signals: unix::Signal) {
         let status = self.status.clone();
 
         tokio::spawn(async move {
@@ -108,7 +105,6 @@ impl Application {
                 }
             }
         });
-        Ok(())
     }
 
     /// Resolves when the application has ended.
@@ -139,6 +135,22 @@ impl Application {
         };
         ExitCode::from(u8::try_from(code).unwrap_or(1))
     }
+}
+
+/// Installs a handler for each signal that is passed on to the application.
+fn listen(requested: &[OwnSignal]) -> anyhow::Result<Vec<(Signal, unix::Signal)>> {
+    let requested = requested.iter().map(|signal| match signal {
+        OwnSignal::Hup => Signal::HUP,
+        OwnSignal::Usr2 => Signal::USR2,
+    });
+
+    let mut listeners = Vec::new();
+    for signal in requested.chain([Signal::QUIT, Signal::USR1]) {
+        let kind = SignalKind::from_raw(signal.as_raw());
+        let received = unix::signal(kind).context("listening for signals to pass on")?;
+        listeners.push((signal, received));
+    }
+    Ok(listeners)
 }
 
 /// Waits for a process in the background. The receiver gets its status when it has ended.
