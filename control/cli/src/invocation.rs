@@ -38,8 +38,7 @@ impl Invocation {
     ) -> Result<Invocation, ExitCode> {
         let (exit_codes, program, arguments) = split(arguments);
         let definition = definition_for(arguments.first().map(OsString::as_os_str));
-        let mut built = definition.clone();
-        built.build();
+        let built = built_for(&definition, arguments.first());
         let arguments = [vec![program], go_flags::rewrite(&built, arguments)].concat();
         match definition.clone().try_get_matches_from(&arguments) {
             Ok(matches) => Ok(Invocation {
@@ -71,6 +70,17 @@ impl ExitCodes {
             failure.kind.code(self)
         }))
     }
+}
+
+/// The part of the command line that the first word leads to, with the flags that `clap` derives.
+/// Deriving them for all commands would be much of the time of a short one.
+fn built_for(definition: &clap::Command, word: Option<&OsString>) -> clap::Command {
+    let mut part = match word.and_then(|word| definition.find_subcommand(word)) {
+        Some(named) => clap::Command::new("callboard").subcommand(named.clone()),
+        None => definition.clone(),
+    };
+    part.build();
+    part
 }
 
 /// Separates the name of the binary from its arguments, and chooses the exit codes by it.

@@ -1,7 +1,13 @@
 //! Adds the lines of `examples.txt` to the help texts. A command that has more to say declares its
 //! own `after_help`.
 
+use std::sync::LazyLock;
+
 use clap::Command;
+
+/// Split once, because every command searches them at each start.
+static EXAMPLES: LazyLock<Vec<&str>> =
+    LazyLock::new(|| include_str!("examples.txt").lines().collect());
 
 const HEADING: &str = "Examples:\n";
 
@@ -22,8 +28,9 @@ pub fn with_examples(path: &str, command: Command) -> Command {
                 .and_then(|line| line.strip_prefix(path));
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
-        include_str!("examples.txt")
-            .lines()
+        EXAMPLES
+            .iter()
+            .copied()
             .filter(calls)
             .map(|line| format!("  {line}"))
             .collect()
