@@ -22,6 +22,7 @@ fn beside(application: &Application, version: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn an_instance_that_crashes_and_restarts_aborts_the_release() {
     let site = Site::start();
     let _old = site.deploy("1", Application::good());
@@ -40,6 +41,7 @@ fn an_instance_that_crashes_and_restarts_aborts_the_release() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn an_instance_that_stays_dead_aborts_the_release() {
     let site = Site::start();
     let _old = site.deploy("1", Application::good());
@@ -117,6 +119,7 @@ fn one_broken_instance_among_good_ones_aborts_the_release() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_version_that_breaks_under_full_load_is_aborted() {
     let site = Site::start();
     // The new version is overloaded once it has served this many calls without any help.

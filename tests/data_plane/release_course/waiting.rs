@@ -13,6 +13,7 @@ fn both_versions(site: &Site) -> [Application; 2] {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_cold_cache_has_time_to_warm_up() {
     let site = Site::start();
     let _old = site.deploy("1", Application::start(|_| (200, 20)));
@@ -72,6 +73,7 @@ fn a_caller_that_may_not_report_is_named_and_ctrl_c_leaves_the_release_running()
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_share_that_all_hashed_tenants_miss_is_skipped() {
     let site = Site::start();
     let _instances = both_versions(&site);
@@ -87,6 +89,7 @@ fn a_share_that_all_hashed_tenants_miss_is_skipped() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn one_call_a_second_skips_the_small_steps_and_has_an_estimate() {
     let site = Site::start();
     let _instances = both_versions(&site);

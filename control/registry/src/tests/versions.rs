@@ -81,6 +81,7 @@ fn beside_quiet_keys(limits: HistoryLimits, load: impl FnOnce(&mut Registry)) ->
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_million_writes_and_a_day_of_lock_renewals_leave_other_versions() {
     let registry = beside_quiet_keys(HistoryLimits::default(), |registry| {
         (0..1_000_000).for_each(|count| {

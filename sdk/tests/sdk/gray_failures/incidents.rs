@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::fleet::{BAD_PATH, Caller, Fault, Front};
-use super::{PATIENCE, run};
+use super::{PATIENCE, run, sample};
 
 /// Calls for some seconds, and returns the percentage of the calls that failed or were given up.
 async fn arrive(
@@ -46,22 +46,21 @@ fn partly(path: &'static str, share: f64) -> impl Fn() -> &'static str {
 #[test]
 fn calls_leave_an_instance_with_a_status_or_a_body_that_its_peers_do_not_have() {
     let statuses = [404, 429, 401, 400].map(Fault::Responds);
-    for front in [Front::Http, Front::Tower, Front::Reqwest, Front::Tonic] {
-        for fault in
-            statuses
-                .into_iter()
-                .chain([Fault::Stalls, Fault::StallsWithoutLength, Fault::Cuts])
-        {
-            run(|| async move {
-                let caller = Caller::start(front, &[1; 3], false).await;
-                caller.fleet.set_fault(1, Some(fault));
-                let bad = arrive(&caller, 20, 30, PATIENCE, || "/long").await;
-                assert!(
-                    bad > 0.0 && bad <= 5.0,
-                    "{front:?}, {fault:?}: {bad:.1} % bad calls"
-                );
-            });
-        }
+    let bodies = [Fault::Stalls, Fault::StallsWithoutLength, Fault::Cuts];
+    let fronts = [Front::Http, Front::Tower, Front::Reqwest, Front::Tonic];
+    let faults = statuses.into_iter().chain(bodies);
+    let cases = faults.flat_map(|fault| fronts.map(|front| (front, fault)));
+
+    for (front, fault) in sample(cases) {
+        run(|| async move {
+            let caller = Caller::start(front, &[1; 3], false).await;
+            caller.fleet.set_fault(1, Some(fault));
+            let bad = arrive(&caller, 20, 30, PATIENCE, || "/long").await;
+            assert!(
+                bad > 0.0 && bad <= 5.0,
+                "{front:?}, {fault:?}: {bad:.1} % bad calls"
+            );
+        });
     }
 }
 
@@ -117,48 +116,50 @@ fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
         ("/missing", 0.9),
         ("/missing", 0.05),
     ];
-    for (path, share) in loads {
-        for (instances, is_grpc) in [(2, false), (5, true), (10, false)] {
-            run(|| async move {
-                let caller = Caller::start(Front::Tower, &vec![1; instances], is_grpc).await;
-                arrive(
-                    &caller,
-                    30,
-                    120,
-                    Duration::from_secs(15),
-                    partly(path, share),
-                )
-                .await;
-                let shares = caller.fleet.take_shares();
-                let snapshot = caller.balancer.snapshot();
-                let case = format!("{share} of {path}: {shares:.1?}");
-                assert!(
-                    shares
-                        .iter()
-                        .all(|share| (60.0..140.0).contains(&(share * instances as f64))),
-                    "{case}"
-                );
-                assert_eq!(snapshot.ejections().ejections(), 0, "{case}");
-                assert!(
-                    snapshot
-                        .members()
-                        .iter()
-                        .all(|member| member.stats().failures() == 0),
-                    "{case}"
-                );
-            });
-        }
+    let fleets = [(2, false), (5, true), (10, false)].into_iter();
+    let cases = fleets.flat_map(|fleet| loads.map(|load| (fleet, load)));
+
+    for ((instances, is_grpc), (path, share)) in sample(cases) {
+        run(|| async move {
+            let caller = Caller::start(Front::Tower, &vec![1; instances], is_grpc).await;
+            arrive(
+                &caller,
+                30,
+                120,
+                Duration::from_secs(15),
+                partly(path, share),
+            )
+            .await;
+            let shares = caller.fleet.take_shares();
+            let snapshot = caller.balancer.snapshot();
+            let case = format!("{share} of {path}: {shares:.1?}");
+            assert!(
+                shares
+                    .iter()
+                    .all(|share| (60.0..140.0).contains(&(share * instances as f64))),
+                "{case}"
+            );
+            assert_eq!(snapshot.ejections().ejections(), 0, "{case}");
+            assert!(
+                snapshot
+                    .members()
+                    .iter()
+                    .all(|member| member.stats().failures() == 0),
+                "{case}"
+            );
+        });
     }
 }
 
 #[test]
 fn overload_ends_when_the_load_does() {
     // With `/shed-late`, timeouts and quick failures come together.
-    for (instances, path) in [2, 3, 5, 10]
+    let cases = [2, 3, 5, 10]
         .into_iter()
         .flat_map(|n| [(n, "/queue"), (n, "/shed")])
-        .chain([(2, "/shed-late"), (5, "/shed-late")])
-    {
+        .chain([(2, "/shed-late"), (5, "/shed-late")]);
+
+    for (instances, path) in sample(cases) {
         run(|| async move {
             let caller = Caller::start(Front::Tower, &vec![1; instances as usize], false).await;
             // An instance serves 50 calls a second, also those that were given up.

@@ -60,6 +60,13 @@ fn cases() -> impl Iterator<Item = Case> {
         })
 }
 
+/// Every third case of a table. The tables are ordered so that this tries each fault, load and
+/// front. `cargo verify long incidents` takes all their combinations.
+fn sample<T>(cases: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    let is_long = std::env::var_os("CALLBOARD_ALL_CASES").is_some();
+    cases.step_by(if is_long { 1 } else { 3 })
+}
+
 /// Runs a scenario in paused time with a fixed seed.
 fn run<F: Future<Output = ()>>(scenario: impl FnOnce() -> F) {
     fastrand::seed(callboard_tests::seed::seed());
@@ -149,25 +156,25 @@ async fn leaves_and_returns(case: Case, fault: Fault, is_grpc: bool) {
 #[test]
 #[ignore = "slow: cargo verify"]
 fn calls_leave_an_instance_that_fails_at_once_and_return() {
-    cases().for_each(|case| run(|| leaves_and_returns(case, Fault::Fails, false)));
+    sample(cases()).for_each(|case| run(|| leaves_and_returns(case, Fault::Fails, false)));
 }
 
 #[test]
 #[ignore = "slow: cargo verify"]
 fn calls_leave_an_instance_that_fails_half_of_them_and_return() {
-    cases().for_each(|case| run(|| leaves_and_returns(case, Fault::FailsHalf, false)));
+    sample(cases()).for_each(|case| run(|| leaves_and_returns(case, Fault::FailsHalf, false)));
 }
 
 #[test]
 #[ignore = "slow: cargo verify"]
 fn calls_leave_an_instance_that_hangs_and_return() {
-    cases().for_each(|case| run(|| leaves_and_returns(case, Fault::Hangs, false)));
+    sample(cases()).for_each(|case| run(|| leaves_and_returns(case, Fault::Hangs, false)));
 }
 
 #[test]
 #[ignore = "slow: cargo verify"]
 fn calls_leave_a_slow_instance_and_return() {
-    cases().for_each(|case| run(|| leaves_and_returns(case, Fault::Slow, false)));
+    sample(cases()).for_each(|case| run(|| leaves_and_returns(case, Fault::Slow, false)));
 }
 
 #[test]
@@ -226,7 +233,7 @@ fn instances_get_calls_by_their_weights_at_any_rate() {
                 ..case
             },
         });
-    for case in cases().chain(faster) {
+    for case in sample(cases().chain(faster)) {
         run(|| async move {
             let weights: Vec<u16> = (0..case.instances)
                 .map(|nth| if nth == 0 { 3 } else { 1 })
@@ -245,7 +252,7 @@ fn instances_get_calls_by_their_weights_at_any_rate() {
 #[test]
 #[ignore = "slow: cargo verify"]
 fn an_error_that_all_instances_give_ejects_none() {
-    for case in cases() {
+    for case in sample(cases()) {
         run(|| async move {
             let weights = vec![1; case.instances];
             let caller = Caller::start(case.front, &weights, false).await;

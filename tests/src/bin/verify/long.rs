@@ -85,6 +85,11 @@ pub(crate) const STEPS: &[Step] = &[
         random,
     ),
     Step::new(
+        "incidents",
+        "all cases of the balancer's simulated incidents",
+        incidents,
+    ),
+    Step::new(
         "presence",
         "200 processes through faults, then 100 are killed",
         || {
@@ -248,6 +253,15 @@ fn upgrade() -> Outcome {
 /// Runs the tests of a filter expression with the programs of `cargo test`.
 fn tests(filter: &str) -> Outcome {
     nextest::run(nextest::command(Build::Debug, filter)?.arg("--run-ignored=all"))
+}
+
+fn incidents() -> Outcome {
+    let mut command = nextest::command(Build::Debug, "binary(=sdk) and test(/^gray_failures::/)")?;
+    nextest::run(
+        command
+            .arg("--run-ignored=all")
+            .env("CALLBOARD_ALL_CASES", "1"),
+    )
 }
 
 fn random() -> Outcome {
