@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """CPU per request, requests per second, latency and memory of the sidecar beside HAProxy, nginx and Envoy.
 
-    cargo build --release --package callboard-sidecar
+    cargo build --profile dist --package callboard-sidecar
     cargo build --package callboard-control
-    sidecar/benches/proxy.py target/release/callboard-sidecar --control target/debug/callboard --envoy PATH
+    sidecar/benches/proxy.py target/dist/callboard-sidecar --control target/debug/callboard --envoy PATH
 
 A response has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
 instance share CPU 1. All proxies run at once and are measured in turn, round by round, so that noise of the machine meets all of them

@@ -1,7 +1,7 @@
 //! What a change costs a sidecar whose upstream has 1,000 instances, at 20 changes a second, and
 //! how soon calls follow it.
 //!
-//! It needs `cargo build --release -p callboard-sidecar`.
+//! It needs `cargo build -p callboard-sidecar` with the profile of the benchmark.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -50,7 +50,7 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     command.args(["--upstream", &format!("web={upstream},policy=weighted")]);
     ensure!(
         program.is_file(),
-        "the sidecar is missing; `cargo build --release -p callboard-sidecar` builds it"
+        "the sidecar is missing; build the package callboard-sidecar with the same profile"
     );
     let sidecar = Process::start(&mut command);
     let pid = sidecar.pid();
