@@ -26,7 +26,6 @@ macro_rules! release {
             release!(@tests $commit,
                 cache::cached_instances_are_called,
                 data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
-                logins::stored_mistakes_open_and_admit_nobody,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
                 mixed::rollback_and_restore_work_beside_a_released_server,
                 problems::the_manual_has_the_version_of_the_release,
@@ -49,6 +48,7 @@ macro_rules! release {
 release!(
     from_6f27ba6,
     super::RELEASES[0],
+    logins::stored_mistakes_open_and_admit_nobody,
     data::a_log_with_an_unreadable_entry_opens,
     mixed::no_decision_is_stored_beside_a_released_server,
     mixed::servers_that_cannot_read_secrets_get_hashes
@@ -56,11 +56,13 @@ release!(
 release!(
     from_5d1e73a,
     super::RELEASES[1],
+    logins::stored_mistakes_open_and_admit_nobody,
     mixed::no_decision_is_stored_beside_a_released_server
 );
 release!(
     from_ed799add,
     super::RELEASES[2],
+    logins::stored_mistakes_open_and_admit_nobody,
     cache::cached_rules_are_followed,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
@@ -69,6 +71,7 @@ release!(
 release!(
     from_a75944dd,
     super::RELEASES[3],
+    logins::stored_mistakes_open_and_admit_nobody,
     cache::cached_rules_are_followed,
     releases::releases_survive_in_the_data_directory_and_in_a_snapshot,
     releases::a_release_moves_when_the_last_server_is_upgraded,
