@@ -49,9 +49,9 @@ use crate::retry::RetryBudget;
 ///   [`Self::address_as_host`].
 /// - A redirect that needs the body again, such as 307, is followed within the endpoint regardless
 ///   of the client's policy. One to another host is returned.
-/// - An error of reqwest does not say whether it concerns a request or its redirect. If an HTTP/2
-///   server redirects a POST and then refuses the GET, a runtime with several threads can, rarely,
-///   take the POST for refused and repeat it. `redirect::Policy::none()` rules that out.
+/// - An error of reqwest does not say whether it concerns a request or its redirect. So once a
+///   request is being sent, only an idempotent one is repeated. A POST fails even if an HTTP/2
+///   server has refused it with `GOAWAY` or `REFUSED_STREAM`.
 /// - reqwest asks the DNS for the host of a redirect, also for that of the service. If that fails, a
 ///   GET or HEAD is sent once more to read the location, which is followed within the endpoint.
 ///   Status 303, and other methods unless they keep a body, need a relative `Location` or

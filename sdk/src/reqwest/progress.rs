@@ -3,19 +3,11 @@
 //!
 //! A connection must look at the body before it writes the head, which announces that body. So a
 //! request whose body was dropped unseen has reached no server.
-//!
-//! Once the request is being sent, reqwest waits for one event: the response or the failure. If it
-//! is woken more often, it may have followed a redirect. An event that another thread delivers
-//! before reqwest waits for it is missed; `Balance` states that as a limit.
 
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::task::{Context, Poll, Wake, Waker};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use http_body::{Body, Frame, SizeHint};
-use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// How far a request has come.
@@ -63,50 +55,6 @@ impl Progress {
             .await
             .map(|stage| *stage);
         reached.unwrap_or_else(|_body_dropped| self.stage())
-    }
-}
-
-/// Counts how often the future of a request is woken after the sending has begun.
-pub(super) struct Wakeups {
-    stage: watch::Receiver<Stage>,
-    count: AtomicUsize,
-    task: Mutex<Waker>,
-}
-
-impl Wakeups {
-    pub(super) fn of(progress: &Progress) -> Arc<Self> {
-        Arc::new(Self {
-            stage: progress.0.clone(),
-            count: AtomicUsize::new(0),
-            task: Mutex::new(Waker::noop().clone()),
-        })
-    }
-
-    /// Runs the future of the request.
-    pub(super) async fn count<F: Future>(self: &Arc<Self>, request: F) -> F::Output {
-        // A yield for the fairness among tasks would count as an event.
-        let mut request = pin!(tokio::task::coop::unconstrained(request));
-        let waker = Waker::from(Arc::clone(self));
-        poll_fn(|cx| {
-            self.task.lock().clone_from(cx.waker());
-            request.as_mut().poll(&mut Context::from_waker(&waker))
-        })
-        .await
-    }
-
-    /// Returns whether reqwest has waited for more than the result of the first request.
-    pub(super) fn may_be_redirected(&self) -> bool {
-        self.count.load(SeqCst) > 1
-    }
-}
-
-impl Wake for Wakeups {
-    fn wake(self: Arc<Self>) {
-        if *self.stage.borrow() == Stage::Sending {
-            self.count.fetch_add(1, SeqCst);
-        }
-        let task = self.task.lock().clone();
-        task.wake();
     }
 }
 

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Extensions;
 use http::header::HOST;
+use http::{Extensions, Method};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::MapErr;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use reqwest::{Body, Request, Response, ResponseBuilderExt, Url};
 use reqwest_middleware::{Error, Next};
 
-use super::progress::{Progress, Stage, Wakeups, observe};
+use super::progress::{Progress, Stage, observe};
 use super::proxy::Proxies;
 use super::redirect::{self, REDIRECTS_MAX};
 use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport};
@@ -151,9 +151,8 @@ impl Sender<'_> {
         let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
         *request.body_mut() = Some(Body::wrap(body));
 
-        let wakeups = Wakeups::of(&progress);
         let result = tokio::select! {
-            result = wakeups.count(self.execute(request)) => result,
+            result = self.execute(request) => result,
             Some(timeout) = connect_timed_out(&mut progress, lease.connect_timeout) => {
                 let stage = progress.final_stage().await;
                 return Err(connect_timeout_failure(lease, timeout, stage));
@@ -167,7 +166,7 @@ impl Sender<'_> {
         };
         // A request that was sent needs no further connection, unless it was redirected.
         let connects_again = result.as_ref().is_err_and(Error::is_connect);
-        if stage == Stage::Sending && (connects_again || wakeups.may_be_redirected()) {
+        if stage == Stage::Sending && connects_again {
             stage = Stage::Redirected;
         }
 
@@ -178,7 +177,7 @@ impl Sender<'_> {
             (Some(copy), Stage::Redirected) => self.follow_redirects(copy, result).await,
             _ => result,
         };
-        result.map_err(|error| classify_failure(error, stage, upload))
+        result.map_err(|error| classify_failure(error, stage, self.template.method(), upload))
     }
 
     /// Follows the redirects that reqwest has left or failed at, as long as they stay within the
@@ -279,13 +278,14 @@ fn connect_timeout_failure(lease: &Lease, after: Duration, stage: Stage) -> Send
 /// 1. `Caller`, which is not the endpoint's fault: a middleware or a redirect has failed, the
 ///    request is invalid, or the caller's own request body (`upload`) has failed.
 /// 2. `Unreachable`: reqwest was still waiting for a connection, so nothing was sent.
-/// 3. `Refused`: the endpoint has said that it did not process the request. reqwest would repeat
-///    that by itself, but not with the observed body. After a redirect, the refusal is that of a
-///    later request, and the first one was processed.
+/// 3. `Refused`: the endpoint has said that it did not process an idempotent request. For other
+///    methods a refusal proves nothing: it may be that of a redirect, after the request itself was
+///    processed.
 /// 4. `Timeout` or `Connection`: the endpoint may have received the request.
 fn classify_failure(
     error: Error,
     stage: Stage,
+    method: &Method,
     upload: Option<&Upload<Body>>,
 ) -> SendFailure<Body> {
     // A connect error after the request was sent cannot concern the endpoint: reqwest was
@@ -308,7 +308,7 @@ fn classify_failure(
         Fault::Caller
     } else if stage == Stage::Connecting {
         Fault::Unreachable
-    } else if stage == Stage::Sending && Fault::is_refusal(&error) {
+    } else if stage == Stage::Sending && method.is_idempotent() && Fault::is_refusal(&error) {
         Fault::Refused
     } else if error.is_timeout() {
         Fault::Timeout

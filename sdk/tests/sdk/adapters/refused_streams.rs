@@ -104,7 +104,8 @@ async fn post(front: Front, catalog: &Catalog) -> Result<StatusCode, Cause> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_post_that_was_not_processed_goes_to_another_endpoint() {
-    for front in FRONTS {
+    // With reqwest, a refusal may be that of a redirect.
+    for front in [Front::Builder, Front::Tower] {
         for refusal in [GOAWAY, REFUSED_STREAM] {
             let (healthy, received) = echo().await;
             let catalog = catalog(&[responding(refusal).await, healthy]);
@@ -146,8 +147,7 @@ async fn redirect_and_refuse(stream: TcpStream, posts: Arc<AtomicUsize>) -> Resu
     Ok(())
 }
 
-/// With several threads this has a rare exception, which the documentation of `Balance` states.
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_refusal_after_a_redirect_does_not_repeat_the_post() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let catalog = catalog(&[listener.local_addr().unwrap(); 2]);
@@ -167,7 +167,7 @@ async fn a_refusal_after_a_redirect_does_not_repeat_the_post() {
 }
 
 #[tokio::test]
-async fn reqwest_moves_all_posts_of_a_connection_that_goes_away() {
+async fn reqwest_moves_all_idempotent_requests_of_a_connection_that_goes_away() {
     let (healthy, received) = echo().await;
     let catalog = catalog(&[responding(GOAWAY).await, healthy]);
     let client = reqwest::Client::builder().http2_prior_knowledge();
@@ -177,8 +177,8 @@ async fn reqwest_moves_all_posts_of_a_connection_that_goes_away() {
         .with(Balance::with(directory, 3, budget))
         .build();
 
-    let posts = (0..40).map(|_| client.post("http://users/").body("pay").send());
-    for response in futures_util::future::join_all(posts).await {
+    let puts = (0..40).map(|_| client.put("http://users/").body("pay").send());
+    for response in futures_util::future::join_all(puts).await {
         assert_eq!(response.unwrap().status(), 200);
     }
     assert_eq!(received.counts().1, 40);
