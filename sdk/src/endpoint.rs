@@ -38,6 +38,7 @@ pub use load::{EndpointLoad, Load, Report};
 pub(crate) use load_table::{LoadTable, NO_CELL};
 pub use outlier::Outliers;
 pub(crate) use probe_pool::Offer;
+pub(crate) use recent_calls::LatestCalls;
 pub(crate) use stats::CallLabel;
 pub use stats::{EndpointKey, EndpointStats, Outcome};
 pub(crate) use weight::Weight;

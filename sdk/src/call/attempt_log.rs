@@ -22,7 +22,7 @@ use super::telemetry;
 use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
-use crate::retry::{ATTEMPT, may_try_another};
+use crate::retry::{ATTEMPT, may_try_another, repeats_max};
 use crate::snapshot::Member;
 
 /// The attempts of one call. For nearly all calls its lists stay empty, and so need no allocation.
@@ -48,6 +48,10 @@ pub(crate) struct AttemptLog<'a> {
     failed: Vec<Attempt>,
     /// Why the last attempt failed.
     reason: Reason,
+    /// Whether the last failed attempt may have caused work at an application.
+    was_delivered: bool,
+    /// Counts the call among those of its service that are repeating a delivered request.
+    repeat: Option<Arc<()>>,
     /// Whether the budget refused another attempt.
     budget_spent: bool,
     /// Whether an attempt went to an instance in the mesh.
@@ -115,6 +119,8 @@ impl<'a> AttemptLog<'a> {
             failed: Vec::new(),
             // This stays the reason if the first pick finds nothing.
             reason: Reason::NoEndpoint,
+            was_delivered: false,
+            repeat: None,
             budget_spent: false,
             met_mesh: false,
         };
@@ -169,16 +175,47 @@ impl<'a> AttemptLog<'a> {
             .any(|attempt| attempt.reason == Reason::Overloaded)
     }
 
+    /// Charges the retry budget for a hedge. Returns whether it may be sent.
+    pub(super) fn grant_hedge(&mut self) -> bool {
+        let repeats_work = true;
+        self.charge_budget(repeats_work)
+    }
+
     /// Charges the retry budget for another attempt; false when it is exhausted.
-    pub(super) fn charge_budget(&self) -> bool {
+    fn charge_budget(&mut self, repeats_work: bool) -> bool {
         let destination = self.plan.destination;
-        let is_granted = destination.budget.withdraw(std::time::Instant::now());
+        let has_room = !repeats_work || self.begin_repeat();
+        let is_granted = has_room && destination.budget.withdraw(std::time::Instant::now());
 
         telemetry::retry(self.target.balancer, is_granted);
         if !is_granted {
+            self.repeat = None;
             destination.stats.budget_refused();
         }
         is_granted
+    }
+
+    /// Counts the call among the repeated requests in flight. Returns whether these are within
+    /// their bound.
+    fn begin_repeat(&mut self) -> bool {
+        let snapshot = self.target.balancer.snapshot();
+        let service = snapshot.ejections();
+        self.repeat = Some(Arc::clone(&service.repeats));
+
+        // Without another endpoint, the retry goes to one that has failed.
+        let excluded = if self.has_untried_endpoint() {
+            &self.tried[..]
+        } else {
+            &[]
+        };
+        let bound = repeats_max(service.latest_calls(excluded), || {
+            let members = snapshot.members().iter();
+            let in_flight: u64 = members.map(|member| member.stats().in_flight()).sum();
+            in_flight as f64 * self.plan.destination.budget.share()
+        });
+
+        let repeats = Arc::strong_count(&service.repeats) - 1;
+        bound.is_none_or(|bound| repeats <= bound)
     }
 
     /// Charges the budget for a retry, if the call has an attempt left. Returns whether the retry
@@ -187,7 +224,7 @@ impl<'a> AttemptLog<'a> {
         if !self.allows_another() {
             return false;
         }
-        self.budget_spent = !self.charge_budget();
+        self.budget_spent = !self.charge_budget(self.was_delivered);
         !self.budget_spent
     }
 }
@@ -408,6 +445,7 @@ impl<'a> AttemptLog<'a> {
     /// Adds a failed attempt to the list. Its endpoint is not picked again.
     pub(super) fn record(&mut self, key: EndpointKey, attempt: Attempt) {
         self.reason = attempt.reason;
+        self.was_delivered = true;
         self.tried.push(key);
         self.failed.push(attempt);
     }
@@ -416,6 +454,7 @@ impl<'a> AttemptLog<'a> {
     pub(super) fn record_unsent(&mut self, key: EndpointKey, attempt: Attempt) {
         self.unsent += 1;
         self.record(key, attempt);
+        self.was_delivered = false;
     }
 
     /// As [`Self::record`], for an attempt that found its endpoint without capacity.

@@ -94,7 +94,7 @@ fn pick_second_endpoint(log: &mut AttemptLog<'_>, first: EndpointKey) -> Option<
 
     // The pick comes first, so that a hedge that is never sent costs no budget.
     let picked = log.pick_other_than(first)?;
-    if !log.charge_budget() {
+    if !log.grant_hedge() {
         picked.release();
         return None;
     }

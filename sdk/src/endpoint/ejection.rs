@@ -16,7 +16,8 @@ use super::clock::{Clock, millis};
 use super::failure::Class;
 use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
-use super::recent_calls::{OutlierCandidate, PeerComparison, RecentCalls};
+use super::recent_calls::{LatestCalls, OutlierCandidate, PeerComparison, RecentCalls};
+use super::stats::EndpointKey;
 use super::weight::Weight;
 
 /// How long a service counts as overloaded after calls timed out everywhere.
@@ -138,6 +139,8 @@ pub struct EjectionState {
     pub(super) bad_calls: AtomicU64,
     /// Until when the service counts as overloaded.
     overloaded_until_ms: AtomicU64,
+    /// Each call that is repeating a delivered request holds a clone.
+    pub(crate) repeats: Arc<()>,
     pub(crate) calls: Arc<CallLog>,
     /// The name of the service as the mark of reported requests, from the first of them on.
     pub(crate) mark: OnceLock<Option<HeaderValue>>,
@@ -222,6 +225,11 @@ impl EjectionState {
     #[inline]
     pub(super) fn recent(&self) -> &RecentCalls {
         &self.recent
+    }
+
+    /// Returns the latest calls to all endpoints but the `excluded` ones.
+    pub(crate) fn latest_calls(&self, excluded: &[EndpointKey]) -> LatestCalls {
+        self.recent.latest(excluded)
     }
 
     /// Compares an endpoint with the other eligible ones.

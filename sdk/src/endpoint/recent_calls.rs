@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use super::failure::Class;
 use super::history::{Evidence, History};
 use super::response_times::moving_mean;
+use super::stats::EndpointKey;
 
 /// The number of calls that are kept.
 const KEPT: usize = 256;
@@ -75,6 +76,18 @@ pub(super) enum PeerComparison {
     Inconclusive,
 }
 
+/// How the last [`Self::LEN`] calls to some endpoints ended. If there were fewer, the missing ones
+/// count as good.
+#[derive(Clone, Copy)]
+pub(crate) struct LatestCalls {
+    /// Those that failed, got no response, or got status 429.
+    pub(crate) failed: u32,
+}
+
+impl LatestCalls {
+    pub(crate) const LEN: u32 = 10;
+}
+
 /// One call in the ring buffer.
 #[derive(Clone, Copy)]
 struct Entry(u32);
@@ -129,6 +142,18 @@ impl RecentCalls {
     #[inline]
     pub(super) fn latency_us(&self) -> u32 {
         self.latency_us.load(Relaxed)
+    }
+
+    /// Returns the latest calls to all endpoints but the `excluded` ones.
+    pub(super) fn latest(&self, excluded: &[EndpointKey]) -> LatestCalls {
+        let failed = self
+            .newest_first()
+            .filter(|entry| !excluded.iter().any(|key| entry.is_of(key.in_log())))
+            .take(LatestCalls::LEN as usize)
+            .filter(|entry| entry.class() >= Class::Throttled as u32);
+        LatestCalls {
+            failed: failed.count() as u32,
+        }
     }
 
     /// Compares an endpoint with its peers, of which there are `peers`. An outlier needs at least

@@ -1,5 +1,5 @@
-//! The retry budget: at most 20 % of the calls plus 10 per second are retried, so that retries
-//! cannot keep an overloaded service down (the rule of Finagle's retry budget).
+//! The retry budget: at most 20 % of the calls plus 10 per second are retried (the rule of
+//! Finagle's retry budget). That is the ceiling in good times; `storm` applies while a service fails.
 //!
 //! Counting a call takes one or two atomic operations; only a retry reads the clock.
 
@@ -47,6 +47,11 @@ impl RetryBudget {
                 .checked_sub(Duration::from_secs(RESERVE_SECONDS))
                 .unwrap_or_else(Instant::now),
         }
+    }
+
+    /// Returns the share of the calls that may be retried.
+    pub(crate) fn share(&self) -> f64 {
+        self.per_call as f64 / RETRY as f64
     }
 
     /// Counts a call.
