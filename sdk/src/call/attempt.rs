@@ -180,7 +180,7 @@ impl<T> AttemptSettings<'_, T> {
                 self.await_response(sending, sent_at, limit, upload).await
             };
             let mut failure = match result {
-                Ok(Ok(response)) => return Ok(backup.into_sent(response, connection)),
+                Ok(Ok(response)) => return Ok(backup.into_sent(response, connection, self.plan)),
                 Err(limit) => return Err(self.timed_out(limit, open.begun, backup)),
                 Ok(Err(error)) => self.send_failed(error, backup),
             };
@@ -294,9 +294,10 @@ impl<T> AttemptSettings<'_, T> {
         };
 
         // A streamed body cannot be copied. Its beginning is kept as it is sent, which is enough
-        // for a refusal that comes early.
-        let head = (may_be_refused && copy.is_none()).then(|| Box::new(clone_head(request)));
-        let kept_bytes_max = if may_be_refused {
+        // for a refusal that comes early, and for a short body that arrives after its headers.
+        let keeps_stream = may_be_refused || self.plan.repeatable;
+        let head = (keeps_stream && copy.is_none()).then(|| Box::new(clone_head(request)));
+        let kept_bytes_max = if keeps_stream {
             self.plan.retry.body_max
         } else {
             0
@@ -336,7 +337,7 @@ impl<T> AttemptSettings<'_, T> {
 
     /// Describes a send that ended with an error, and recovers the request if it may be sent again.
     #[cold]
-    fn send_failed<B>(&self, error: SendFailure<B>, backup: Backup<B>) -> Failure<B> {
+    fn send_failed<B: RequestBody>(&self, error: SendFailure<B>, backup: Backup<B>) -> Failure<B> {
         let fault = error.fault;
         if fault == Fault::Caller {
             return Failure::of_caller(error.cause);
@@ -350,7 +351,7 @@ impl<T> AttemptSettings<'_, T> {
                 .or(backup.copy)
                 .or_else(|| reclaim(backup.head, upload))
         } else if self.plan.repeatable && fault != Fault::Response {
-            backup.copy
+            backup.into_request()
         } else {
             // A copy that was made for a refusal must not be used for a retry.
             None
@@ -395,7 +396,11 @@ impl<T> AttemptSettings<'_, T> {
             reason: limit.reason,
             cause: cause.into(),
             // The request may have been delivered.
-            request: backup.copy.filter(|_| self.plan.repeatable),
+            request: self
+                .plan
+                .repeatable
+                .then(|| backup.into_request())
+                .flatten(),
         }
     }
 
@@ -492,11 +497,19 @@ struct Backup<B> {
 }
 
 impl<B: RequestBody> Backup<B> {
+    /// Returns the request, if its body is buffered, or was short and has been sent to its end.
+    /// Taking back an unfinished body would end it early at a server that may still read it.
+    fn into_request(self) -> Option<BoxedRequest<B>> {
+        let upload = self.upload.as_ref().filter(|upload| upload.is_complete());
+        self.copy.or_else(|| reclaim(self.head, upload))
+    }
+
     /// Joins the backup with the response to its request.
     fn into_sent<C: Connection>(
         self,
         response: Response<C::Body>,
         connection: C,
+        plan: &CallPlan<'_>,
     ) -> Box<Sent<B, C>> {
         let Self {
             mut copy,
@@ -505,10 +518,13 @@ impl<B: RequestBody> Backup<B> {
         } = self;
 
         let undelivered = Undelivered::of(response.status(), response.headers());
-        if copy.is_none() && undelivered.is_some() {
-            copy = reclaim(head, upload.as_ref());
-        }
         if let Some(upload) = &upload {
+            // A gRPC status in the headers ends the call, so its server reads no further.
+            let is_retried = plan.follows_response(response.status(), response.headers())
+                && (upload.is_complete() || response.headers().contains_key("grpc-status"));
+            if undelivered.is_some() || is_retried {
+                copy = reclaim(head, Some(upload));
+            }
             upload.settle();
         }
 
@@ -522,8 +538,7 @@ impl<B: RequestBody> Backup<B> {
     }
 }
 
-/// Takes back a request with a streamed body that its server refused; none when the body was too
-/// long to be kept.
+/// Takes back a request with a streamed body; none when the body was too long to be kept.
 #[cold]
 fn reclaim<B>(
     head: Option<Box<Request<()>>>,

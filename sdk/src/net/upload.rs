@@ -229,6 +229,15 @@ impl<B> State<B> {
     }
 }
 
+impl<B: Body> Upload<B> {
+    /// Returns whether the connection has read the whole body.
+    pub(crate) fn is_complete(&self) -> bool {
+        let state = self.0.lock();
+        let is_at_end = state.body.as_ref().is_some_and(Body::is_end_stream);
+        state.ahead.is_empty() && (state.step == Step::Ended || is_at_end)
+    }
+}
+
 impl<B> Upload<B> {
     /// Returns when the body last moved; none if it has not yet.
     pub(crate) fn moved_at(&self) -> Option<Instant> {

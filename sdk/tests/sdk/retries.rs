@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::world::{Action, Calls, World, balancer, get, read, request, status};
+use bytes::Bytes;
 use callboard::call::{
-    BreakerSettings, Deadline, HedgeSettings, HttpSettings, LimitSettings, PropagatedContext,
-    Reason, RetryBudget, RetryPolicy, UNDELIVERED,
+    BreakerSettings, Deadline, HedgeSettings, HttpService, HttpSettings, LimitSettings,
+    PropagatedContext, Reason, RetryBudget, RetryPolicy, UNDELIVERED,
 };
 use http::Method;
+use http_body::Frame;
+use http_body_util::StreamBody;
 use tokio::time::Instant;
 
 fn gateway(world: &World) -> HttpSettings {
@@ -667,5 +670,30 @@ async fn an_endpoint_at_its_limit_is_skipped_without_ejection() {
         for call in &held {
             call.abort();
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_arrives_after_its_headers_is_sent_again() {
+    let unavailable = Action::Respond(200, vec![("grpc-status", "14".into())]);
+    for failure in [unavailable, status(503), Action::Close, Action::Hang] {
+        let world = World::new(move |host, _| match host {
+            "bad" => failure.clone(),
+            _ => status(200),
+        });
+        let mut settings = gateway(&world);
+        settings.retry.on_grpc = vec![14];
+        settings.retry.per_try_timeout = Some(Duration::from_secs(1));
+        let calls = HttpService::with(balancer(&["bad", "good"]), settings, Arc::default());
+
+        let message = futures_util::stream::once(async {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+            Ok::<_, std::io::Error>(Frame::data(Bytes::from_static(b"message")))
+        });
+        let request = http::Request::put("/").body(StreamBody::new(Box::pin(message)));
+        let response = calls.send(request.unwrap()).await.unwrap();
+
+        assert_eq!(read(response).await, (200, "good".into()));
+        assert_eq!(world.sent()[1].body, "message");
     }
 }
