@@ -43,7 +43,6 @@ mod tls;
 #[doc(hidden)]
 pub mod ttl;
 mod udp;
-mod verifier;
 
 #[cfg(test)]
 mod probe_tests;

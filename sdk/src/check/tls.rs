@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::{ProbeError, describe_io};
-use super::verifier::Verifier;
+use crate::net::Verifier;
 use crate::net::{crypto_provider, versions};
 
 /// The protocol negotiated within TLS.

@@ -31,6 +31,8 @@ mod tls_options;
 mod token_file;
 mod upgraded;
 mod upload;
+#[cfg(feature = "tls")]
+mod verifier;
 
 pub use address::Address;
 pub use chunk::Chunk;
@@ -63,3 +65,5 @@ pub use token_file::TokenFile;
 pub use upgraded::UpgradedStream;
 pub(crate) use upload::Upload;
 pub use upload::UploadStalled;
+#[cfg(feature = "check")]
+pub(crate) use verifier::Verifier;

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -19,6 +20,7 @@ use tokio_rustls::client::TlsStream;
 use super::address::without_brackets;
 use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
+use super::verifier::Verifier;
 use crate::error::{Error, explain_tls};
 
 /// Implements the signature methods of a client or server certificate verifier with a crypto
@@ -66,6 +68,13 @@ pub(crate) fn crypto_provider() -> CryptoProvider {
     provider
 }
 
+/// Whose certificate is verified.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Server {
+    Registry,
+    Service,
+}
+
 impl TlsOptions {
     /// Reads the files and builds the configuration.
     ///
@@ -73,7 +82,7 @@ impl TlsOptions {
     /// [`Error::Config`] names the file or setting that cannot be used.
     pub(crate) fn load(&self) -> Result<Tls, Error> {
         self.follow(|options| {
-            let mut config = options.config()?;
+            let mut config = options.config(Server::Registry)?;
             config.alpn_protocols = vec![b"http/1.1".to_vec()];
             Ok(config)
         })
@@ -81,16 +90,11 @@ impl TlsOptions {
 
     /// Builds a configuration from the present content of the files: how the server is verified,
     /// and the client certificate if there is one.
-    fn config(&self) -> Result<ClientConfig, Error> {
-        let builder = versions(crypto_provider()).map_err(rejected)?;
-        let builder = if self.verify {
-            builder.with_root_certificates(self.roots()?)
-        } else {
-            let verifier = Arc::new(AnyCertificate(crypto_provider()));
-            builder
-                .dangerous()
-                .with_custom_certificate_verifier(verifier)
-        };
+    fn config(&self, server: Server) -> Result<ClientConfig, Error> {
+        let builder = versions(crypto_provider())
+            .map_err(rejected)?
+            .dangerous()
+            .with_custom_certificate_verifier(self.verifier(server)?);
 
         match (&self.client_cert, &self.client_key) {
             (None, None) => Ok(builder.with_no_client_auth()),
@@ -100,6 +104,27 @@ impl TlsOptions {
             (Some(_), None) => Err(invalid("a client certificate needs its key (client_key)")),
             (None, Some(_)) => Err(invalid("a client key needs its certificate (client_cert)")),
         }
+    }
+
+    fn verifier(&self, server: Server) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+        if !self.verify {
+            return Ok(Arc::new(AnyCertificate(crypto_provider())));
+        }
+
+        // A home-made certificate counts only under a CA that the user has named for a service.
+        // Without any CA, `Verifier` refuses every certificate and says why.
+        let roots = self.roots()?;
+        if roots.is_empty() || (server == Server::Service && self.names_ca()) {
+            return Ok(Arc::new(Verifier::new(Some(roots))));
+        }
+
+        let store = Arc::new(root_store(roots));
+        let strict = WebPkiServerVerifier::builder_with_provider(store, crypto_provider().into());
+        Ok(strict.build().map_err(|error| invalid(error.to_string()))?)
+    }
+
+    fn names_ca(&self) -> bool {
+        self.ca_file.is_some() || self.ca_path.is_some()
     }
 
     /// Builds the configuration with `build`, now and whenever the files have changed.
@@ -114,11 +139,9 @@ impl TlsOptions {
 
     /// Returns the trusted CAs: those of `ca_file` and `ca_path`, or without both those of the
     /// platform.
-    fn roots(&self) -> Result<RootCertStore, Error> {
-        let mut store = RootCertStore::empty();
-        if self.ca_file.is_none() && self.ca_path.is_none() {
-            store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            return Ok(store);
+    fn roots(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
+        if !self.names_ca() {
+            return Ok(rustls_native_certs::load_native_certs().certs);
         }
 
         let mut files: Vec<PathBuf> = self.ca_file.iter().cloned().collect();
@@ -130,24 +153,33 @@ impl TlsOptions {
             }
         }
 
+        let mut roots = Vec::new();
         for file in files.iter().filter(|file| file.is_file()) {
             for certificate in certificates(file)? {
-                store
-                    .add(certificate)
+                RootCertStore::empty()
+                    .add(certificate.clone())
                     .map_err(|error| invalid(format!("{}: {error}", file.display())))?;
+                roots.push(certificate);
             }
         }
 
         // Without a CA every handshake would fail, with an error that names no file.
-        if store.is_empty() {
+        if roots.is_empty() {
             let files: Vec<String> = files
                 .iter()
                 .map(|file| file.display().to_string())
                 .collect();
             return Err(invalid(format!("no trusted CA in: {}", files.join(", "))));
         }
-        Ok(store)
+        Ok(roots)
     }
+}
+
+/// Leaves out what cannot be parsed, as some certificates of a platform cannot.
+fn root_store(roots: Vec<CertificateDer<'static>>) -> RootCertStore {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(roots);
+    store
 }
 
 fn server_name(name: Option<&str>) -> Result<Option<ServerName<'static>>, Error> {
@@ -240,7 +272,7 @@ impl Tls {
     /// [`Error::Config`] names the file or setting that cannot be used.
     pub fn new(options: &TlsOptions) -> Result<Self, Error> {
         // No protocol is negotiated: it is known from the settings of the calls.
-        options.follow(TlsOptions::config)
+        options.follow(|options| options.config(Server::Service))
     }
 
     /// Builds a TLS client configuration from PEM texts instead of files. `ca` has the trusted CAs;
@@ -264,7 +296,7 @@ impl Tls {
                 roots
             }
             // The default options trust the platform's CAs.
-            None => TlsOptions::default().roots()?,
+            None => root_store(TlsOptions::default().roots()?),
         };
         let builder = versions(crypto_provider())
             .map_err(rejected)?

@@ -1,6 +1,6 @@
-//! Verifies the certificates of checked services, including home-made ones that Consul accepts and
-//! webpki does not: those of version 1, those marked as a CA, and those that have their host only
-//! as the common name.
+//! Verifies the certificates of checked and called services, including home-made ones that curl
+//! accepts and webpki does not: those of version 1, those marked as a CA, and those that have their
+//! host only as the common name.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -11,13 +11,16 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use x509_parser::public_key::PublicKey;
 
-use crate::net::crypto_provider;
+use super::tls::crypto_provider;
 
+/// Small container images have no CAs, and "unknown issuer" would blame the server.
+const NO_ROOTS: &str = "the trust store of this system is empty; install the package \
+                        ca-certificates, or name a CA file";
 /// The size of the shortest RSA key that ring verifies.
 const RSA_BYTES_MIN: usize = 2048 / 8;
 
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub(crate) struct Verifier {
     roots: Option<Vec<CertificateDer<'static>>>,
     store: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
@@ -25,7 +28,7 @@ pub(super) struct Verifier {
 
 impl Verifier {
     /// Without roots, any certificate is accepted for which the server holds the key.
-    pub(super) fn new(roots: Option<Vec<CertificateDer<'static>>>) -> Verifier {
+    pub(crate) fn new(roots: Option<Vec<CertificateDer<'static>>>) -> Verifier {
         let mut store = RootCertStore::empty();
         // A certificate that cannot be read is not trusted; the handshake reports what is missing.
         store.add_parsable_certificates(roots.iter().flatten().cloned());
@@ -38,8 +41,7 @@ impl Verifier {
 }
 
 impl ServerCertVerifier for Verifier {
-    /// Verifies the certificate (the leaf) of a server whose health is checked. For compatibility
-    /// with Consul, this also accepts some home-made certificates that webpki refuses.
+    /// Verifies the certificate (the leaf) of a server.
     ///
     /// 1. The leaf must be trusted, in one of three ways:
     ///    - It is one of the roots.
@@ -60,6 +62,9 @@ impl ServerCertVerifier for Verifier {
         let Some(roots) = &self.roots else {
             return Ok(ServerCertVerified::assertion());
         };
+        if roots.is_empty() {
+            return Err(Error::General(NO_ROOTS.to_owned()));
+        }
 
         // webpki cannot parse X.509 version 1. All other certificates must pass its parser, even if
         // they are verified by hand below, because the parser rejects unknown critical extensions.
