@@ -23,7 +23,7 @@ use super::request::PickRequest;
 use super::settings::BalancerSettings;
 use super::source::SnapshotSource;
 use super::subset::{Ordinal, Subset};
-use crate::endpoint::Clock;
+use crate::endpoint::{Clock, EndpointStats};
 use crate::snapshot::{Member, Snapshot};
 use crate::thread_index::thread_index;
 
@@ -177,6 +177,21 @@ impl Balancer {
     #[must_use]
     pub fn snapshot(&self) -> Arc<Snapshot> {
         Arc::clone(&self.shared.current.load().snapshot)
+    }
+
+    /// Returns the endpoints that get calls, apart from zones and subsets.
+    pub(crate) fn usable<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+    ) -> impl Iterator<Item = &'a EndpointStats> {
+        let filter = self.settings().only.as_ref();
+        let now_ms = snapshot.ejections().clock().coarse();
+
+        snapshot
+            .eligible()
+            .filter(move |(_, member)| filter.is_none_or(|filter| filter.meets(member.endpoint())))
+            .map(|(_, member)| &**member.stats())
+            .filter(move |stats| !stats.is_avoided(now_ms))
     }
 
     /// Returns a handle that keeps alive what updates the balancer.

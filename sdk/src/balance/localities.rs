@@ -19,12 +19,14 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use super::counter::PickCounter;
 use super::endpoint_set::EndpointSet;
 use super::filter::{EjectionRule, Filter, callable_in};
+use super::group_weight::GroupWeight;
 use super::hash;
 use super::locality::LocalityPicker;
 use super::policy::Policy;
 use super::request::PickRequest;
 use super::settings::BalancerSettings;
 use super::zone::{self, ZoneSpillover};
+use super::zone_trouble::ZoneComparison;
 use crate::snapshot::{Member, Snapshot};
 
 /// The maximum age of a load report that counts for its zone.
@@ -55,6 +57,10 @@ struct ZoneShares {
     /// Scales down the share of the local zone while its servers report more load than the others;
     /// 1 has no effect. Holds the bits of an `f64`.
     load_factor: AtomicU64,
+    /// Lowered while the calls to the local zone fail.
+    local_weight: Arc<GroupWeight>,
+    /// Where the share of each other locality ends among the calls that leave the local zone.
+    remote_ends: Box<[AtomicU32]>,
 }
 
 /// What an update of the zones' shares takes into account.
@@ -73,8 +79,8 @@ impl Localities {
     ///
     /// A locality is the caller's own zone, a zone with its own policy, or all remaining zones
     /// together. `previous` is the value that this one replaces. Two things are carried over from
-    /// it, so that an update of the service does not reset them: the running slow starts, and the
-    /// factor by which the share of the caller's zone is lowered while its servers are busier.
+    /// it, so that an update of the service does not reset them: the running slow starts, and how
+    /// far the share of the caller's zone is lowered because it is busier or fails.
     pub(super) fn build(
         settings: &BalancerSettings,
         candidates: EndpointSet,
@@ -223,7 +229,7 @@ impl Localities {
         counter: PickCounter<'_>,
     ) -> Option<&'a Arc<Member>> {
         let preferred = match &self.zones {
-            Some(zones) => zones.choose(request, counter),
+            Some(zones) => self.choose_locality(zones, request, counter),
             None => 0,
         };
         let locality = self.get(preferred);
@@ -239,6 +245,38 @@ impl Localities {
 
         let newer = (!is_newest).then_some(&**newest);
         self.pick_filtered(preferred, newer, request, counter)
+    }
+
+    /// Chooses the locality that a pick begins with.
+    fn choose_locality(
+        &self,
+        zones: &ZoneShares,
+        request: &PickRequest<'_>,
+        counter: PickCounter<'_>,
+    ) -> usize {
+        // Peek at the next turn without taking it: the round robin within a zone must not lose
+        // turns.
+        let word = request.hashed().unwrap_or_else(|| counter.peek());
+        let random = hash::mix(word ^ ZONE_SALT);
+        let by_share = part_at(&zones.share_ends, (random >> 32) as u32);
+        if by_share != 0 || zones.local_zone.is_none() {
+            return by_share;
+        }
+
+        // A key stays with its endpoint through a few slow calls, as it does without zones.
+        let comparison = ZoneComparison {
+            local: self.first.set(),
+            others: &self.others,
+            random: hash::mix(random),
+        };
+        let leaves = request.prefers_other_zone()
+            || comparison.leaves_for_failures(&zones.local_weight)
+            || (request.hashed().is_none() && comparison.leaves_for_latency());
+        if leaves {
+            1 + part_at(&zones.remote_ends, random as u32)
+        } else {
+            0
+        }
     }
 
     /// Picks an endpoint on the slow path, where some must be skipped: ejected ones, those that the
@@ -389,7 +427,7 @@ impl ZoneShares {
     /// [`Localities::update_shares`] divides the calls.
     ///
     /// `any_local_position` is that of an endpoint in the caller's zone, and identifies that zone.
-    /// The load factor continues from `previous`.
+    /// The load factor and the weight of the local zone continue from `previous`.
     fn undivided(
         spillover: &ZoneSpillover,
         snapshot: &Snapshot,
@@ -406,31 +444,13 @@ impl ZoneShares {
             zones_len,
             share_ends: (0..others_len).map(|_| AtomicU32::new(u32::MAX)).collect(),
             load_factor: AtomicU64::new(load_factor.to_bits()),
+            local_weight: previous.map_or_else(Arc::default, |old| Arc::clone(&old.local_weight)),
+            remote_ends: (1..others_len).map(|_| AtomicU32::new(u32::MAX)).collect(),
         }
     }
 
     fn load_factor(&self) -> f64 {
         f64::from_bits(self.load_factor.load(Relaxed))
-    }
-
-    /// Chooses the locality that a pick begins with.
-    fn choose(&self, request: &PickRequest<'_>, counter: PickCounter<'_>) -> usize {
-        // Peek at the next turn without taking it: the round robin within a zone must not lose
-        // turns.
-        let word = request.hashed().unwrap_or_else(|| counter.peek());
-        let mut draw = (hash::mix(word ^ ZONE_SALT) >> 32) as u32;
-
-        if self.local_zone.is_some() && request.prefers_other_zone() {
-            // Scale the draw to the share of the other zones.
-            let local_end = u64::from(self.share_ends.first().map_or(0, |end| end.load(Relaxed)));
-            let beyond_local = u64::from(draw) * (ALL_CALLS - local_end) / ALL_CALLS;
-            draw = (local_end + beyond_local) as u32;
-        }
-
-        self.share_ends
-            .iter()
-            .position(|end| draw < end.load(Relaxed))
-            .unwrap_or(self.share_ends.len())
     }
 
     /// Moves calls away from the local zone, or back to it, by one step. `loads` has the load of
@@ -458,12 +478,28 @@ impl ZoneShares {
             None => zone::split(None, locality_weights),
         };
 
-        let mut sum = 0.0;
-        for (end, share) in self.share_ends.iter().zip(shares) {
-            sum += share;
-            end.store((sum * ALL_CALLS as f64) as u32, Relaxed);
-        }
+        store_ends(&self.share_ends, &shares);
+        store_ends(
+            &self.remote_ends,
+            &zone::split(None, &locality_weights[1..]),
+        );
     }
+}
+
+/// Divides the range of a `u32` by `shares`. The last part needs no end.
+fn store_ends(ends: &[AtomicU32], shares: &[f64]) {
+    let mut sum = 0.0;
+    for (end, share) in ends.iter().zip(shares) {
+        sum += share;
+        end.store((sum * ALL_CALLS as f64) as u32, Relaxed);
+    }
+}
+
+/// Returns the number of the part in which `draw` lies.
+fn part_at(ends: &[AtomicU32], draw: u32) -> usize {
+    ends.iter()
+        .position(|end| draw < end.load(Relaxed))
+        .unwrap_or(ends.len())
 }
 
 /// The endpoints of one zone, or of all zones that the settings do not name, with their policy.

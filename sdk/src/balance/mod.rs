@@ -36,6 +36,7 @@ mod candidates;
 mod counter;
 mod endpoint_set;
 mod filter;
+mod group_weight;
 mod guard;
 pub mod hash;
 mod localities;
@@ -56,11 +57,13 @@ mod subset;
 mod tests;
 mod update;
 mod zone;
+mod zone_trouble;
 
 pub use balancer::Balancer;
 #[doc(hidden)]
 pub use counter::PickCounter;
 pub use endpoint_set::EndpointSet;
+pub(crate) use group_weight::{Diversion, GroupWeight, bad_rate};
 pub(crate) use guard::EndListener;
 pub use guard::{NoEndpoint, PickGuard};
 pub use owners::Owners;

@@ -33,6 +33,7 @@ mod weighted_round_robin;
 use std::fmt;
 use std::sync::Arc;
 
+pub(super) use adaptive_rotation::chance_to_keep_turn;
 pub(super) use prequal::is_probed;
 pub(super) use random::Draw;
 

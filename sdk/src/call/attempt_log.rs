@@ -17,7 +17,6 @@ use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
 use super::reported;
 use super::span::CallSpan;
-use super::target_weight::usable;
 use super::telemetry;
 use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, Outcome};
@@ -330,7 +329,8 @@ impl<'a> AttemptLog<'a> {
 
     fn has_untried_endpoint(&self) -> bool {
         let snapshot = self.target.balancer.snapshot();
-        usable(self.target.balancer, &snapshot).any(|stats| !self.tried.contains(&stats.key()))
+        let mut usable = self.target.balancer.usable(&snapshot);
+        usable.any(|stats| !self.tried.contains(&stats.key()))
     }
 
     /// Returns the first usable target that the call has not been to.

@@ -51,7 +51,6 @@ mod service;
 mod settings;
 mod span;
 mod stats;
-mod target_weight;
 mod tcp;
 mod telemetry;
 mod time_limits;

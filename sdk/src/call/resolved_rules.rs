@@ -11,8 +11,9 @@ use std::time::Duration;
 use callboard_proto::spill::{self, Capacity, Spill};
 use parking_lot::Mutex;
 
-use super::target_weight::{Diversion, TargetWeight};
-use crate::balance::{Balancer, BalancerSettings, EndpointFilter, Policy, hash};
+use crate::balance::{
+    Balancer, BalancerSettings, Diversion, EndpointFilter, GroupWeight, Policy, bad_rate, hash,
+};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::route::{Action, Algorithm, CallView, Chosen, Rules, Subset, Target};
@@ -74,7 +75,7 @@ struct ResolvedTarget {
     /// Set while the target lacks the capacity for all its calls, and while they slowly return.
     reduced: Mutex<Option<ReducedShare>>,
     /// Lowered while the target's calls fail.
-    weight: TargetWeight,
+    weight: GroupWeight,
 }
 
 /// The capacity of a target in one snapshot, while none of its endpoints is ejected.
@@ -120,7 +121,7 @@ impl ResolvedRules {
                 subset: target.subset.clone(),
                 measured: Mutex::default(),
                 reduced: Mutex::default(),
-                weight: TargetWeight::default(),
+                weight: GroupWeight::default(),
             });
         }
 
@@ -233,10 +234,16 @@ impl ResolvedRules {
             .with_failover(target)
             .skip(1)
             .filter(|other| self.is_usable(*other))
-            .map(|other| (other, self.balancer(other)));
-        self.targets[target]
-            .weight
-            .judge(self.balancer(target), failover)
+            .map(|other| {
+                let balancer = self.balancer(other);
+                (other, bad_rate(balancer.usable(&balancer.snapshot())))
+            });
+
+        let ResolvedTarget {
+            balancer, weight, ..
+        } = &self.targets[target];
+        let snapshot = balancer.snapshot();
+        weight.judge(snapshot.ejections(), balancer.usable(&snapshot), failover)
     }
 
     /// Returns the target among [`Self::shares`] that gets the calls with a hash.
@@ -287,7 +294,7 @@ impl ResolvedRules {
             let diverted = shares[0] * f64::from(1.0 - diversion.kept_share);
             let receiver = self
                 .with_failover(target)
-                .position(|other| other == diversion.target);
+                .position(|other| other == diversion.failover);
             shares[0] -= diverted;
             shares[receiver.unwrap_or(0)] += diverted;
         }

@@ -131,9 +131,7 @@ fn better_peer(
     let measured = &peers[peers.partition_point(|peer| peer.expected_us == 0)..];
     if let Some(quickest) = measured.first() {
         let baseline_us = latency_baseline_us(set, stats, measured)?;
-        let ratio = latency_ratio(stats, baseline_us, now_us);
-        let chance_to_keep_turn = (SLOWER_MIN / ratio).powi(SLOWER_EXPONENT);
-        if draw >= chance_to_keep_turn {
+        if draw >= chance_to_keep_turn(stats, baseline_us, now_us) {
             return Some(quickest.position);
         }
     }
@@ -156,6 +154,17 @@ fn better_peer(
         }
     }
     None
+}
+
+/// Returns the chance that an endpoint keeps a call which would take `baseline_us` elsewhere. It is 1
+/// or more unless the endpoint is clearly slower.
+#[inline]
+pub(in crate::balance) fn chance_to_keep_turn(
+    stats: &EndpointStats,
+    baseline_us: u32,
+    now_us: u64,
+) -> f32 {
+    (SLOWER_MIN / latency_ratio(stats, baseline_us, now_us)).powi(SLOWER_EXPONENT)
 }
 
 /// Returns the response time with which the endpoint that has `stats` is compared: that of the
