@@ -11,7 +11,7 @@ use callboard_proto::api::query::{ReadOptions, escape};
 
 use super::handle::Client;
 use crate::error::Error;
-use crate::registry::{KvPut, KvRemove, Read, kv_path};
+use crate::registry::{KvPut, KvRemove, Read, kv_path, stored_key};
 
 /// The key store: keys as bytes or as values of the application, read, written and watched.
 ///
@@ -59,7 +59,7 @@ impl KvApi<'_> {
         separator: Option<&str>,
         options: &ReadOptions,
     ) -> Result<Read<Vec<String>>, Error> {
-        let mut path = format!("{}?keys", kv_path(prefix));
+        let mut path = format!("{}?keys", kv_path(stored_key(prefix)));
         if let Some(separator) = separator {
             let _ = write!(path, "&separator={}", escape(separator));
         }

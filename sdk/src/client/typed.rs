@@ -10,7 +10,7 @@ use twox_hash::XxHash3_64;
 
 use super::kv::KvApi;
 use crate::error::{Cause, Error};
-use crate::registry::{KvPut, kv_path};
+use crate::registry::{KvPut, kv_path, stored_key};
 use crate::watch::last_good_file::Store;
 use crate::watch::{
     BlockingQuery, Decoder, KnownValues, QueryLoop, RawValue, Value, ValueSource, Values,
@@ -44,6 +44,13 @@ fn encoded<T: Serialize>(key: &str, value: &T) -> Result<Vec<u8>, Error> {
 
 fn raw_values(rows: Vec<KvShown>) -> Result<Vec<RawValue>, Error> {
     rows.iter().map(RawValue::of_key).collect()
+}
+
+/// Consoles create a folder as an empty key that ends with a slash. It is no setting.
+fn values_without_folders(rows: Vec<KvShown>) -> Result<Vec<RawValue>, Error> {
+    let mut values = raw_values(rows)?;
+    values.retain(|value| !value.is_folder());
+    Ok(values)
 }
 
 impl KvApi<'_> {
@@ -160,6 +167,7 @@ impl KvApi<'_> {
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
         let registry = self.client.registry();
+        let key = stored_key(key);
         let path = kv_path(key);
         let source = ValueSource {
             key: key.to_owned(),
@@ -195,12 +203,13 @@ impl KvApi<'_> {
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
         let registry = self.client.registry();
+        let prefix = stored_key(prefix);
         let path = format!("{}?recurse", kv_path(prefix));
         let source = ValueSource {
             key: prefix.to_owned(),
             store: self.key_store(prefix, &path),
             query: QueryLoop::json(&registry, path, self.query()),
-            values_of: raw_values,
+            values_of: values_without_folders,
         };
         source.watch(&registry, Box::new(decode), KnownValues::values)
     }
@@ -208,7 +217,10 @@ impl KvApi<'_> {
     /// Returns the cache file for the watch of a key or prefix at `path`, if it may be saved.
     fn key_store(self, key: &str, path: &str) -> Option<Store> {
         let allowed = &self.client.base.config.cache_keys;
-        if !allowed.iter().any(|prefix| key.starts_with(prefix)) {
+        if !allowed
+            .iter()
+            .any(|prefix| key.starts_with(stored_key(prefix)))
+        {
             return None;
         }
 

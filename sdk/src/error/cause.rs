@@ -10,9 +10,10 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {
+        // Many wrappers already include their source in their own text, and some all its causes.
         let next_text = next.to_string();
-        // Many wrappers already include their source in their own text.
-        if !text.ends_with(&next_text) {
+        let is_included = text.ends_with(&next_text) || text.contains(&format!(": {next_text}: "));
+        if !is_included {
             text.push_str(": ");
             text.push_str(&next_text);
         }

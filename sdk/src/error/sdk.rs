@@ -189,10 +189,7 @@ pub enum Error {
         reason: String,
     },
     /// A watched key had no good value in time. The watch continues.
-    #[error(
-        "waiting for key {key:?}: {} after {after:?}",
-        if *is_absent { "it does not exist" } else { "no usable value" }
-    )]
+    #[error("waiting for key {key:?}: {}", why_no_value(*is_absent, *after, source.as_deref()))]
     #[non_exhaustive]
     NoValue {
         /// The key or the prefix.
@@ -205,6 +202,15 @@ pub enum Error {
         #[source]
         source: Option<Arc<Error>>,
     },
+}
+
+/// Includes the cause, because a program that cannot start often prints only this text.
+fn why_no_value(is_absent: bool, after: Duration, cause: Option<&Error>) -> String {
+    match cause {
+        _ if is_absent => format!("it does not exist after {after:?}"),
+        Some(cause) => format!("no usable value after {after:?}: {}", super::chain(cause)),
+        None => format!("no response from the registry after {after:?}"),
+    }
 }
 
 impl Error {

@@ -62,6 +62,12 @@ impl fmt::Display for Key<'_> {
     }
 }
 
+/// Removes leading slashes, which no stored key has. Only for reads: deleting the prefix `/` must not
+/// delete all keys.
+pub(crate) fn stored_key(key: &str) -> &str {
+    key.trim_start_matches('/')
+}
+
 /// Returns the path of a key.
 pub(crate) fn kv_path(key: &str) -> String {
     format!("/v1/kv/{}", Key(key))
@@ -73,7 +79,9 @@ impl Api {
         key: &str,
         options: &ReadOptions,
     ) -> Result<Read<Option<KvShown>>, Error> {
-        let found = self.kv_read::<Vec<KvShown>>(kv_path(key), options).await?;
+        let found = self
+            .kv_read::<Vec<KvShown>>(kv_path(stored_key(key)), options)
+            .await?;
         Ok(Read {
             value: found.value.and_then(|rows| rows.into_iter().next()),
             meta: found.meta,
@@ -86,7 +94,7 @@ impl Api {
         options: &ReadOptions,
     ) -> Result<Read<Vec<KvShown>>, Error> {
         let found = self
-            .kv_read(format!("{}?recurse", kv_path(prefix)), options)
+            .kv_read(format!("{}?recurse", kv_path(stored_key(prefix))), options)
             .await?;
         Ok(Read {
             value: found.value.unwrap_or_default(),

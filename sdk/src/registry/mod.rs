@@ -36,8 +36,8 @@ pub(crate) use api::{Api, ApiSettings, decode, encode, parse_json, read_meta, re
 pub use api_request::ApiResponse;
 pub(crate) use api_request::Idempotency;
 pub(crate) use handle::{Owner, RegistryHandle, RegistrySettings};
-pub(crate) use kv::kv_path;
 pub use kv::{KvPut, KvRemove};
+pub(crate) use kv::{kv_path, stored_key};
 pub(crate) use line_stream::{LineStream, QueryResponse};
 pub(crate) use own_clock::{host_name, wrong_clock};
 pub(crate) use presence::{HeldPresence, Presence, PresenceId};

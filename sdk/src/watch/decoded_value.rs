@@ -76,6 +76,10 @@ impl RawValue {
         }
     }
 
+    pub(crate) fn is_folder(&self) -> bool {
+        self.key.ends_with('/') && self.bytes.0.is_empty()
+    }
+
     pub(crate) fn decode<T>(&self, decode: &Decoder<T>) -> Result<T, Error> {
         decode(&self.bytes.0).map_err(|source| Error::Decode {
             key: self.key.clone(),

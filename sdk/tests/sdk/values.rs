@@ -259,3 +259,34 @@ async fn null_is_an_empty_list_or_map() {
         "a text is not a list"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_folder_is_no_setting_and_a_leading_slash_is_ignored() {
+    let registry = Registry::start();
+    registry.change(|state| state.put("app/", b""));
+    registry.change(|state| state.put("app/a", b"1"));
+    let client = registry.client().unwrap();
+    let second = Duration::from_secs(1);
+
+    for prefix in ["app/", "/app/"] {
+        let mut watch = client.kv().watch_prefix::<u32>(prefix).unwrap();
+        let all = watch.ready(second).await.unwrap();
+        assert_eq!(Vec::from_iter(all.values.keys()), ["app/a"]);
+        assert!(all.bad.is_empty(), "{:?}", all.bad);
+    }
+
+    let mut one = client.kv().watch::<u32>("/app/a").unwrap();
+    assert_eq!(*one.ready(second).await.unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn ready_says_once_why_a_value_is_not_usable() {
+    let registry = Registry::start();
+    registry.change(|state| state.put("limits", b"{}"));
+    let client = registry.client().unwrap();
+
+    let mut limits = client.kv().watch::<Limits>("limits").unwrap();
+    let error = limits.ready(Duration::from_secs(1)).await.unwrap_err();
+    assert!(error.to_string().contains("missing field `max`"), "{error}");
+    assert_eq!(callboard::error::chain(&error), error.to_string());
+}
