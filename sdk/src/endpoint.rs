@@ -67,7 +67,8 @@ pub enum Health {
     /// At least one check warns; the instance is called by its warning weight.
     Warning,
     /// At least one check is critical; the instance is not called, unless a panic threshold is set
-    /// ([`crate::balance::BalancerSettings::panic_threshold`]).
+    /// ([`crate::balance::BalancerSettings::panic_threshold`]), or its checks have only timed out and
+    /// no other instance is left.
     Critical,
 }
 
@@ -108,6 +109,8 @@ pub struct Endpoint {
     pub(crate) is_suspect: bool,
     /// Whether the instance or its node is in maintenance, which ends open connections.
     pub(crate) is_in_maintenance: bool,
+    /// Whether it is critical only because checks have timed out.
+    pub(crate) is_busy: bool,
 }
 
 /// The instance behind a mesh proxy, on the same node.
@@ -154,6 +157,7 @@ impl Endpoint {
             mesh_service: None,
             is_suspect: false,
             is_in_maintenance: false,
+            is_busy: false,
         }
     }
 

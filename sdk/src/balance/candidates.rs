@@ -17,13 +17,14 @@ type Row<'a> = (u32, &'a Arc<Member>);
 
 /// Returns the endpoints over which a balancer builds its pickers, with their weights.
 ///
-/// Usually these are all healthy endpoints ([`EndpointSet::whole`]). Three steps can change that:
+/// Usually these are all healthy endpoints ([`EndpointSet::whole`]). Four steps can change that:
 ///
 /// 1. The filter `settings.only` removes endpoints.
 /// 2. Subsetting keeps those that are assigned to the client with the ordinal `client`, unless none
 ///    of them is healthy. `subset` holds the assignment, and is updated to this snapshot.
 /// 3. If too few of the rest are healthy, panic mode adds the critical ones, as in Envoy. With a
 ///    threshold of 50 % and two of five healthy, all five are returned.
+/// 4. If none is healthy, those whose checks have only timed out are added: they may just be busy.
 ///
 /// A *drained* endpoint, one with no weight even while it passes, takes no part in these steps.
 pub(super) fn candidates(
@@ -38,7 +39,7 @@ pub(super) fn candidates(
     let eligible = snapshot.eligible_len() as usize;
     let listed = snapshot.order().len();
     let may_be_panic = is_below_panic_threshold(settings, eligible, listed);
-    if !is_restricted && !may_be_panic {
+    if !is_restricted && !may_be_panic && eligible > 0 {
         return EndpointSet::whole(Arc::clone(snapshot));
     }
 
@@ -57,15 +58,16 @@ pub(super) fn candidates(
 
     let healthy = rows.iter().filter(|(_, member)| is_healthy(member)).count();
     let is_panic = is_below_panic_threshold(settings, healthy, rows.len());
-    if !is_restricted && !is_panic {
+    if !is_restricted && !is_panic && healthy > 0 {
         return EndpointSet::whole(Arc::clone(snapshot));
     }
 
-    // A critical endpoint has an effective weight of 0, so `part` leaves it out. Panic mode gives
-    // it its configured weight instead.
+    // A critical endpoint has an effective weight of 0, so `part` leaves it out. Steps 3 and 4
+    // give it its configured weight instead.
     let weighted = rows.into_iter().map(|(at, member)| {
+        let is_last_resort = healthy == 0 && member.endpoint().is_busy;
         let weight = match member.endpoint().weight_effective() {
-            0 if is_panic => member.endpoint().weight(),
+            0 if is_panic || is_last_resort => member.endpoint().weight(),
             weight => weight,
         };
         (at, weight)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use callboard_proto::CheckStatus;
 use callboard_proto::check::{DRAINING, STARTING};
+use callboard_proto::check_timeout::only_timed_out;
 use callboard_proto::definition::Figures;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -163,8 +164,8 @@ impl SharedState {
         self.published.send_modify(change);
     }
 
-    /// Changes the health, and wakes the reconciler if the status changes or a failure gets its
-    /// first output.
+    /// Changes the health, and wakes the reconciler if the status changes, a failure gets its first
+    /// output, or a mere timeout begins or ends.
     fn update(&self, change: impl FnOnce(&mut Health)) {
         let mut health = self.health.lock();
         let (old_status, old_output) = health.status();
@@ -175,7 +176,8 @@ impl SharedState {
 
         let explains_failure =
             status != CheckStatus::Passing && old_output.is_empty() && !output.is_empty();
-        if status != old_status || explains_failure {
+        let timeout_changed = only_timed_out(&output) != only_timed_out(&old_output);
+        if status != old_status || explains_failure || timeout_changed {
             self.wake.notify_one();
         }
     }

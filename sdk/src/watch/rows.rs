@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH, TTL_EXPIRED};
+use callboard_proto::check_timeout::only_timed_out;
 use callboard_proto::instance::STARTED_META;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
@@ -87,6 +88,11 @@ fn with_status(mut endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
             return endpoint.weighted(0, 0).with_health(Health::Critical);
         }
     };
+
+    let checks = entry.checks.iter();
+    let mut critical = checks.filter(|check| check.status == CheckStatus::Critical);
+    endpoint.is_busy =
+        health == Health::Critical && critical.all(|check| only_timed_out(&check.output));
 
     let weights = &entry.service.weights;
     endpoint

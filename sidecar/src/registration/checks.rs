@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use callboard::check::{Context, probe};
 use callboard::registration::InProcessCheck;
 use callboard_proto::CheckStatus;
+use callboard_proto::check_timeout::only_timed_out;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -215,6 +216,13 @@ impl Check {
                     hint =
                         "with --port auto, it must use the variable PORT, or {port} in its command",
                     "the application does not listen on its port; the instance gets no calls"
+                );
+            }
+            CheckStatus::Critical if *logged == Logged::Passing && only_timed_out(output) => {
+                tracing::warn!(
+                    check,
+                    reason,
+                    "check timed out; the instance gets calls only if no other is healthy"
                 );
             }
             CheckStatus::Critical => {

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use callboard_proto::check::LISTENS_ELSEWHERE;
+use callboard_proto::check_timeout::only_timed_out;
 use callboard_proto::text::Text;
 
 use super::key::Key;
@@ -22,6 +23,8 @@ const NOT_LISTENING: &str = "connection refused";
 pub(super) enum FailureKind {
     NotListening,
     ListensElsewhere,
+    /// Callers may still use such an instance, so they must learn at once when this ends.
+    TimedOut,
     /// Also an output that names no failure.
     Other,
 }
@@ -36,6 +39,8 @@ impl FailureKind {
             FailureKind::ListensElsewhere
         } else if first_line.ends_with(NOT_LISTENING) {
             FailureKind::NotListening
+        } else if only_timed_out(output) {
+            FailureKind::TimedOut
         } else {
             FailureKind::Other
         }
