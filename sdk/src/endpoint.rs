@@ -95,6 +95,8 @@ pub struct Endpoint {
     weight_warning: u32,
     health: Health,
     slot: Option<u32>,
+    /// The slot that its process had at another node.
+    pub(crate) former_slot: Option<u32>,
     /// In seconds since 1970.
     started: Option<u64>,
     probe_port: Option<u16>,
@@ -148,6 +150,7 @@ impl Endpoint {
             weight_warning: 1,
             health: Health::Passing,
             slot: None,
+            former_slot: None,
             started: None,
             probe_port: None,
             zone: None,

@@ -24,6 +24,8 @@ pub const NODE_ADDRESS_PARAM: &str = "node-address";
 /// The metadata key by which a process with the SDK or a sidecar recognizes its own registration:
 /// its time and a random number, in hexadecimal digits.
 pub const OWNER_META: &str = "callboard-owner";
+/// The metadata key with the slot that a process had before it registered at another node.
+pub const SLOT_META: &str = "callboard-slot";
 
 /// Body of `PUT /v1/agent/service/register`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

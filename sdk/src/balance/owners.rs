@@ -69,7 +69,7 @@ impl Owners {
                 identity: endpoint.identity(),
                 authority: endpoint.authority(),
                 process: endpoint.meta().get(OWNER_META).map(String::as_str),
-                slot: endpoint.slot(),
+                slots: [endpoint.slot(), endpoint.former_slot],
                 weight,
             }
         })
@@ -82,7 +82,7 @@ struct Holder<'a> {
     identity: (&'a str, &'a str),
     authority: &'a str,
     process: Option<&'a str>,
-    slot: Option<u32>,
+    slots: [Option<u32>; 2],
     weight: u32,
 }
 

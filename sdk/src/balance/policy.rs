@@ -8,6 +8,7 @@ mod adaptive_rotation;
 mod alias_table;
 mod bounded;
 mod dx_hash;
+mod dx_slots;
 mod dx_walk;
 mod envoy_ring;
 mod ketama;

@@ -10,15 +10,16 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use callboard_proto::CheckStatus;
-use callboard_proto::api::agent::{AgentService, OWNER_META, ServiceRequest};
+use callboard_proto::api::agent::{AgentService, OWNER_META, SLOT_META, ServiceRequest};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::query::{ReadOptions, escape};
 use callboard_proto::check::TTL_EXPIRED;
-use tracing::warn;
+use tracing::{debug, warn};
 
+use super::own_instance::own_rows;
 use super::own_row::OwnRow;
 use super::service::{META_MAX, Service};
-use crate::error::Error;
+use crate::error::{Error, chain};
 use crate::registry::Api;
 
 /// The ID and the address of one registration.
@@ -34,6 +35,8 @@ pub(super) struct Identity {
     local: Option<IpAddr>,
     /// Whether the address was checked before, so that a warning is logged only once.
     is_address_checked: bool,
+    /// The slot of the first registration, once a further one was needed.
+    former_slot: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +95,7 @@ impl Identity {
             address: AddressSource::of(service, has_node),
             local: None,
             is_address_checked: false,
+            former_slot: None,
         }
     }
 
@@ -101,6 +105,39 @@ impl Identity {
             service: service.name().to_owned(),
             mark: self.owner.clone(),
             has_given_id: !self.shares_id,
+        }
+    }
+
+    /// Looks up the slot of this process before it registers again. That may happen at another node,
+    /// where the registry assigns another slot.
+    pub(super) async fn remember_slot(&mut self, api: &Api, service: &str) {
+        if self.former_slot.is_some() {
+            return;
+        }
+
+        // Being registered matters more than keeping the keys.
+        match own_rows(api, service, &self.owner).await {
+            Ok(rows) => {
+                let instances = rows.into_iter().map(|row| row.service);
+                let first = instances
+                    .filter(|row| {
+                        row.meta
+                            .get(OWNER_META)
+                            .is_some_and(|owner| **owner == *self.owner)
+                    })
+                    .min_by_key(|row| row.create_index);
+                self.former_slot = first.and_then(|row| row.slot);
+            }
+            Err(error) => debug!(error = chain(&error), "could not read the instance's slot"),
+        }
+    }
+
+    /// Tells hashing callers the former slot, if there is one.
+    pub(super) fn write_slot(&self, request: &mut ServiceRequest) {
+        if let Some(slot) = self.former_slot
+            && request.meta.len() < META_MAX
+        {
+            request.meta.insert(SLOT_META.to_owned(), slot.to_string());
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use callboard_proto::api::agent::OWNER_META;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::api::query::{Consistency, ReadOptions, escape};
+use callboard_proto::api::query::{Consistency, ReadOptions, SLOTS_PARAM, escape};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
@@ -88,21 +88,27 @@ impl OwnInstance {
     }
 
     async fn read_node(&self, api: &Api) -> Result<Option<String>, Error> {
-        // The ID would not do: by default it is the same on every node.
-        let options = ReadOptions {
-            filter: Some(format!(
-                "Service.Meta[\"{OWNER_META}\"] == \"{}\"",
-                self.mark
-            )),
-            consistency: Consistency::Stale,
-            ..ReadOptions::default()
-        };
-        let path = format!("/v1/health/service/{}", escape(&self.service));
-        let entries: Vec<ServiceEntry> = api.read(&path, &options).await?.value;
+        let entries = own_rows(api, &self.service, &self.mark).await?;
 
         // The node that lost the instance may list it for a while, with an expired check.
         let entries = entries.into_iter();
         let newest = entries.max_by_key(|entry| entry.service.create_index);
         Ok(newest.map(|entry| entry.node.node.to_string()))
     }
+}
+
+/// Reads the rows of the registration with this value of [`OWNER_META`], on all nodes. Its ID would
+/// not do: by default that is the same on every node.
+pub(super) async fn own_rows(
+    api: &Api,
+    service: &str,
+    mark: &str,
+) -> Result<Vec<ServiceEntry>, Error> {
+    let options = ReadOptions {
+        filter: Some(format!("Service.Meta[\"{OWNER_META}\"] == \"{mark}\"")),
+        consistency: Consistency::Stale,
+        ..ReadOptions::default()
+    };
+    let path = format!("/v1/health/service/{}?{SLOTS_PARAM}", escape(service));
+    Ok(api.read(&path, &options).await?.value)
 }

@@ -22,12 +22,10 @@ impl OwnRow {
     /// Reports whether `row`, which `snapshot` lists, stands for this process. `id` is its present
     /// ID.
     pub(super) fn is(&self, row: &Endpoint, id: &str, snapshot: &Snapshot) -> bool {
-        if row.id() != id {
-            return false;
-        }
-
         match row.meta().get(OWNER_META) {
+            // Its row at a former node may have another ID.
             Some(mark) if *mark == self.mark => true,
+            _ if row.id() != id => false,
             // A later process has taken over.
             Some(mark) if *mark > self.mark => false,
             // After a restart, the row is that of the earlier process until the registry has

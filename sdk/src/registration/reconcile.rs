@@ -325,6 +325,12 @@ impl Reconciler {
             .settle_address(&self.api, &mut self.service.request)
             .await?;
 
+        if self.state.published.borrow().registrations > 0 {
+            self.identity
+                .remember_slot(&self.api, self.service.name())
+                .await;
+        }
+
         // Registering under the ID of another process would replace that process.
         while self.is_id_taken().await? {
             let has_new_id = self.rename();
@@ -417,6 +423,7 @@ impl Reconciler {
         // A copy is changed, so that `self.service` stays what the registry has if this fails.
         let mut service = Box::new(self.service.clone());
         let version = self.state.attributes.write_to(&mut service.request);
+        self.identity.write_slot(&mut service.request);
         let body = encode("registering", &service.request(status, keeps_limits))?;
         self.put(&self.api.agent_target(path), body).await?;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::CheckStatus;
+use callboard_proto::api::agent::SLOT_META;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH, TTL_EXPIRED};
 use callboard_proto::check_timeout::only_timed_out;
@@ -58,6 +59,10 @@ pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
     }
 
     // Only Callboard's control nodes assign slots.
+    endpoint.former_slot = service
+        .meta
+        .get(SLOT_META)
+        .and_then(|slot| slot.parse().ok());
     match service.slot {
         Some(slot) => endpoint.in_slot(slot),
         None => endpoint,

@@ -57,12 +57,10 @@ use super::super::endpoint_set::EndpointSet;
 use super::super::hash::{self, Score};
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
+use super::dx_slots::{self, EMPTY};
 use super::dx_walk::{Walk, word};
 use super::race::{self, Arrival};
 
-/// The exclusive upper bound of slots. This hash cannot be used if an endpoint has a larger slot,
-/// or none.
-const SLOTS_MAX: u32 = 1 << 20;
 /// The number of levels of an array with `SLOTS_MAX` slots.
 const LEVELS: usize = 21;
 /// The maximum number of steps to the first endpoint of a key.
@@ -70,8 +68,6 @@ const STEPS_MAX: u8 = 250;
 /// Steps taken without going down level by level; one key in 50 takes more where slots have no
 /// gaps.
 const QUICK_STEPS: usize = 4;
-/// Marks a slot without an endpoint.
-const EMPTY: u32 = u32::MAX;
 
 /// An odd number for each level, so that one word gives unrelated places on different levels.
 const MULTIPLIERS: [u64; LEVELS] = multipliers();
@@ -106,32 +102,13 @@ impl DxHash {
     /// Returns `None` if the set is empty, or if an endpoint has no slot, a slot that is too large,
     /// or the same slot as another one.
     pub(super) fn new(set: &EndpointSet) -> Option<Self> {
-        let snapshot = set.snapshot();
-
-        let mut highest_slot = None;
-        let mut highest_weight = 1;
-        for (position, weight) in set.weighted() {
-            let slot = snapshot.slot(position as usize)?;
-            if slot >= SLOTS_MAX {
-                return None;
-            }
-            highest_slot = highest_slot.max(Some(slot));
-            highest_weight = highest_weight.max(weight);
-        }
-        let highest_slot = highest_slot?;
+        let mut slots = dx_slots::place(set)?;
+        let highest_slot = slots.len().checked_sub(1)? as u32;
+        let highest_weight = set.weighted().map(|(_, weight)| weight).max()?;
 
         // The array consists of levels that double in size (slot 0, 1, 2-3, 4-7, …). A lookup may
         // land on any slot of the highest level, so the size is rounded up to a power of two.
-        let size = (highest_slot as usize + 1).next_power_of_two();
-        let mut slots = vec![EMPTY; size];
-        for (position, _) in set.weighted() {
-            let slot = snapshot.slot(position as usize)? as usize;
-            let is_taken = slots[slot] != EMPTY;
-            if is_taken {
-                return None;
-            }
-            slots[slot] = position;
-        }
+        slots.resize(slots.len().next_power_of_two(), EMPTY);
 
         let weights = if set.is_equal() { &[] } else { set.weights() };
         let highest_level = bit_width(highest_slot);

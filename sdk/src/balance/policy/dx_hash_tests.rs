@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::super::dx_slots::SLOTS_MAX;
 use super::*;
 use crate::endpoint::Endpoint;
 use crate::snapshot::Snapshot;
