@@ -164,6 +164,25 @@ impl Endpoint {
         }
     }
 
+    /// Builds the endpoint that stands for one address of a host name.
+    pub(crate) fn of_address(address: SocketAddr) -> Self {
+        Self {
+            // The text of the IP address lacks the scope of a link-local one.
+            socket: Some(address),
+            ..Self::new(
+                &address.to_string(),
+                &address.ip().to_string(),
+                address.port(),
+            )
+        }
+    }
+
+    /// Reports whether its host has to be resolved.
+    #[inline]
+    pub(crate) fn has_host_name(&self) -> bool {
+        self.socket.is_none() && !self.authority.starts_with("unix:")
+    }
+
     /// Sets the path of a Unix socket on which the instance listens, instead of host and port.
     #[must_use]
     pub fn at_path(mut self, path: &str) -> Self {

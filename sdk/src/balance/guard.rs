@@ -33,6 +33,8 @@ pub struct PickGuard {
     is_used: bool,
     /// Set when another attempt of the same call has its response.
     is_superseded: Option<Arc<AtomicBool>>,
+    /// The address of the endpoint's host name that has the call. It gets the same outcome.
+    pub(crate) address: Option<Box<PickGuard>>,
     /// They only record, so a panic leaves nothing half done.
     listeners: AssertUnwindSafe<Vec<Box<dyn EndListener>>>,
 }
@@ -67,6 +69,7 @@ impl PickGuard {
             label: CallLabel::default(),
             is_used: false,
             is_superseded: None,
+            address: None,
             listeners: AssertUnwindSafe(Vec::new()),
         }
     }
@@ -124,6 +127,9 @@ impl PickGuard {
     /// As [`Self::answered`], for a response that began some time ago.
     #[doc(hidden)]
     pub fn answered_ago(&mut self, ago: Duration) {
+        if let Some(address) = &mut self.address {
+            address.answered_ago(ago);
+        }
         let Progress::Waiting { begun_us } = self.progress else {
             return;
         };
@@ -156,6 +162,10 @@ impl PickGuard {
         for listener in self.listeners.iter_mut() {
             listener.ended(failure);
         }
+        if let Some(address) = &mut self.address {
+            address.label.record.client = self.label.record.client;
+            address.end(failure);
+        }
     }
 
     /// Records that the connection broke.
@@ -186,6 +196,9 @@ impl PickGuard {
     /// Notes that the caller does not need the response, so that the call will not count as
     /// unanswered.
     pub(crate) fn expect_no_response(&mut self) {
+        if let Some(address) = &mut self.address {
+            address.expect_no_response();
+        }
         if let Progress::Waiting { begun_us } = self.progress {
             self.stats().response_times().stop_waiting(begun_us);
             self.progress = Progress::NotWaiting;

@@ -157,7 +157,7 @@ impl<T> AttemptSettings<'_, T> {
 
         loop {
             // The second send asks for a new connection instead of a pooled one.
-            let mut connection = match self.connect(&open.picked, limit, is_second_send).await {
+            let mut connection = match self.connect(&mut open.picked, limit, is_second_send).await {
                 Ok(connection) => connection,
                 Err(failure) => return Err(failure.with_request(request)),
             };
@@ -221,7 +221,7 @@ impl<T> AttemptSettings<'_, T> {
     /// Gets a connection to the picked endpoint; a new one if `fresh`.
     async fn connect<B>(
         &self,
-        picked: &PickGuard,
+        picked: &mut PickGuard,
         limit: Option<TimeLimit>,
         fresh: bool,
     ) -> Result<T::Connection, Failure<B>>
@@ -234,13 +234,21 @@ impl<T> AttemptSettings<'_, T> {
             opening: target.breaker.pending_max,
             connect_timeout: Some(target.connect_timeout),
         };
-        let connecting =
-            pin!(
-                self.transport
-                    .connect(target.other_service, picked.member(), bounds, fresh)
-            );
+        let connected = if picked.endpoint().has_host_name() && self.transport.takes_addresses() {
+            // Boxed, to keep the future of other calls small.
+            let mut connecting = Box::pin(self.connect_by_name(picked, bounds, fresh));
+            within(limit, connecting.as_mut()).await
+        } else {
+            let member = picked.member();
+            let connecting =
+                pin!(
+                    self.transport
+                        .connect(target.other_service, member, member, bounds, fresh)
+                );
+            within(limit, connecting).await
+        };
 
-        let (reason, cause): (_, Cause) = match within(limit, connecting).await {
+        let (reason, cause): (_, Cause) = match connected {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error @ ConnectError::Bound { .. })) => (Reason::Overloaded, error.into()),
             Ok(Err(error)) => (Reason::Connect, error.into()),
@@ -257,6 +265,39 @@ impl<T> AttemptSettings<'_, T> {
             cause,
             request: None,
         })
+    }
+
+    /// Gets a connection to one of the addresses of the picked endpoint's host name.
+    async fn connect_by_name<B>(
+        &self,
+        picked: &mut PickGuard,
+        bounds: Bounds,
+        fresh: bool,
+    ) -> Result<T::Connection, ConnectError>
+    where
+        T: Transport<B>,
+    {
+        let member = &Arc::clone(picked.member());
+        let CallTarget {
+            balancer,
+            other_service,
+            ..
+        } = self.target;
+        let transport = self.transport;
+
+        self.plan
+            .addresses
+            .connect(
+                balancer,
+                member,
+                &mut picked.address,
+                |address| async move {
+                    transport
+                        .connect(other_service, member, &address, bounds, fresh)
+                        .await
+                },
+            )
+            .await
     }
 
     /// Writes the headers that differ from one attempt to the next.

@@ -10,6 +10,7 @@
 #[doc = include_str!("../../docs/retry.md")]
 pub mod guide {}
 
+mod addresses;
 mod attempt;
 mod attempt_log;
 mod attempt_outcome;

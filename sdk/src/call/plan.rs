@@ -9,6 +9,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use tokio::time::Instant;
 
+use super::addresses::TriedAddresses;
 use super::classify::route_of;
 use super::deadline::PropagatedContext;
 use super::destination::Destination;
@@ -93,6 +94,7 @@ pub(crate) struct CallPlan<'a> {
     pub(crate) limits: TimeLimits,
     pub(super) begun: Instant,
     pub(super) span: CallSpan,
+    pub(super) addresses: TriedAddresses,
     /// The rules of the service and what they chose for this call; none without rules.
     chosen: Option<(&'a ResolvedRules, Chosen<'a>)>,
 }
@@ -140,6 +142,7 @@ impl<'a> CallPlan<'a> {
             limits,
             begun: Instant::now(),
             span: CallSpan::new(&destination.balancer, head),
+            addresses: TriedAddresses::default(),
             chosen: None,
         };
         if let Some(rules) = rules {

@@ -465,10 +465,15 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         self.settings.pool.dialer.https_host(authority)
     }
 
+    fn takes_addresses(&self) -> bool {
+        self.settings.pool.dialer.is_network()
+    }
+
     async fn connect(
         &self,
         other_service: Option<&Arc<str>>,
         member: &Member,
+        address: &Member,
         bounds: Bounds,
         fresh: bool,
     ) -> Result<Self::Connection, ConnectError> {
@@ -479,13 +484,13 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         let mesh = self.destination.mesh.dialer_for(endpoint).await;
         let peer = Peer {
             authority: endpoint.authority(),
-            socket: endpoint.socket(),
+            socket: address.endpoint().socket(),
             bounds,
             mesh,
         };
 
         // Connections with mutual TLS are pooled apart from the endpoint's plain ones.
-        let key = member.stats().key();
+        let key = address.stats().key();
         let key = if mesh.is_some() { key.twin() } else { key };
         pool.lease_to(key, &peer, fresh).await
     }

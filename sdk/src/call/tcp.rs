@@ -6,7 +6,7 @@
 //! byte, is a failure. Used by [`crate::Client::connect`], the connector for hyper and the sidecar.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -187,39 +187,56 @@ impl Connector {
 
         let mut log = AttemptLog::new(&plan)?.for_connection();
         let first_endpoint = log.pick();
-        let deadline = plan.limits.deadline;
-        let (opened, attempt) = log
+        let ((opened, address), mut attempt) = log
             .connect(first_endpoint, |target, member| {
-                self.attempt(target, member, &handshake, deadline)
+                self.attempt(&plan, target, member, &handshake)
             })
             .await?;
 
+        attempt.picked.address = address;
         plan.succeeded();
         Ok((opened, attempt.picked))
     }
 
-    /// Connects to one endpoint and runs the handshake. An error has the outcome for the endpoint.
+    /// Connects to one endpoint and runs the handshake. For a host name, also returns the guard of
+    /// the address. An error has the outcome for the endpoint.
     async fn attempt<T, F: Future<Output = io::Result<T>>>(
         &self,
+        plan: &CallPlan<'_>,
         target: CallTarget<'_>,
         member: Arc<Member>,
         handshake: &impl Fn(Stream, Option<Deadline>) -> F,
-        deadline: Option<Deadline>,
-    ) -> Result<T, (Outcome, Cause)> {
-        let stream = self
-            .dial(target, member.endpoint())
+    ) -> Result<(T, Option<Box<PickGuard>>), (Outcome, Cause)> {
+        let endpoint = member.endpoint();
+        let mut address = None;
+        let dialed = if endpoint.has_host_name() && self.settings.pool.dialer.is_network() {
+            let dial = |to: Arc<Member>| self.dial(target, endpoint, to.endpoint().socket());
+            Box::pin(
+                plan.addresses
+                    .connect(target.balancer, &member, &mut address, dial),
+            )
             .await
-            .map_err(|error| (Outcome::ConnectFailed, error.into()))?;
+        } else {
+            self.dial(target, endpoint, endpoint.socket()).await
+        };
+        let stream = dialed.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
 
-        handshake(stream, deadline)
-            .await
-            .map_err(|error| (Outcome::Failed, error.into()))
+        match handshake(stream, plan.limits.deadline).await {
+            Ok(opened) => Ok((opened, address)),
+            Err(error) => {
+                if let Some(address) = address {
+                    address.finish(Outcome::Failed);
+                }
+                Err((Outcome::Failed, error.into()))
+            }
+        }
     }
 
     async fn dial(
         &self,
         target: CallTarget<'_>,
         endpoint: &Endpoint,
+        socket: Option<SocketAddr>,
     ) -> Result<Stream, ConnectError> {
         let configured = &self.settings.pool.dialer;
 
@@ -232,13 +249,7 @@ impl Connector {
         };
         let dialer = adapted.as_ref().unwrap_or(configured);
 
-        open(
-            dialer,
-            endpoint.authority(),
-            endpoint.socket(),
-            target.connect_timeout,
-        )
-        .await
+        open(dialer, endpoint.authority(), socket, target.connect_timeout).await
     }
 }
 

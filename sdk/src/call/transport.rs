@@ -30,12 +30,19 @@ pub(crate) trait Transport<B>: Sync {
         None
     }
 
+    /// Returns whether the transport can connect to a given address of a host name.
+    fn takes_addresses(&self) -> bool {
+        false
+    }
+
     /// Returns a connection for one request; a new one if `fresh`. `other_service` is that of the
-    /// endpoint, if it is not the called one.
+    /// endpoint, if it is not the called one. `address` is one of its host name, or else the endpoint
+    /// itself.
     fn connect(
         &self,
         other_service: Option<&Arc<str>>,
         member: &Member,
+        address: &Member,
         bounds: Bounds,
         fresh: bool,
     ) -> impl Future<Output = Result<Self::Connection, ConnectError>> + Send;

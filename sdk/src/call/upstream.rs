@@ -21,8 +21,8 @@ pub(crate) struct Upstream<P> {
     pub(super) hedges: Option<Hedges>,
     pub(super) limiter: Option<Limiter>,
     pub(super) classifier: ResponseClassifier,
-    /// The generation of the snapshot that [`Self::changed_endpoints`] saw last.
-    generation: AtomicU64,
+    /// What [`Self::changed_endpoints`] saw last. It rises with each snapshot and each new address.
+    version: AtomicU64,
 }
 
 impl<P> Upstream<P> {
@@ -32,19 +32,16 @@ impl<P> Upstream<P> {
             hedges: settings.hedge.map(Hedges::new),
             limiter: settings.limit.map(Limiter::new),
             classifier: settings.judge,
-            generation: AtomicU64::new(0),
+            version: AtomicU64::new(0),
         }
     }
 
-    /// Returns the listed endpoints once for each snapshot, so that the pool can forget the others.
+    /// Returns the listed endpoints and their addresses once after each change, so that the pool can
+    /// forget the others.
     pub(super) fn changed_endpoints(&self, balancer: &Balancer) -> Option<HashSet<EndpointKey>> {
         let snapshot = balancer.snapshot();
-        let last_generation = self.generation.swap(snapshot.generation(), Relaxed);
-        if last_generation == snapshot.generation() {
-            return None;
-        }
-
-        let members = snapshot.members().iter();
-        Some(members.map(|member| member.stats().key()).collect())
+        let version = snapshot.generation() + u64::from(snapshot.ejections().keys_issued());
+        let has_changed = self.version.swap(version, Relaxed) != version;
+        has_changed.then(|| balancer.connection_keys().into_iter().collect())
     }
 }

@@ -85,7 +85,7 @@ impl Base {
         Ok(Self {
             #[cfg(feature = "dns")]
             dns: config.dns.clone().map(|(domain, server)| DnsSource {
-                resolver: server.map_or_else(Resolver::system, Resolver::at),
+                resolver: server.map_or(Resolver::System, Resolver::At),
                 domain,
             }),
             registry: RegistryHandle::new(api, settings, tasks),

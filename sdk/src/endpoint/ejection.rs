@@ -129,8 +129,8 @@ pub struct EjectionState {
     soft: AtomicU32,
     /// The number of eligible endpoints, of which `share_max` is a share.
     eligible: AtomicU32,
-    /// The key of the next new endpoint.
-    next_key: AtomicU32,
+    /// The key of the next new endpoint, or of the next address of a host name.
+    next_key: Arc<AtomicU32>,
     /// The lowest weight of any endpoint.
     pub(super) lowest: Weight,
     /// The number of endpoints on which the registry has a verdict.
@@ -158,6 +158,20 @@ impl EjectionState {
             clock,
             ..Self::default()
         }
+    }
+
+    /// Builds the state for the addresses of one endpoint. Their keys are unique in the whole
+    /// service, because they share its connection pool.
+    pub(crate) fn for_addresses(&self) -> Self {
+        Self {
+            next_key: Arc::clone(&self.next_key),
+            ..Self::new(self.rule.clone(), self.clock.clone())
+        }
+    }
+
+    /// Returns how many endpoints and addresses the service has had.
+    pub(crate) fn keys_issued(&self) -> u32 {
+        self.next_key.load(Relaxed)
     }
 
     /// Reports whether any endpoint is ejected or on trial.

@@ -51,7 +51,7 @@ pub use pool_settings::{Bounds, PoolSettings, Protocol};
 pub use pooled_connection::{PooledConnection, SendError};
 pub use replay_body::ReplayBody;
 pub use request_body::RequestBody;
-pub(crate) use resolver::Resolver;
+pub(crate) use resolver::{LOOKUP_TIMEOUT, Resolver};
 pub use small_write::poll_write_joined;
 pub(crate) use tasks::Tasks;
 #[cfg(feature = "tls")]

@@ -1,73 +1,51 @@
 //! DNS: the addresses of a host, and the endpoints behind SRV records.
 //!
 //! With the feature `dns`, hickory queries the system's DNS servers or a given one, and knows SRV
-//! records; only this file uses it. Without the feature, `getaddrinfo` resolves hosts. Nothing is
-//! cached. Used for the registry's servers, and by `watch` while no server responds.
+//! records and TTLs; only this file uses it. Without the feature, `getaddrinfo` resolves hosts.
+//! Nothing is cached here. Used for the registry's servers, for endpoints with a host name, and by
+//! `watch` while no server responds.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 #[cfg(feature = "dns")]
-use hickory_resolver::TokioResolver;
-
-#[cfg(feature = "dns")]
 use crate::endpoint::Endpoint;
 
 /// Timeout of a lookup, including lookups that follow from it.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Resolves names.
-#[derive(Clone)]
-pub(crate) struct Resolver {
+#[derive(Clone, Debug)]
+pub(crate) enum Resolver {
+    /// Asks the system's DNS servers, and `getaddrinfo` for the hosts file and what they do not know.
+    System,
+    /// Asks only `getaddrinfo`, as the dialer does for an unresolved name.
+    OfDialer,
+    /// Asks this DNS server.
     #[cfg(feature = "dns")]
-    hickory: Option<TokioResolver>,
+    At(SocketAddr),
 }
 
-impl std::fmt::Debug for Resolver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Resolver").finish_non_exhaustive()
-    }
+/// The addresses of a host.
+pub(crate) struct Resolved {
+    /// At least one, without duplicates, IPv4 first.
+    pub(crate) addresses: Vec<SocketAddr>,
+    /// Zero if it is unknown.
+    pub(crate) ttl: Duration,
 }
 
 impl Resolver {
-    /// Builds a resolver that uses the system's DNS servers. Without a readable `/etc/resolv.conf`
-    /// it uses `getaddrinfo`.
-    pub(crate) fn system() -> Self {
-        Self {
-            #[cfg(feature = "dns")]
-            hickory: hickory::system(),
-        }
-    }
-
-    /// Builds a resolver that uses `getaddrinfo`, as the dialer does for an unresolved name.
-    pub(crate) fn of_dialer() -> Self {
-        Self {
-            #[cfg(feature = "dns")]
-            hickory: None,
-        }
-    }
-
-    /// Builds a resolver that uses the given DNS server.
-    #[cfg(feature = "dns")]
-    pub(crate) fn at(server: SocketAddr) -> Self {
-        Self {
-            hickory: hickory::at(server),
-        }
-    }
-
-    /// Returns all addresses of a host without duplicates, IPv4 first.
+    /// Returns the addresses of a host.
     ///
     /// # Errors
     /// When there is none, or no server responded in time.
-    pub(crate) async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let mut found = tokio::time::timeout(TIMEOUT, self.look_up(host, port))
-            .await
-            .map_err(|_elapsed| io::ErrorKind::TimedOut)??;
+    pub(crate) async fn resolve(&self, host: &str, port: u16) -> io::Result<Resolved> {
+        let mut found = in_time(self.look_up(host, port)).await?;
 
-        found.sort_unstable();
-        found.dedup();
-        if found.is_empty() {
+        found.addresses.sort_unstable();
+        found.addresses.dedup();
+        if found.addresses.is_empty() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 format!("{host} has no address"),
@@ -76,12 +54,23 @@ impl Resolver {
         Ok(found)
     }
 
-    async fn look_up(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    async fn look_up(&self, host: &str, port: u16) -> io::Result<Resolved> {
         #[cfg(feature = "dns")]
-        if let Some(hickory) = &self.hickory {
-            return hickory::addresses(hickory, host, port).await;
+        match self {
+            Self::At(_) => return hickory::addresses(self, host, port).await,
+            // The system may have further sources, such as mDNS. Its error is the one to report.
+            Self::System if !hickory::is_in_hosts_file(host) => {
+                if let Ok(resolved) = hickory::addresses(self, host, port).await {
+                    return Ok(resolved);
+                }
+            }
+            Self::System | Self::OfDialer => {}
         }
-        Ok(tokio::net::lookup_host((host, port)).await?.collect())
+
+        Ok(Resolved {
+            addresses: tokio::net::lookup_host((host, port)).await?.collect(),
+            ttl: Duration::ZERO,
+        })
     }
 
     /// Returns the endpoints of a name's SRV records with the best priority, each by its first
@@ -91,17 +80,16 @@ impl Resolver {
     /// When there is no usable record, or no server responded in time.
     #[cfg(feature = "dns")]
     pub(crate) async fn endpoints(&self, name: &str) -> io::Result<Vec<Endpoint>> {
-        let Some(hickory) = &self.hickory else {
-            return Err(io::Error::new(
-                io::ErrorKind::Unsupported,
-                "no DNS server configured",
-            ));
-        };
-
-        tokio::time::timeout(TIMEOUT, hickory::endpoints(hickory, name))
-            .await
-            .map_err(|_elapsed| io::ErrorKind::TimedOut)?
+        in_time(hickory::endpoints(&hickory::build(self)?, name)).await
     }
+}
+
+async fn in_time<T>(lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let result = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await;
+    result.map_err(|_elapsed| {
+        let reason = format!("no response from the DNS within {LOOKUP_TIMEOUT:?}");
+        io::Error::new(io::ErrorKind::TimedOut, reason)
+    })?
 }
 
 #[cfg(feature = "dns")]
@@ -111,50 +99,73 @@ mod hickory {
     use std::collections::HashMap;
     use std::io;
     use std::net::{IpAddr, SocketAddr};
-    use std::time::Duration;
+    use std::time::Instant;
 
-    use hickory_resolver::config::{
-        ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts,
-    };
+    use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
     use hickory_resolver::net::runtime::TokioRuntimeProvider;
-    use hickory_resolver::proto::rr::RData;
-    use hickory_resolver::{Resolver, TokioResolver};
+    use hickory_resolver::proto::op::Query;
+    use hickory_resolver::proto::rr::{Name, RData, RecordType};
+    use hickory_resolver::{Hosts, TokioResolver};
 
+    use super::{LOOKUP_TIMEOUT, Resolved, Resolver};
     use crate::endpoint::Endpoint;
 
-    fn set_options(options: &mut ResolverOpts) {
-        // This is the time for one request to one server. The caller limits the total time.
-        options.timeout = Duration::from_millis(700);
-        // Lookups are repeated because something failed, and a cached response could be the cause.
+    /// Builds a resolver for one lookup, so that changes of the system's files take effect.
+    pub(super) fn build(source: &Resolver) -> io::Result<TokioResolver> {
+        let mut builder = match source {
+            Resolver::At(server) => {
+                TokioResolver::builder_with_config(only(*server), TokioRuntimeProvider::default())
+            }
+            Resolver::System | Resolver::OfDialer => {
+                TokioResolver::builder_tokio().map_err(io::Error::other)?
+            }
+        };
+
+        // Some servers never respond to AAAA. This leaves time to return the A records.
+        let options = builder.options_mut();
+        options.timeout = LOOKUP_TIMEOUT * 3 / 4;
+        options.attempts = 0;
         options.cache_size = 0;
+        builder.build().map_err(io::Error::other)
     }
 
-    pub(super) fn system() -> Option<TokioResolver> {
-        let mut builder = TokioResolver::builder_tokio().ok()?;
-        set_options(builder.options_mut());
-        builder.build().ok()
+    /// Unlike the system, hickory would still ask the DNS for such a name: with the search domains,
+    /// and for the other family of addresses.
+    pub(super) fn is_in_hosts_file(host: &str) -> bool {
+        let (Ok(hosts), Ok(name)) = (Hosts::from_system(), Name::from_ascii(host)) else {
+            return false;
+        };
+        [RecordType::A, RecordType::AAAA]
+            .map(|kind| Query::query(name.clone(), kind))
+            .iter()
+            .any(|query| hosts.lookup_static_host(query).is_some())
     }
 
-    pub(super) fn at(server: SocketAddr) -> Option<TokioResolver> {
+    fn only(server: SocketAddr) -> ResolverConfig {
         let connections =
             [ConnectionConfig::udp(), ConnectionConfig::tcp()].map(|mut connection| {
                 connection.port = server.port();
                 connection
             });
         let server = NameServerConfig::new(server.ip(), true, connections.into());
-        let config = ResolverConfig::from_name_servers(vec![server]);
-        let mut builder = Resolver::builder_with_config(config, TokioRuntimeProvider::default());
-        set_options(builder.options_mut());
-        builder.build().ok()
+        ResolverConfig::from_name_servers(vec![server])
     }
 
     pub(super) async fn addresses(
-        resolver: &TokioResolver,
+        source: &Resolver,
         host: &str,
         port: u16,
-    ) -> io::Result<Vec<SocketAddr>> {
-        let found = resolver.lookup_ip(host).await.map_err(io::Error::other)?;
-        Ok(found.iter().map(|ip| SocketAddr::new(ip, port)).collect())
+    ) -> io::Result<Resolved> {
+        let found = build(source)?
+            .lookup_ip(host)
+            .await
+            .map_err(io::Error::other)?;
+        Ok(Resolved {
+            addresses: found.iter().map(|ip| SocketAddr::new(ip, port)).collect(),
+            ttl: found
+                .valid_until()
+                .saturating_duration_since(Instant::now()),
+        })
     }
 
     /// Discovers a service by DNS, as a fallback while the registry is unreachable. Returns an

@@ -176,7 +176,8 @@ impl Servers {
         let resolved = match (address.socket(), address.authority().rsplit_once(':')) {
             (None, Some((host, port))) => {
                 let port = port.parse().unwrap_or_default();
-                resolver.addresses(host, port).await
+                let resolved = resolver.resolve(host, port).await;
+                resolved.map(|resolved| resolved.addresses)
             }
             // An IP address needs no lookup.
             (socket, _) => Ok(socket.into_iter().collect()),
@@ -215,9 +216,9 @@ impl Servers {
 
         // If this lookup fails, the request fails in the same way and reports the cause.
         let (host, port) = server.address.authority().rsplit_once(':')?;
-        let resolver = Resolver::of_dialer();
-        let sockets = resolver.addresses(host, port.parse().ok()?).await.ok()?;
-        sockets.first().copied()
+        let resolver = Resolver::OfDialer;
+        let resolved = resolver.resolve(host, port.parse().ok()?).await.ok()?;
+        resolved.addresses.first().copied()
     }
 
     /// Returns all servers in the order in which they are tried.
@@ -360,7 +361,7 @@ mod tests {
     async fn a_name_stands_for_all_its_addresses() {
         let servers = Servers::new(
             vec![address("10.0.0.1:1"), address("localhost:8500")],
-            Some(Resolver::system()),
+            Some(Resolver::System),
         );
         assert_eq!(
             sockets(&servers),
@@ -378,7 +379,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_that_cannot_be_resolved_stays_in_the_list() {
-        let servers = Servers::new(vec![address("not..a.name:1")], Some(Resolver::system()));
+        let servers = Servers::new(vec![address("not..a.name:1")], Some(Resolver::System));
         servers.refresh(Refresh::IfNeeded).await;
         assert_eq!(
             sockets(&servers),

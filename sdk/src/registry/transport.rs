@@ -65,9 +65,9 @@ impl TransportSettings {
 
         #[cfg(feature = "dns")]
         if let Some(name_server) = self.name_server {
-            return Some(Resolver::at(name_server));
+            return Some(Resolver::At(name_server));
         }
-        Some(Resolver::system())
+        Some(Resolver::System)
     }
 }
 

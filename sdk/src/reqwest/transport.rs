@@ -55,6 +55,7 @@ impl Transport<Body> for Sender<'_> {
         &self,
         _: Option<&Arc<str>>,
         member: &Member,
+        _address: &Member,
         bounds: Bounds,
         _fresh: bool,
     ) -> Result<Lease, ConnectError> {

@@ -68,7 +68,16 @@ impl Snapshot {
     /// Builds the snapshot before the first response, with settings that all successors keep.
     #[must_use]
     pub fn empty_with(service: &str, ejection: Ejection, clock: Clock) -> Self {
-        let ejections = Arc::new(EjectionState::new(ejection, clock));
+        Self::empty_of(service, EjectionState::new(ejection, clock))
+    }
+
+    /// Builds the first snapshot of the addresses of one of this service's host names.
+    pub(crate) fn empty_for_addresses(&self) -> Self {
+        Self::empty_of(&self.service, self.ejections.for_addresses())
+    }
+
+    fn empty_of(service: &str, ejections: EjectionState) -> Self {
+        let ejections = Arc::new(ejections);
         Self {
             service: service.into(),
             index: 0,
