@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::error::{Cause, Error};
 use crate::load::{LoadReporter, ReportLoadLayer, Responder};
 use crate::rate_limit::RateLimitLayer;
-use crate::registration::{Drain, Drained, InFlight, Registered, Service};
+use crate::registration::{Drain, Drained, InFlight, Registered, Service, time_to_end_streams};
 use crate::tower::FlightLayer;
 
 /// How long a drain waits for connections without a request.
@@ -263,7 +263,7 @@ impl Registering {
             _ = &mut signal => {
                 server.probes.flight.leave();
                 let grace = server.drain.grace;
-                let finished = tokio::time::timeout(grace, server.finish()).await.is_ok();
+                let finished = tokio::time::timeout(grace, server.finish_in_time()).await.is_ok();
                 return Ok(Drained { finished, deregistered: false });
             }
         };
@@ -324,8 +324,11 @@ impl Registering {
         let flight = FlightLayer::new(in_flight.clone());
         let count_unsent = axum::middleware::map_response_with_state(unsent.clone(), Unsent::count);
         let stop = CancellationToken::new();
-        let end_subscriptions =
-            axum::middleware::map_response_with_state(stop.clone(), end_when_quiet);
+        let overdue = CancellationToken::new();
+        let end_subscriptions = axum::middleware::map_response_with_state(
+            (stop.clone(), overdue.clone()),
+            end_when_quiet,
+        );
         let mut router = serve
             .router
             .layer(end_subscriptions)
@@ -355,6 +358,7 @@ impl Registering {
             served,
             drain: serve.drain,
             stop: stop.drop_guard(),
+            overdue,
             task,
             _responder: responder,
         };
@@ -419,6 +423,8 @@ struct Server {
     served: Arc<ServedLog>,
     drain: Drain,
     stop: DropGuard,
+    /// Ends the streams that are still busy.
+    overdue: CancellationToken,
     task: JoinHandle<Result<(), Cause>>,
     _responder: Option<Responder>,
 }
@@ -432,6 +438,22 @@ impl Server {
         Serving {
             server: self,
             registered,
+        }
+    }
+
+    /// As [`Self::finish`], but ends the remaining subscriptions shortly before the grace period does.
+    async fn finish_in_time(self) {
+        let grace = self.drain.grace;
+        let patience = grace.saturating_sub(time_to_end_streams(grace));
+        let overdue = self.overdue.clone();
+
+        let mut finishing = std::pin::pin!(self.finish());
+        if tokio::time::timeout(patience, &mut finishing)
+            .await
+            .is_err()
+        {
+            overdue.cancel();
+            finishing.await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Ends the quiet gRPC streams and server-sent events of a server that drains.
+//! Ends the gRPC streams and server-sent events of a server that drains.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,13 +13,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::registration::QuietStream;
 
-/// Makes the body of a subscription end when it is quiet after `draining` was cancelled.
+/// Makes the body of a subscription end when it is quiet after `draining` was cancelled, and at the
+/// latest when `overdue` is.
 pub(super) async fn end_when_quiet(
-    State(draining): State<CancellationToken>,
+    State((draining, overdue)): State<(CancellationToken, CancellationToken)>,
     method: Method,
     response: Response,
 ) -> Response {
-    match QuietStream::of(&method, response.headers(), &draining) {
+    let quiet = QuietStream::of(&method, response.headers(), &draining);
+    match quiet.map(|quiet| quiet.at_the_latest(&overdue)) {
         Some(quiet) => response.map(|body| Body::new(Subscription { body, quiet })),
         None => response,
     }
@@ -38,13 +40,17 @@ impl http_body::Body for Subscription {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let frame = Pin::new(&mut self.body).poll_frame(cx);
-        if frame.is_ready() {
-            self.quiet.moved();
-            return frame;
-        }
+        let end = if let Poll::Ready(end) = self.quiet.poll_overdue(cx) {
+            end
+        } else if let Poll::Ready(mut frame) = Pin::new(&mut self.body).poll_frame(cx) {
+            if let Some(Ok(frame)) = &mut frame {
+                self.quiet.pass(frame);
+            }
+            return Poll::Ready(frame);
+        } else {
+            std::task::ready!(self.quiet.poll_end(cx))
+        };
 
-        let end = std::task::ready!(self.quiet.poll_end(cx));
         // Dropping the handler's stream tells it that the subscription is over.
         self.body = Body::empty();
         Poll::Ready(end.map(Ok))

@@ -8,6 +8,7 @@
 
 mod attributes;
 mod environment;
+mod grpc_messages;
 mod identity;
 mod in_flight;
 mod in_process_check;
@@ -37,7 +38,7 @@ pub use state::{Phase, RegistrationState};
 // releases.
 #[doc(hidden)]
 pub use self::{
-    quiet_stream::{QUIET_AFTER, QuietStream},
+    quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams},
     reconcile_plan::{Act, ActResult, PlanSettings, ReconcilePlan},
     runtime_watchdog::RuntimeWatchdog,
 };

@@ -1,4 +1,4 @@
-//! Ends a response stream that has gone quiet while its server drains.
+//! Ends a response stream while its server drains: when it has gone quiet, or the time is nearly over.
 //!
 //! A subscription never ends by itself, and would hold the drain until its time limit. Its client
 //! expects to subscribe again: after the gRPC status `UNAVAILABLE`, or after the end of server-sent
@@ -15,8 +15,16 @@ use http_body::Frame;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
+use super::grpc_messages::GrpcMessages;
+
 /// How long a stream or a connection must have carried nothing before a drain ends it.
 pub const QUIET_AFTER: Duration = Duration::from_secs(3);
+
+/// Returns how long before the end of a drain the busy streams are ended.
+#[must_use]
+pub fn time_to_end_streams(drain: Duration) -> Duration {
+    (drain / 4).min(Duration::from_secs(1))
+}
 
 /// Watches the body of one response.
 #[derive(Debug)]
@@ -24,6 +32,10 @@ pub struct QuietStream {
     is_grpc: bool,
     last_frame_at: Instant,
     wait: Wait,
+    /// Resolves when the drain has no more time for a busy stream.
+    overdue: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
+    is_overdue: bool,
+    messages: GrpcMessages,
 }
 
 #[derive(Debug)]
@@ -49,7 +61,44 @@ impl QuietStream {
             is_grpc,
             last_frame_at: Instant::now(),
             wait: Wait::ForDrain(Box::pin(draining.clone().cancelled_owned())),
+            overdue: None,
+            is_overdue: false,
+            messages: GrpcMessages::default(),
         })
+    }
+
+    /// Also ends a busy stream, once `overdue` is cancelled.
+    #[must_use]
+    pub fn at_the_latest(mut self, overdue: &CancellationToken) -> Self {
+        self.overdue = Some(Box::pin(overdue.clone().cancelled_owned()));
+        self
+    }
+
+    /// Call it before the body is polled. Resolves as [`Self::poll_end`] when the stream is overdue,
+    /// and between two messages. A client of server-sent events ignores an incomplete one.
+    pub fn poll_overdue(&mut self, cx: &mut Context<'_>) -> Poll<Option<Frame<Bytes>>> {
+        if let Some(overdue) = &mut self.overdue {
+            ready!(overdue.as_mut().poll(cx));
+            self.overdue = None;
+            self.is_overdue = true;
+        }
+
+        if self.is_overdue && self.messages.is_between_messages() {
+            // The trailers come only once.
+            self.is_overdue = false;
+            Poll::Ready(self.is_grpc.then(unavailable))
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Records a frame of the body. If the stream is overdue, cuts it at the end of a message.
+    pub fn pass(&mut self, frame: &mut Frame<Bytes>) {
+        self.moved();
+        if let Some(data) = frame.data_mut().filter(|_| self.is_grpc) {
+            let length = self.messages.advance(data, self.is_overdue);
+            data.truncate(length);
+        }
     }
 
     /// Records that the body has yielded a frame.

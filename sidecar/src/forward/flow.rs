@@ -98,29 +98,50 @@ impl<'a> Flow<'a> {
         self.state
     }
 
-    /// Records bytes that a side has sent, before they are passed on.
+    /// Records bytes that a side has sent, and returns how many of them to pass on: all, except
+    /// after the last frame of a WebSocket.
     ///
     /// # Errors
     /// If they are the refusal of a port that requires mutual TLS, which the client would take for
     /// data of its own protocol.
     #[inline]
-    pub(super) fn read(&self, from: Side, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn read(&self, from: Side, bytes: &[u8]) -> io::Result<usize> {
         let is_first_response = from == Side::Instance && self.bytes(from) == 0;
         if is_first_response && bytes.starts_with(Rejection::PLAINTEXT_ALERT) {
             return Err(self.record_error(from, io::Error::other(Rejection::Plaintext)));
         }
 
         // A message of a WebSocket needs no response, so only an incomplete one is in flight.
-        let is_incomplete = match &self.frames {
-            None => from == Side::Client,
+        let (passed, is_incomplete) = match &self.frames {
+            None => (bytes.len(), from == Side::Client),
             Some(frames) => {
                 let mut frames = frames.lock();
-                frames[from as usize].advance(bytes);
-                !frames.iter().all(Frames::is_between_frames)
+                let passed = frames[from as usize].advance(bytes);
+                (passed, !frames.iter().all(Frames::is_between_frames))
             }
         };
         self.state.tunnel.set_awaits_more(is_incomplete);
-        Ok(())
+        Ok(passed)
+    }
+
+    /// Passes on no further frame of a WebSocket, and resolves when the begun ones are written. Poll
+    /// it in the task of the copying, and after it.
+    pub(super) async fn finish_frames(&self) {
+        if let Some(frames) = &self.frames {
+            for side in &mut *frames.lock() {
+                side.is_last = true;
+            }
+        }
+
+        // Needs no waker: only the copying changes this.
+        poll_fn(|_| {
+            if self.state.tunnel.is_at_rest() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
     }
 
     /// Counts bytes of a side that the other has taken.

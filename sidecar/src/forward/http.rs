@@ -335,8 +335,9 @@ impl Exchange<'_> {
         }
 
         let idle_max = self.idle_limit(&response);
-        let port_closed = self.client.worker.closed.of(&self.upstream.shared);
-        let quiet = QuietStream::of(&self.method, response.headers(), port_closed);
+        let port = self.client.worker.closed.of(&self.upstream.shared);
+        let quiet = QuietStream::of(&self.method, response.headers(), &port.closed)
+            .map(|quiet| quiet.at_the_latest(&port.overdue));
         let continue_signal = self.continue_signal.take();
         response.map(|body| ResponseBody::stream(body, idle_max, quiet, continue_signal))
     }

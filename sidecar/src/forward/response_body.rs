@@ -48,7 +48,7 @@ enum Kind {
     Stream {
         body: UpstreamBody,
         idle_timeout: Option<IdleTimeout>,
-        /// Present for a subscription, which a stop ends when it is quiet.
+        /// Present for a subscription, which a stop ends when it is quiet or overdue.
         quiet: Option<Box<QuietStream>>,
         /// The request body may still wait to be asked for; it is not needed after the response.
         _continue_signal: Option<ContinueSignal>,
@@ -70,7 +70,13 @@ impl Kind {
             } => (body, idle_timeout, quiet),
         };
 
-        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+        if let Some(quiet) = quiet
+            && let Poll::Ready(end) = quiet.poll_overdue(cx)
+        {
+            return Poll::Ready(end.map(Ok));
+        }
+
+        let Poll::Ready(mut frame) = Pin::new(&mut *body).poll_frame(cx) else {
             if let Some(quiet) = quiet
                 && let Poll::Ready(end) = quiet.poll_end(cx)
             {
@@ -85,8 +91,8 @@ impl Kind {
         if let Some(idle_timeout) = idle_timeout {
             idle_timeout.restart();
         }
-        if let Some(quiet) = quiet {
-            quiet.moved();
+        if let (Some(quiet), Some(Ok(frame))) = (quiet, &mut frame) {
+            quiet.pass(frame);
         }
 
         Poll::Ready(frame).map_err(|error| {

@@ -53,9 +53,18 @@ pub(crate) async fn relay(
     // upstream.
     let tunnel = worker.tunnels.add(upstream, instance, flow.state());
 
-    let copied = flow
-        .run_until_aborted(pin!(copy_both_ways(client, server, &tunnel, flow)))
-        .await;
+    let websocket_is_over = async {
+        worker.closed.of(&upstream.shared).overdue.cancelled().await;
+        flow.finish_frames().await;
+    };
+    let copied = {
+        let copying = pin!(copy_both_ways(client, server, &tunnel, flow));
+        tokio::select! {
+            biased;
+            copied = flow.run_until_aborted(copying) => copied,
+            () = websocket_is_over, if flow.is_websocket() => None,
+        }
+    };
     match copied {
         Some(Ok(())) => return,
         // The kernel has given up on a peer that acknowledges neither data nor keepalive probes.
@@ -81,13 +90,17 @@ pub(crate) async fn relay(
         // is over.
         None => {
             tunnel.log(tunnel.close_reason());
-            // The end of an idle connection is no error, so its peers get an orderly close.
+            // The end of an idle connection is no error, so its peers get an orderly close. So do
+            // those of a WebSocket, whose close frame tells them the reason.
             let is_idle = matches!(
                 tunnel.close_reason(),
                 CloseReason::Idle(_) | CloseReason::IdleAtStop
             );
-            if is_idle && !flow.state().tunnel.has_unwritten() {
-                return Box::pin(close_idle(client, server, flow)).await;
+            let sends_close_frame = matches!(tunnel.close_reason(), CloseReason::Stopping)
+                && flow.is_websocket()
+                && flow.state().tunnel.is_at_rest();
+            if (is_idle || sends_close_frame) && !flow.state().tunnel.has_unwritten() {
+                return Box::pin(close_both(client, server, flow)).await;
             }
         }
     }
@@ -97,8 +110,8 @@ pub(crate) async fn relay(
     server.reset_on_close();
 }
 
-/// Closes both sides of an idle tunnel as their own peer would.
-async fn close_idle(client: &mut Link, server: &mut Link, flow: &Flow<'_>) {
+/// Closes both sides of a tunnel as their own peer would.
+async fn close_both(client: &mut Link, server: &mut Link, flow: &Flow<'_>) {
     let [to_client, to_server] = if flow.is_websocket() && flow.state().tunnel.is_at_rest() {
         [CLOSE_TO_CLIENT, CLOSE_TO_SERVER]
     } else {
@@ -116,7 +129,7 @@ async fn close(link: &mut Link, last: &[u8]) -> io::Result<()> {
     let stream = link.stream();
     stream.write_all(last).await?;
     stream.shutdown().await?;
-    while stream.read(&mut [0; 64]).await? > 0 {}
+    while stream.read(&mut [0; 4096]).await? > 0 {}
     Ok(())
 }
 
@@ -194,10 +207,13 @@ async fn copy_one_way(
     let write_failed = |error| flow.record_error(side.other(), error);
 
     if !buffered.is_empty() {
-        flow.read(side, &buffered)?;
-        let writing = flow.state().tunnel.writing(to.write_all(&buffered));
+        let length = flow.read(side, &buffered)?;
+        let writing = flow
+            .state()
+            .tunnel
+            .writing(to.write_all(&buffered[..length]));
         writing.await.map_err(write_failed)?;
-        flow.moved(side, buffered.len());
+        flow.moved(side, length);
         drop(buffered);
     }
 
@@ -251,7 +267,7 @@ fn try_copy(
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::NothingToRead),
         Err(error) => return Err(flow.record_error(side, error)),
     };
-    flow.read(side, &buffer[..length])?;
+    let length = flow.read(side, &buffer[..length])?;
 
     let written = match to.try_write(&buffer[..length]) {
         Ok(written) => written,
@@ -287,7 +303,7 @@ async fn copy_one_way_layered(
             Err(error) => return Err(flow.record_error(side, error)),
         }
 
-        flow.read(side, &buffer)?;
+        buffer.truncate(flow.read(side, &buffer)?);
         let writing = flow.state().tunnel.writing(async {
             to.write_all(&buffer).await?;
             to.flush().await

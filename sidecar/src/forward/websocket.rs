@@ -12,12 +12,18 @@ pub(super) struct Frames {
     /// The part of a frame's header that has arrived.
     header: Vec<u8>,
     payload_left: u64,
+    /// Whether nothing after the present frame is passed on.
+    pub(super) is_last: bool,
 }
 
 impl Frames {
-    /// Moves past bytes that were sent.
-    pub(super) fn advance(&mut self, mut bytes: &[u8]) {
+    /// Moves past bytes that were sent, and returns how many of them are passed on.
+    pub(super) fn advance(&mut self, mut bytes: &[u8]) -> usize {
+        let sent = bytes.len();
         while let Some((&first, rest)) = bytes.split_first() {
+            if self.is_last && self.is_between_frames() {
+                break;
+            }
             if self.payload_left > 0 {
                 let skipped = self.payload_left.min(bytes.len() as u64);
                 self.payload_left -= skipped;
@@ -32,6 +38,7 @@ impl Frames {
                 self.header.clear();
             }
         }
+        sent - bytes.len()
     }
 
     /// Returns whether another frame may follow now.

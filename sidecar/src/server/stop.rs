@@ -8,10 +8,12 @@
 //! closed port, idle tunnels and quiet streams are ended instead of waited for. Used by `running`.
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use callboard::registration::time_to_end_streams;
 use futures_util::StreamExt;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
@@ -23,6 +25,7 @@ use crate::listeners::threads::RunningWorkers;
 use crate::ports::handover::Successor;
 use crate::registration::Registration;
 use crate::upstreams::directory::Directory;
+use crate::upstreams::tunnels::PortClosing;
 use crate::worker::{ShutdownPhase, Worker};
 
 /// How long a worker may take to end after its connections were aborted.
@@ -83,8 +86,12 @@ impl Stop<'_> {
             Some(_) => deadline - self.drain / APPLICATION_SHARE_DIVISOR,
             None => deadline,
         };
-        let inbound_finished = timeout_at(inbound_deadline, self.finish_inbound()).await;
-        if inbound_finished.is_err() {
+        let ports = self
+            .workers
+            .iter()
+            .map(|worker| &worker.closed.inbound)
+            .collect();
+        if !finish_by(inbound_deadline, ports, self.finish_inbound()).await {
             let in_flight = self.directory.inbound_in_flight();
             tracing::warn!(
                 in_flight,
@@ -119,7 +126,7 @@ impl Stop<'_> {
         port.cancel();
         for worker in self.workers {
             worker.connections.finish_http2();
-            worker.closed.inbound.cancel();
+            worker.closed.inbound.closed.cancel();
         }
 
         self.inbound_idle().await;
@@ -195,13 +202,15 @@ impl Stop<'_> {
 
     /// Waits for the requests in flight, and aborts those that take too long.
     async fn wait_for_workers(&mut self, deadline: Instant) {
-        for worker in self.workers {
-            worker.closed.inbound.cancel();
-            worker.closed.outbound.cancel();
+        let closing = self.workers.iter().map(|worker| &worker.closed);
+        let ports: Vec<_> = closing
+            .flat_map(|ports| [&ports.inbound, &ports.outbound])
+            .collect();
+        for port in &ports {
+            port.closed.cancel();
         }
 
-        let drained = timeout_at(deadline, all_workers_ended(&mut self.running)).await;
-        if drained.is_ok() {
+        if finish_by(deadline, ports, all_workers_ended(&mut self.running)).await {
             return;
         }
 
@@ -212,6 +221,25 @@ impl Stop<'_> {
             tracing::error!("a worker thread did not stop; exiting without it");
         }
     }
+}
+
+/// Returns whether `finishing` resolves by the deadline. Shortly before it, ends the busy streams of
+/// `ports` in their own protocols, because their clients would take an abort for a fault.
+async fn finish_by(
+    deadline: Instant,
+    ports: Vec<&PortClosing>,
+    finishing: impl Future<Output = ()>,
+) -> bool {
+    let mut finishing = pin!(finishing);
+    let overdue_at = deadline - time_to_end_streams(deadline - Instant::now());
+    if timeout_at(overdue_at, &mut finishing).await.is_ok() {
+        return true;
+    }
+
+    for port in ports {
+        port.overdue.cancel();
+    }
+    timeout_at(deadline, finishing).await.is_ok()
 }
 
 /// Resolves when every worker thread has ended.

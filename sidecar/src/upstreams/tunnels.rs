@@ -33,16 +33,25 @@ pub(crate) enum CloseReason {
     IdleAtStop,
 }
 
-/// The ports that a stop has closed. Each token is cancelled then.
+/// The ports that a stop has closed.
 #[derive(Default)]
 pub(crate) struct ClosedPorts {
-    pub(crate) inbound: CancellationToken,
-    pub(crate) outbound: CancellationToken,
+    pub(crate) inbound: PortClosing,
+    pub(crate) outbound: PortClosing,
+}
+
+/// The steps in which a port closes. Each token is cancelled at its step.
+#[derive(Default)]
+pub(crate) struct PortClosing {
+    /// It accepts nothing more, and what is quiet is ended.
+    pub(crate) closed: CancellationToken,
+    /// The time is nearly over, so busy subscriptions and WebSockets are ended too.
+    pub(crate) overdue: CancellationToken,
 }
 
 impl ClosedPorts {
-    /// Returns the token of the port that leads to an upstream.
-    pub(crate) fn of(&self, upstream: &Upstream) -> &CancellationToken {
+    /// Returns the state of the port that leads to an upstream.
+    pub(crate) fn of(&self, upstream: &Upstream) -> &PortClosing {
         if upstream.is_application() {
             &self.inbound
         } else {
@@ -176,7 +185,7 @@ impl Tunnels {
                 CloseReason::Idle(idle_max)
             } else if now - tracked.idle_since >= QUIET_AFTER
                 && tunnel.state.tunnel.is_at_rest()
-                && closed.of(&tunnel.upstream.shared).is_cancelled()
+                && closed.of(&tunnel.upstream.shared).closed.is_cancelled()
             {
                 CloseReason::IdleAtStop
             } else {

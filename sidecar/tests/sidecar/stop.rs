@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use callboard::catalog::Catalog;
 use callboard::registration::QUIET_AFTER;
 use callboard_sidecar::{Config, Source};
@@ -22,12 +23,20 @@ enum Port {
 
 /// Starts a sidecar in front of a listener, and connects to its port.
 async fn connect(port: Port, protocol: &str) -> (Sidecar, Raw, TcpListener) {
+    connect_with_drain(port, protocol, "10m").await
+}
+
+async fn connect_with_drain(
+    port: Port,
+    protocol: &str,
+    drain: &str,
+) -> (Sidecar, Raw, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let settings = format!(
         "service = {{ name = 'web', port = {} }}\ninbound = {{ listen = '127.0.0.1:0', protocol = \
          '{protocol}' }}\nupstreams = ['web,protocol={protocol}']\ntimeouts = {{ settle = '0s', \
-         drain = '10m' }}",
+         drain = '{drain}' }}",
         address.port()
     );
     let catalog = Catalog::fixed([("web", vec![endpoint("web-1", address)])]);
@@ -101,16 +110,22 @@ async fn a_receiver_that_pauses_gets_every_byte() {
     assert_eq!(last_bytes(client.socket).await.len(), LENGTH);
 }
 
-#[tokio::test]
-async fn both_sides_of_an_idle_websocket_get_a_close_frame() {
-    let (mut sidecar, mut client, listener) = connect(Port::Inbound, "http").await;
+/// Returns the instance's side.
+async fn open_websocket(client: &mut Raw, listener: &TcpListener) -> Raw {
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n\r\n";
     let request = format!("GET / HTTP/1.1\r\nhost: a\r\n{upgrade}");
-    let mut instance = send(&mut client, &listener, &request).await;
+    let mut instance = send(client, listener, &request).await;
     instance
         .write(&format!("HTTP/1.1 101 OK\r\n{upgrade}"))
         .await;
     client.until("\r\n\r\n").await;
+    instance
+}
+
+#[tokio::test]
+async fn both_sides_of_an_idle_websocket_get_a_close_frame() {
+    let (mut sidecar, mut client, listener) = connect(Port::Inbound, "http").await;
+    let mut instance = open_websocket(&mut client, &listener).await;
 
     // The client has the last word, as it has after every ping.
     let pong = [0x8a, 0x80, 1, 2, 3, 4];
@@ -140,30 +155,96 @@ async fn quiet_server_sent_events_end() {
     timeout(SOON, sidecar.end()).await.unwrap().unwrap();
 }
 
-#[tokio::test]
-async fn a_quiet_grpc_stream_ends_as_unavailable() {
-    let (mut sidecar, client, listener) = connect(Port::Inbound, "grpc").await;
+/// Opens a gRPC stream, and returns the instance's end and the client's.
+async fn open_grpc(client: Raw, listener: TcpListener) -> (h2::SendStream<Bytes>, h2::RecvStream) {
     let with_type = http::HeaderValue::from_static("application/grpc");
-    let mut head = http::Response::new(());
-    head.headers_mut().insert("content-type", with_type.clone());
-    tokio::spawn(async move {
-        let socket = listener.accept().await.unwrap().0;
-        let mut connection = h2::server::handshake(socket).await.unwrap();
-        let (_request, mut respond) = connection.accept().await.unwrap().unwrap();
-        let _stream = respond.send_response(head, false).unwrap();
-        connection.accept().await;
-    });
-
     let (mut sender, connection) = h2::client::handshake(client.socket).await.unwrap();
     tokio::spawn(connection);
-    let request = http::Request::post("http://web/a.B/Watch").header("content-type", with_type);
+    let request = http::Request::post("http://web/a.B/Watch").header("content-type", &with_type);
     let (response, _) = sender
         .send_request(request.body(()).unwrap(), true)
         .unwrap();
-    let mut body = response.await.unwrap().into_body();
+
+    let socket = listener.accept().await.unwrap().0;
+    let mut connection = h2::server::handshake(socket).await.unwrap();
+    let (_request, mut respond) = connection.accept().await.unwrap().unwrap();
+    let mut head = http::Response::new(());
+    head.headers_mut().insert("content-type", with_type);
+    let stream = respond.send_response(head, false).unwrap();
+    tokio::spawn(async move { connection.accept().await });
+
+    (stream, response.await.unwrap().into_body())
+}
+
+#[tokio::test]
+async fn a_quiet_grpc_stream_ends_as_unavailable() {
+    let (mut sidecar, client, listener) = connect(Port::Inbound, "grpc").await;
+    let (_stream, mut body) = open_grpc(client, listener).await;
 
     sidecar.shut_down();
     let trailers = timeout(SOON, body.trailers()).await.unwrap().unwrap();
     assert_eq!(trailers.unwrap()["grpc-status"], "14");
     timeout(SOON, sidecar.end()).await.unwrap().unwrap();
+}
+
+/// Returns endless copies of a message, in pieces that never end where a message does.
+fn straddling(message: &[u8]) -> impl Iterator<Item = Bytes> {
+    let (first, rest) = message.split_at(1);
+    let piece = Bytes::from([rest, first].concat());
+    std::iter::once(Bytes::copy_from_slice(first)).chain(std::iter::repeat(piece))
+}
+
+async fn busy_grpc_stream_ends(port: Port) {
+    const MESSAGE: &[u8] = b"\0\0\0\0\x04tick";
+    let (mut sidecar, client, listener) = connect_with_drain(port, "grpc", "4s").await;
+    let (mut stream, mut body) = open_grpc(client, listener).await;
+    tokio::spawn(async move {
+        for piece in straddling(MESSAGE) {
+            stream.send_data(piece, false)?;
+            sleep(Duration::from_millis(20)).await;
+        }
+        Ok::<(), h2::Error>(())
+    });
+
+    sidecar.shut_down();
+    let mut received = Vec::new();
+    while let Some(data) = body.data().await {
+        received.extend(data.unwrap());
+    }
+    assert!(received.chunks(MESSAGE.len()).all(|one| one == MESSAGE));
+    assert_eq!(body.trailers().await.unwrap().unwrap()["grpc-status"], "14");
+}
+
+#[tokio::test]
+async fn a_busy_grpc_stream_ends_as_unavailable_after_a_whole_message() {
+    tokio::join!(
+        busy_grpc_stream_ends(Port::Inbound),
+        busy_grpc_stream_ends(Port::Upstream)
+    );
+}
+
+async fn busy_websocket_ends(port: Port) {
+    const FRAME: &[u8] = b"\x81\x04tick";
+    let (mut sidecar, mut client, listener) = connect_with_drain(port, "http", "4s").await;
+    let mut instance = open_websocket(&mut client, &listener).await;
+    tokio::spawn(async move {
+        for piece in straddling(FRAME) {
+            instance.socket.write_all(&piece).await?;
+            sleep(Duration::from_millis(20)).await;
+        }
+        std::io::Result::Ok(())
+    });
+
+    sidecar.shut_down();
+    let received = last_bytes(client.socket).await;
+    let frames = received.strip_suffix(&[0x88, 2, 0x03, 0xe9]).unwrap();
+    assert!(frames.chunks(FRAME.len()).all(|one| one == FRAME));
+}
+
+#[tokio::test]
+async fn a_busy_websocket_gets_a_close_frame_after_a_whole_frame() {
+    tokio::join!(
+        busy_websocket_ends(Port::Inbound),
+        busy_websocket_ends(Port::Upstream)
+    );
 }
