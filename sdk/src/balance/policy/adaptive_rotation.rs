@@ -34,6 +34,8 @@ const QUICKER_MAX: f32 = 8.0;
 const CALLS_MIN: u64 = 8;
 /// The half-life of the ratio while the endpoint gets no call.
 const HALF_LIFE_US: f32 = 7_500_000.0;
+/// The same while the endpoint's mean does not confirm that it is slower.
+const QUEUE_HALF_LIFE_US: f32 = 1_000_000.0;
 /// An endpoint counts as equally busy up to this factor times a peer's calls in flight, plus one.
 const BUSIER_MIN: f32 = 1.5;
 
@@ -227,7 +229,18 @@ fn latency_ratio(stats: &EndpointStats, baseline_us: u32, now_us: u64) -> f32 {
         return 1.0;
     }
 
+    // A queue makes a few calls slow for all callers at once. If they all stayed away for long, the
+    // other endpoints would be overloaded in turn.
+    let mean_max_us = SLOWER_MIN * baseline_us as f32;
+    let may_be_queue =
+        ratio < SLOWER_MAX && times.mean().is_some_and(|us| us as f32 <= mean_max_us);
+    let half_life_us = if may_be_queue {
+        QUEUE_HALF_LIFE_US
+    } else {
+        HALF_LIFE_US
+    };
+
     // The ratio fades while the endpoint gets no call, so that it is tried again.
-    let fading = (-(times.idle(now_us) as f32) / HALF_LIFE_US).exp2();
+    let fading = (-(times.idle(now_us) as f32) / half_life_us).exp2();
     (ratio.min(SLOWER_MAX) * fading).max(1.0)
 }
