@@ -67,9 +67,10 @@ impl ZoneComparison<'_> {
     }
 
     fn is_trial_due(&self, now_us: u64) -> bool {
-        // No other zone could be clearly quicker than the crossing alone.
+        // A very quick zone cannot be beaten. One that has never responded has a time of 0.
         let could_gain = self.local_sample().any(|stats| {
-            stats.calls() >= CALLS_BEFORE_TRIAL && stats.response_times().usual() > 2 * CROSSING_US
+            let is_very_quick = (1..=2 * CROSSING_US).contains(&stats.response_times().usual());
+            stats.calls() >= CALLS_BEFORE_TRIAL && !is_very_quick
         });
         could_gain
             && !self

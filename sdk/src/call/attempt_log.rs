@@ -184,7 +184,7 @@ impl<'a> AttemptLog<'a> {
     fn charge_budget(&mut self, repeats_work: bool) -> bool {
         let destination = self.plan.destination;
         let has_room = !repeats_work || self.begin_repeat();
-        let is_granted = has_room && destination.budget.withdraw(std::time::Instant::now());
+        let is_granted = has_room && destination.budget.withdraw(Instant::now().into_std());
 
         telemetry::retry(self.target.balancer, is_granted);
         if !is_granted {

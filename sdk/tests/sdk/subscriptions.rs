@@ -15,7 +15,11 @@ async fn an_open_watch_ends_as_unavailable_and_does_not_hold_the_drain() {
 
 #[tokio::test]
 async fn a_watch_that_is_not_quiet_in_time_ends_as_unavailable_too() {
-    drain_a_watch(Duration::from_secs(1), true).await;
+    assert!(
+        drain_a_watch(Duration::from_secs(1), true)
+            .await
+            .deregistered
+    );
 }
 
 /// Asserts that the watch ends as unavailable.

@@ -6,7 +6,10 @@
 
 mod fleet;
 mod incidents;
+mod queues;
 mod stalls;
+mod storms;
+mod zones;
 
 use std::time::Duration;
 
