@@ -5,15 +5,20 @@
 
 Each proxy has instances of its own, and all are called at the same random times. The fault begins after one second.
 A call is bad unless it gets status 200 and its whole body within ten times the usual latency; callers give up after half a
-second. The table has the bad calls in percent of those made during the fault. The sidecar has its defaults. Envoy has
-least_request, outlier detection and retries of failed connections; HAProxy has leastconn, `observe` and redispatch.
+second. The table has the bad calls in percent of those made during the fault. The sidecar has its defaults, and `--zone` where
+there are zones. The peers ignore zones, which costs them the fewest calls. They have active checks, a timeout that fits the latency,
+and retries at another instance. Envoy has least_request and outlier detection that looks every second; HAProxy has leastconn and `observe`.
 "turns" calls the instances in turn, without a proxy.
-No proxy repeats a request after a 5xx. A proxy that is not installed is left out; `cargo verify install` installs both.
+Only in a chain does a proxy repeat a request after a 503, and after 1 s. There a call has 3 s, and the peers eject nothing.
+A proxy that is not installed is left out; `cargo verify install` installs both.
 BIN_DIR has the binaries `callboard` and `callboard-sidecar`. Everything runs on loopback.
 """
-import argparse, asyncio, dataclasses, glob, itertools, json, os, random, shutil, socket, subprocess, tempfile, time, urllib.request
+import argparse, asyncio, contextlib, dataclasses, glob, itertools, json, os, random, shutil, socket, subprocess, tempfile, time, urllib.request
+from collections.abc import Callable
 
 PATIENCE = 0.5
+CHAIN_PATIENCE = 3
+CHAIN_TIMEOUT = 1
 
 
 @dataclasses.dataclass
@@ -27,6 +32,10 @@ class Scenario:
     callers: int = 1
     standby: int = 0
     tcp: bool = False
+    zones: str = ""  # The zone of each caller. The instances are in a, b and c in turn, and those in a break.
+    one_worker: bool = False
+    chain: bool = False  # A second tier of instances and proxies stands before the instances.
+    weight: int = 1  # Of the first instance.
 
 
 SCENARIOS = {
@@ -37,7 +46,7 @@ SCENARIOS = {
     "slow": Scenario("one instance is twenty times slower", "slow"),
     "reset": Scenario("one instance closes the connection after reading a request", "close"),
     "bad-path": Scenario("every instance responds with 500 to half of the calls, by path; only the other calls count"),
-    "weights": Scenario("no fault; the first instance has weight 3; the figure is its distance from its share, in points"),
+    "weights": Scenario("no fault; the first instance has weight 3; the figure is its distance from its share, in points", weight=3),
     "fast-404": Scenario("one of three responds with 404 at once; the others take 300 ms", "404", instances=3, latency=300),
     "fast-429": Scenario("one instance responds with 429 at once", "429"),
     "no-body": Scenario("one instance sends the headers and never the body", "stall"),
@@ -47,6 +56,16 @@ SCENARIOS = {
     "tcp-hung": Scenario("TCP: one instance never responds", "hung", tcp=True),
     "local-500": Scenario("both instances respond with 500; a failover target is healthy", "500", broken=2, instances=2, standby=2),
     "local-hung": Scenario("both instances hang; a failover target is healthy", "hung", broken=2, instances=2, standby=2),
+    "busy": Scenario("no fault; 24 callers load instances with one worker to 75 %", latency=25, rate=150, callers=24, one_worker=True),
+    "zone-slow": Scenario("one zone of three is twenty times slower", "slow", instances=6, rate=60, callers=3, zones="abc"),
+    "zone-half": Scenario("one zone of three fails every second call", "half", instances=6, rate=60, callers=3, zones="abc"),
+    "zone-hung": Scenario("one zone of three hangs", "hung", instances=6, rate=60, callers=3, zones="abc"),
+    "zone-crowd": Scenario("one zone of three has four of six callers, at 60 % of the whole capacity",
+                           instances=6, latency=25, rate=144, callers=6, zones="aaaabc", one_worker=True),
+    "chain-stop": Scenario("two tiers retry; the last, at half of its capacity, stands still for 1.5 s", "pause",
+                           broken=3, instances=3, latency=50, rate=30, one_worker=True, chain=True),
+    "chain-503": Scenario("two tiers retry; for 10 s the last does its work and then responds with 503", "late-503",
+                          broken=3, instances=3, latency=50, rate=30, one_worker=True, chain=True),
 }
 PORTS = set()
 
@@ -65,8 +84,25 @@ def free_port() -> int:
 
 
 class Instance:
-    def __init__(self, latency, weight):
-        self.latency, self.weight, self.fault, self.calls = latency, weight, "", 0
+    def __init__(self, latency: float, weight: int = 1, zone: str = "", one_worker: bool = False):
+        self.latency, self.weight, self.zone, self.one_worker = latency, weight, zone, one_worker
+        self.fault, self.calls = "", 0
+        self.busy_until = self.fails_until = 0.0
+
+    def begin_fault(self, fault: str) -> None:
+        self.fault = fault
+        if fault == "pause":
+            self.busy_until = time.monotonic() + 1.5
+        if fault == "late-503":
+            self.fails_until = time.monotonic() + 10
+
+    async def work(self) -> int:
+        """Returns the status. The work is done even if its caller has left."""
+        now = time.monotonic()
+        begin = max(now, self.busy_until) if self.one_worker else now
+        self.busy_until = begin + self.latency * (20 if self.fault == "slow" else 1)
+        await asyncio.sleep(self.busy_until - now)
+        return 503 if time.monotonic() < self.fails_until else 200
 
     async def start(self):
         self.server = await asyncio.start_server(self.serve, "127.0.0.1", 0)
@@ -76,7 +112,9 @@ class Instance:
         try:
             while True:
                 path = (await reader.readuntil(b"\r\n\r\n")).split(b" ")[1]
-                status = 200
+                if path == b"/health":
+                    writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+                    continue
                 self.calls += 1
                 if self.fault == "stall":
                     writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n")
@@ -89,7 +127,7 @@ class Instance:
                 elif self.fault.isdigit():
                     status = int(self.fault)
                 else:
-                    await asyncio.sleep(self.latency * (20 if self.fault == "slow" else 1))
+                    status = await self.work()
                 writer.write(b"HTTP/1.1 %d X\r\nContent-Length: 2\r\n\r\nok" % status)
         except (OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
             pass
@@ -97,56 +135,116 @@ class Instance:
             writer.close()
 
 
-def sidecar(args, directory, port, instances, standby, tcp):
-    name = "web-" + os.path.basename(directory).replace("_", "x")
+class Forwarder(Instance):
+    """An instance of a chain's first tier. It calls the last tier, and passes no header on."""
+
+    def __init__(self, ports: list[int]):
+        super().__init__(latency=0)
+        self.ports = itertools.cycle(ports)
+
+    async def work(self) -> int:
+        return 200 if await call(next(self.ports), None, b"/", CHAIN_PATIENCE) == 200 else 503
+
+
+@dataclasses.dataclass
+class Caller:
+    """What one proxy is set up for."""
+
+    scenario: Scenario
+    instances: list[Instance]
+    standby: list[Instance]
+    zone: str
+    port: int
+    directory: str
+
+    def peer_timeout(self) -> float:
+        """Returns the time after which a call is bad, within the patience of its caller. Without a fault a timeout only does harm."""
+        if self.scenario.chain:
+            return CHAIN_TIMEOUT
+        return min(10 * self.instances[0].latency, 0.8 * PATIENCE) if self.scenario.fault else 60
+
+    def write(self, suffix: str, text: str) -> str:
+        with open("%s/%d.%s" % (self.directory, self.port, suffix), "w") as file:
+            file.write(text)
+        return file.name
+
+
+def sidecar(args: argparse.Namespace, caller: Caller) -> list[str]:
+    name = "web-%s-%d" % (os.path.basename(caller.directory).replace("_", "x"), caller.instances[0].port)
     put = lambda path, body: urllib.request.urlopen(urllib.request.Request(args.control + path, json.dumps(body).encode(), method="PUT"))
-    for one in instances + standby:
-        put("/v1/agent/service/register", {"Name": name + "-standby" * (one in standby), "ID": "web-%d" % one.port, "Address": "127.0.0.1",
-                                           "Port": one.port, "Weights": {"Passing": one.weight, "Warning": 1}})
-    if standby:
+    for one in caller.instances + caller.standby:
+        put("/v1/agent/service/register", {"Name": name + "-standby" * (one in caller.standby), "ID": "web-%d" % one.port, "Address": "127.0.0.1",
+                                           "Port": one.port, "Weights": {"Passing": one.weight, "Warning": 1}, "Meta": {"zone": one.zone}})
+    if caller.standby:
         put("/v1/config", {"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": name + "-standby"}}})
-    return [args.bin_dir + "/callboard-sidecar", "--control", args.control, "--upstream", "%s=127.0.0.1:%d" % (name, port) + ",protocol=tcp" * tcp]
+
+    upstream = "%s=127.0.0.1:%d" % (name, caller.port) + ",protocol=tcp" * caller.scenario.tcp
+    command = [args.bin_dir + "/callboard-sidecar", "--control", args.control, "--upstream", upstream]
+    if caller.zone:
+        command += ["--zone", caller.zone]
+    if caller.scenario.chain:
+        command += ["--config", caller.write("json", json.dumps({"calls": {"try_timeout": "%ds" % CHAIN_TIMEOUT, "retry_statuses": [503]}}))]
+    return command
 
 
 def turns():
     """Stands for calls without a proxy."""
 
 
-def envoy(args, directory, port, instances, standby, tcp):
+def envoy(args: argparse.Namespace, caller: Caller) -> list[str]:
+    scenario = caller.scenario
     at = lambda port: {"address": {"socket_address": {"address": "127.0.0.1", "port_value": port}}}
-    kind = "type.googleapis.com/envoy.extensions.filters."
-    route = {"match": {"prefix": "/"}, "route": {"cluster": "web", "retry_policy": {"retry_on": "connect-failure,reset", "num_retries": 2}}}
-    manager = {"@type": kind + "network.http_connection_manager.v3.HttpConnectionManager", "stat_prefix": "web",
+    kind = "type.googleapis.com/envoy.extensions."
+
+    another_host = {"name": "previous_hosts", "typed_config": {"@type": kind + "retry.host.previous_hosts.v3.PreviousHostsPredicate"}}
+    retry = {"retry_on": "connect-failure,reset" + ",gateway-error" * scenario.chain, "num_retries": 2,
+             "per_try_timeout": "%gs" % caller.peer_timeout(),
+             "retry_host_predicate": [another_host], "host_selection_retry_max_attempts": 5}
+    route = {"match": {"prefix": "/"}, "route": {"cluster": "web", "retry_policy": retry}}
+    manager = {"@type": kind + "filters.network.http_connection_manager.v3.HttpConnectionManager", "stat_prefix": "web",
                "route_config": {"virtual_hosts": [{"name": "web", "domains": ["*"], "routes": [route]}]},
-               "http_filters": [{"name": "router", "typed_config": {"@type": kind + "http.router.v3.Router"}}]}
-    if tcp:
-        manager = {"@type": kind + "network.tcp_proxy.v3.TcpProxy", "stat_prefix": "web", "cluster": "web", "max_connect_attempts": 3}
+               "http_filters": [{"name": "router", "typed_config": {"@type": kind + "filters.http.router.v3.Router"}}]}
+    if scenario.tcp:
+        manager = {"@type": kind + "filters.network.tcp_proxy.v3.TcpProxy", "stat_prefix": "web", "cluster": "web", "max_connect_attempts": 3}
+
     endpoints = [{"priority": priority, "lb_endpoints": [{"endpoint": at(one.port), "load_balancing_weight": one.weight} for one in group]}
-                 for priority, group in enumerate([instances, standby]) if group]
-    cluster = {"name": "web", "lb_policy": "LEAST_REQUEST", "outlier_detection": {"max_ejection_percent": 50},
+                 for priority, group in enumerate([caller.instances, caller.standby]) if group]
+    check = {"timeout": "2s", "interval": "2s", "unhealthy_threshold": 3, "healthy_threshold": 1, "http_health_check": {"path": "/health"}}
+    cluster = {"name": "web", "lb_policy": "LEAST_REQUEST" if scenario.weight == 1 else "ROUND_ROBIN", "health_checks": [check],
                "load_assignment": {"cluster_name": "web", "endpoints": endpoints}}
-    listener = {**at(port), "filter_chains": [{"filters": [{"name": "http", "typed_config": manager}]}]}
-    with open(directory + "/%d.json" % port, "w") as file:
-        json.dump({"static_resources": {"listeners": [listener], "clusters": [cluster]}}, file)
-    return [args.envoy, "-c", file.name, "--concurrency", "1", "--disable-hot-restart"]
+    if scenario.fault and not scenario.chain:
+        cluster["common_lb_config"] = {"healthy_panic_threshold": {"value": 0}}
+        cluster["outlier_detection"] = {
+            "interval": "1s", "max_ejection_percent": 80, "successful_active_health_check_uneject_host": False,
+            "enforcing_failure_percentage": 100, "failure_percentage_threshold": 30,
+            "failure_percentage_minimum_hosts": 1, "failure_percentage_request_volume": 4}
+
+    listener = {**at(caller.port), "filter_chains": [{"filters": [{"name": "http", "typed_config": manager}]}]}
+    file = caller.write("json", json.dumps({"static_resources": {"listeners": [listener], "clusters": [cluster]}}))
+    return [args.envoy, "-c", file, "--concurrency", "1", "--disable-hot-restart"]
 
 
-def haproxy(args, directory, port, instances, standby, tcp):
-    lines = ["global", "nbthread 1", "defaults", "timeout connect 2s", "timeout client 60s", "timeout server 60s", "option redispatch 1"]
-    lines += ["mode tcp"] if tcp else ["mode http", "retry-on conn-failure empty-response"]
-    lines += ["listen web", "bind 127.0.0.1:%d" % port, "balance leastconn"]
-    lines += ["server s%d 127.0.0.1:%d weight %d check observe layer%d error-limit 5 on-error mark-down" % (one.port, one.port, one.weight, 4 if tcp else 7)
-              + " backup" * (one in standby) for one in instances + standby]
-    with open(directory + "/%d.cfg" % port, "w") as file:
-        file.write("\n".join(lines) + "\n")
-    return ["haproxy", "-db", "-f", file.name]
+def haproxy(args: argparse.Namespace, caller: Caller) -> list[str]:
+    scenario = caller.scenario
+    lines = ["global", "nbthread 1", "defaults", "timeout connect 2s", "timeout client 60s", "timeout check 2s",
+             "timeout server %dms" % (1000 * caller.peer_timeout()), "retries 2", "option redispatch 1"]
+    lines += ["mode tcp"] if scenario.tcp else ["mode http", "retry-on conn-failure empty-response" + " response-timeout 503" * scenario.chain]
+    lines += ["listen web", "bind 127.0.0.1:%d" % caller.port, "option httpchk GET /health", "option allbackups",
+              "balance " + ("leastconn" if scenario.weight == 1 else "roundrobin")]
+
+    # The check passes, so only `rise` keeps a broken instance out: for 30 s, as in Envoy.
+    if scenario.fault and not scenario.chain:
+        lines += ["default-server rise 15 observe layer%d error-limit 5 on-error mark-down" % (4 if scenario.tcp else 7)]
+    lines += ["server s%d 127.0.0.1:%d weight %d check" % (one.port, one.port, one.weight) + " backup" * (one in caller.standby)
+              for one in caller.instances + caller.standby]
+    return ["haproxy", "-db", "-f", caller.write("cfg", "\n".join(lines) + "\n")]
 
 
-async def call(port, idle, path):
+async def call(port, idle, path, patience):
     """Returns the status, or 0. Without `idle`, each call has its own connection."""
     writer = None
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(patience):
             reader, writer = idle.pop() if idle else await asyncio.open_connection("127.0.0.1", port)
             writer.write(b"GET %s HTTP/1.1\r\nHost: web\r\n\r\n" % path)
             head = await reader.readuntil(b"\r\n\r\n")
@@ -161,49 +259,65 @@ async def call(port, idle, path):
     return int(head[9:12])
 
 
-async def measure(args, proxy, name, rate, all_started):
-    scenario, draws, processes = SCENARIOS[name], random.Random(args.seed), []
-    latency = (scenario.latency or args.latency) / 1000
-    instances = [Instance(latency, 3 if name == "weights" and at == 0 else 1) for at in range(scenario.instances or args.instances)]
-    standby = [Instance(latency, 1) for _ in range(scenario.standby)]
+async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenario, instances: list[Instance], standby: list[Instance],
+                     cleanup: contextlib.ExitStack) -> list[int]:
+    """Starts instances and the proxies of their callers. Returns the ports to call."""
     for one in instances + standby:
         await one.start()
-    ports = [one.port for one in instances for _ in range(one.weight)] if proxy is turns else [free_port() for _ in range(scenario.callers)]
-    idle = {port: None if scenario.tcp else [] for port in ports}
+        cleanup.callback(one.server.close)
+    if proxy is turns:
+        return [one.port for one in instances for _ in range(one.weight)]
+
+    directory = cleanup.enter_context(tempfile.TemporaryDirectory())
+    ports = [free_port() for _ in range(scenario.callers)]
+    for port, zone in itertools.zip_longest(ports, scenario.zones, fillvalue=""):
+        command = proxy(args, Caller(scenario, instances, standby, zone, port, directory))
+        process = cleanup.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        cleanup.callback(process.kill)
+        for _ in range(200):
+            if await call(port, None, b"/", PATIENCE) == 200:
+                break
+            await asyncio.sleep(0.1)
+        else:
+            raise SystemExit(proxy.__name__ + " does not respond")
+    return ports
+
+
+async def measure(args, proxy, name, rate, all_started):
+    scenario, draws = SCENARIOS[name], random.Random(args.seed)
+    latency = (scenario.latency or args.latency) / 1000
+    instances = [Instance(latency, scenario.weight if at == 0 else 1, scenario.zones and "abc"[at % 3], scenario.one_worker)
+                 for at in range(scenario.instances or args.instances)]
+    standby = [Instance(latency) for _ in range(scenario.standby)]
+    patience, good_time = (CHAIN_PATIENCE, CHAIN_PATIENCE) if scenario.chain else (PATIENCE, latency * 10)
 
     async def is_bad(port, path):
         began = time.monotonic()
-        return await call(port, idle[port], path) != 200 or time.monotonic() - began > latency * 10
+        return await call(port, idle[port], path, patience) != 200 or time.monotonic() - began > good_time
 
-    with tempfile.TemporaryDirectory() as directory:
-        try:
-            for port in [] if proxy is turns else ports:
-                command = proxy(args, directory, port, instances, standby, scenario.tcp)
-                processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-                for _ in range(200):
-                    if await call(port, idle[port], b"/") == 200:
-                        break
-                    await asyncio.sleep(0.1)
-                else:
-                    raise SystemExit(proxy.__name__ + " does not respond")
-            await all_started.wait()
-            due, counted, others = time.monotonic(), [], []
-            for number, port in zip(range(rate * (1 + args.seconds)), itertools.cycle(ports)):
-                due += draws.expovariate(rate)
-                await asyncio.sleep(due - time.monotonic())
-                if number == rate:
-                    for one in draws.sample(instances, scenario.broken):
-                        one.fault = scenario.fault
-                path = b"/bad" if name == "bad-path" and number >= rate and draws.random() < 0.5 else b"/"
-                (counted if number >= rate and path == b"/" else others).append(asyncio.create_task(is_bad(port, path)))
-            bad = await asyncio.gather(*counted)
-            await asyncio.gather(*others)
-        finally:
-            for process in processes:
-                process.kill()
-                process.wait()
-            for one in instances + standby:
-                one.server.close()
+    with contextlib.ExitStack() as cleanup:
+        ports = await start_tier(args, proxy, scenario, instances, standby, cleanup)
+        if scenario.chain:
+            ports = await start_tier(args, proxy, scenario, [Forwarder(ports) for _ in instances], [], cleanup)
+        idle = {port: None if scenario.tcp else [] for port in ports}
+        await all_started.wait()
+
+        # Callers that took turns would keep their rotations in step, and fill one queue after the other.
+        is_random = scenario.one_worker and proxy is not turns
+        count = rate * (1 + args.seconds)
+        callers = random.Random(-1 - args.seed).choices(ports, k=count) if is_random else itertools.cycle(ports)
+
+        due, counted, others = time.monotonic(), [], []
+        for number, port in zip(range(count), callers):
+            due += draws.expovariate(rate)
+            await asyncio.sleep(due - time.monotonic())
+            if number == rate:
+                for one in instances[::3] if scenario.zones else draws.sample(instances, scenario.broken):
+                    one.begin_fault(scenario.fault)
+            path = b"/bad" if name == "bad-path" and number >= rate and draws.random() < 0.5 else b"/"
+            (counted if number >= rate and path == b"/" else others).append(asyncio.create_task(is_bad(port, path)))
+        bad = await asyncio.gather(*counted)
+        await asyncio.gather(*others)
     if name == "weights":
         return abs(100 * instances[0].calls / sum(one.calls for one in instances) - 300 / (len(instances) + 2))
     return 100 * sum(bad) / len(bad)
@@ -229,7 +343,7 @@ def main():
     parser.add_argument("--envoy", default=shutil.which("envoy") or installed)
     parser.add_argument("--only", default=",".join(SCENARIOS))
     parser.add_argument("--rates", default="10,100")
-    for name, default in ("seconds", 30), ("instances", 5), ("latency", 10), ("seed", 1):
+    for name, default in ("seconds", 30), ("instances", 5), ("latency", 10), ("seed", 2):
         parser.add_argument("--" + name, type=int, default=default)
     args = parser.parse_args()
     ports = {name: free_port() for name in ("http", "dns", "server", "serf_lan")}
