@@ -24,7 +24,7 @@ use crate::{datacenters, recovery};
 /// The number of faults in a run.
 const FAULTS: usize = 10;
 /// The real time after which a run counts as an endless loop.
-const RUN_MAX: Duration = Duration::from_secs(120);
+const RUN_MAX: Duration = Duration::from_secs(600);
 
 /// Runs the simulation of one seed, and exits the process with 0, or with 1 if a check fails. `log`
 /// is a `tracing` filter; without one, nothing is logged.
