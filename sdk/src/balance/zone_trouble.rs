@@ -111,11 +111,14 @@ fn response_time_us(remote: &EndpointStats, presumed_us: u32, now_us: u64) -> u3
     }
 
     let times = remote.response_times();
-    match times.expected(now_us) {
-        0 if presumed_us == 0 => u32::MAX,
-        0 => presumed_us.max(times.at_least(now_us)),
-        expected_us => expected_us,
-    }
+    let estimate_us = match times.mean() {
+        None if presumed_us == 0 => u32::MAX,
+        None => presumed_us,
+        // With the mean alone, calls would leave a healthy zone whose requests differ in length. With
+        // the upper estimate, a crowded zone would build long queues first.
+        Some(mean_us) => mean_us.midpoint(times.expected(now_us)),
+    };
+    estimate_us.max(times.at_least(now_us))
 }
 
 fn was_called_within(stats: &EndpointStats, time_us: u64, now_us: u64) -> bool {

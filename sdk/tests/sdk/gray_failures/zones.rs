@@ -83,7 +83,7 @@ fn healthy_zones_keep_their_calls() {
             let tally = site.run(50 * servers.len() as u32, 30);
 
             // A single instance that works on slow requests cannot be told from a slow zone.
-            let limit = if servers == "abc" { 15.0 } else { 4.0 };
+            let limit = if servers == "abc" { 20.0 } else { 5.0 };
             assert!(tally.crossed <= limit, "{name}, {servers}: {tally:.1?}");
         }
     }
