@@ -11,8 +11,12 @@ alike; the tables show medians, also of the ratios within each round. CPU is use
 rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
 
 Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with responses of no stated length; `http2`; `grpc`; `mtls`, calls over
-HTTP/1.1 to an instance with TLS that verifies the proxy's certificate; and `inbound`, the requests of `mixed` from outside to the
-sidecar's inbound port.
+HTTP/1.1 to an instance with TLS that verifies the proxy's certificate; `inbound`, the requests of `mixed` from outside to the
+sidecar's inbound port; and `two-hops`, the same through the caller's proxy and then the instance's, as with `run --port auto`.
+
+With `--instructions DIRECTORY`, the sidecars and HAProxy run under callgrind, and the table has their instructions for a request. That
+leaves out the kernel, but also most of the noise. The directory gets the profiles, for `callgrind_annotate`; it shows names if the
+sidecar was built with `CARGO_PROFILE_DIST_STRIP=false`.
 """
 
 import argparse
@@ -29,9 +33,10 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable
 
 BODY = "x" * 100
-TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound"]
+TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "two-hops"]
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
 # The requests of `mixed`, in random order. A quarter each, independently: POST with 1 KB, a cookie of 2 KB, a chunked response.
@@ -54,7 +59,7 @@ def free_port():
 
 
 def wait_for(name, port):
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         with socket.socket() as probe:
             if probe.connect_ex(("127.0.0.1", port)) == 0:
@@ -168,11 +173,9 @@ def instance(table, port, files):
 
 
 def nginx(table, port, instance, files):
-    """nginx as a proxy; none for HTTP/2, which it does not speak to instances."""
+    """nginx as a proxy. It speaks HTTP/2 to instances only for gRPC."""
     listen, location = "", f"proxy_pass http{'s' if table == 'mtls' else ''}://web; proxy_http_version 1.1; " \
                            "proxy_set_header Connection '';"
-    if table == "http2":
-        return None
     if table == "grpc":
         listen, location = "http2", "grpc_pass grpc://web;"
     if table == "mtls":
@@ -216,15 +219,16 @@ def envoy(table, port, instance, files):
         "clusters": [cluster]}})
 
 
-def sidecar(table, registry, instance):
+def sidecar(table, registry, instance, name):
+    """The settings of a sidecar that calls the service `name`, or for `inbound` serves it."""
     common = {"control": [registry.address], "trace_sample": 1, "connections_max": 30000}
     if table == "inbound":
-        service = {"name": "front", "id": f"front-{free_port()}", "port": instance, "address": "127.0.0.1"}
+        service = {"name": name, "port": instance, "address": "127.0.0.1"}
         return json.dumps({**common, "service": service, "inbound": {"listen": "127.0.0.1:0"}})
 
     calls = {"mesh": True} if table == "mtls" else {}
     protocol = "http2" if table in ("http2", "grpc") else "http1"
-    settings = {**common, "upstreams": [{"service": "web", "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
+    settings = {**common, "upstreams": [{"service": name, "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
     if table == "mtls":
         settings["service"] = {"name": "shop", "port": 1, "address": "127.0.0.1"}
     return json.dumps(settings)
@@ -235,13 +239,13 @@ def connections_max():
     return min(30_000, (resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200) // 2)
 
 
-def family(pid):
-    pids = [pid]
+def family(*parents):
+    pids = list(parents)
     for entry in os.listdir("/proc"):
         if entry.isdigit():
             try:
                 with open(f"/proc/{entry}/stat") as stat:
-                    if int(stat.read().rsplit(")", 1)[1].split()[1]) == pid:
+                    if int(stat.read().rsplit(")", 1)[1].split()[1]) in parents:
                         pids.append(int(entry))
             except OSError:
                 pass
@@ -312,6 +316,65 @@ def idle_connections(port, count):
     return clients
 
 
+def start_proxy(args: argparse.Namespace, processes: Processes, *command: str) -> subprocess.Popen:
+    if args.instructions:
+        command = ("valgrind", "--tool=callgrind", f"--callgrind-out-file={args.instructions}/%p", *command)
+    return processes.start(0, *command, output=subprocess.PIPE)
+
+
+def start_sidecars(table: str, args: argparse.Namespace, processes: Processes, registry: Registry, binary: str,
+                   backend: int) -> tuple[int, list[int]]:
+    """Starts the hops of a table, the last one first. Returns the port of the first, and the IDs of the processes."""
+    service = f"front-{free_port()}" if table in ("inbound", "two-hops") else "web"
+    pids = []
+    for hop in ["inbound", "mixed"] if table == "two-hops" else [table]:
+        settings = processes.write("sidecar.json", sidecar(hop, registry, backend, service))
+        process = start_proxy(args, processes, binary, "--config", settings)
+        addresses = json.loads(process.stdout.readline())
+        address = addresses["inbound"] if hop == "inbound" else addresses["upstreams"][service]
+        pids.append(process.pid)
+    return int(address.rsplit(":", 1)[1]), pids
+
+
+def start_peer(name: str, table: str, args: argparse.Namespace, processes: Processes, files: dict[str, str],
+               backend: int) -> tuple[int, list[int]]:
+    """As `start_sidecars`."""
+    pids = []
+    for _ in range(2 if table == "two-hops" else 1):
+        port = free_port()
+        if name == "haproxy":
+            command = ["haproxy", "-db", "-f", processes.write(f"{port}.cfg", haproxy(table, port, backend, files))]
+        elif name == "nginx":
+            config = NGINX.format(directory=processes.directory, name=port, http=nginx(table, port, backend, files))
+            command = ["nginx", "-c", processes.write(f"{port}.conf", config)]
+        else:
+            config = processes.write(f"{port}.json", envoy(table, port, backend, files))
+            command = [args.envoy, "-c", config, "--concurrency", "1", "--disable-hot-restart", "-l", "off"]
+        pids.append(start_proxy(args, processes, *command).pid)
+        wait_for(name, port)
+        backend = port
+    return port, pids
+
+
+def count_instructions(table: str, args: argparse.Namespace, subjects: list[tuple[str, int, list[int]]], load: Callable) -> None:
+    def command_all(pids: list[int], command: str) -> None:
+        for pid in pids:
+            subprocess.run(["vgdb", f"--pid={pid}", command], capture_output=True, check=True)
+
+    print(f"\n{table}: instructions for a request, {args.connections} requests at once")
+    for name, port, pids in subjects:
+        load(port, args.connections, args.seconds)
+        command_all(pids, "zero")
+        count, *_ = load(port, args.connections, args.seconds * args.rounds)
+        command_all(pids, "dump")
+
+        total = 0
+        for hop, pid in enumerate(pids):
+            with open(shutil.move(f"{args.instructions}/{pid}.1", f"{args.instructions}/{table}-{name}-{hop}")) as profile:
+                total += int(re.search(r"^totals: (\d+)", profile.read(), re.M).group(1))
+        print(f"{name:12}{total / count:11,.0f}", flush=True)
+
+
 def measure(table, args, processes, registry):
     files = {}
     if table == "mtls":
@@ -322,66 +385,55 @@ def measure(table, args, processes, registry):
     run(1, "nginx", "-c", processes.write("instance.conf", config))
     wait_for("the instance", backend)
     registry.list(backend)
-    subjects = [] if table == "mtls" else [("direct", backend, None)]
+    subjects = [] if table == "mtls" else [("direct", backend, [])]
     for given in args.sidecar:
         name, binary = given.split("=", 1) if "=" in given else ("sidecar", given)
-        settings = processes.write(f"{name}.json", sidecar(table, registry, backend))
-        process = run(0, binary, "--config", settings, output=subprocess.PIPE)
-        addresses = json.loads(process.stdout.readline())
-        address = addresses["inbound"] if table == "inbound" else addresses["upstreams"]["web"]
-        subjects.append((name, int(address.rsplit(":", 1)[1]), process.pid))
-    if shutil.which("haproxy"):
-        port = free_port()
-        config = processes.write("haproxy.cfg", haproxy(table, port, backend, files))
-        subjects.append(("haproxy", port, run(0, "haproxy", "-db", "-f", config).pid))
-    port = free_port()
-    if proxy := nginx(table, port, backend, files):
-        config = processes.write("proxy.conf", NGINX.format(directory=processes.directory, name="proxy", http=proxy))
-        subjects.append(("nginx", port, run(0, "nginx", "-c", config).pid))
-    if args.envoy:
-        port = free_port()
-        config = processes.write("envoy.json", envoy(table, port, backend, files))
-        options = ["--concurrency", "1", "--disable-hot-restart", "-l", "off"]
-        subjects.append(("envoy", port, run(0, args.envoy, "-c", config, *options).pid))
+        subjects.append((name, *start_sidecars(table, args, processes, registry, binary, backend)))
+    peers = {"haproxy": shutil.which("haproxy"), "nginx": table != "http2" and not args.instructions,
+             "envoy": args.envoy and not args.instructions}
+    for name in filter(peers.get, peers):
+        subjects.append((name, *start_peer(name, table, args, processes, files, backend)))
     for name, port, _ in subjects:
         wait_for(name, port)
         print(f"  {name} has port {port}", file=sys.stderr)
-    requests = {"grpc": MESSAGE, "mixed": MIXED, "inbound": MIXED}.get(table)
+    requests = {"grpc": MESSAGE, "mixed": MIXED, "inbound": MIXED, "two-hops": MIXED}.get(table)
     requests = requests and processes.write("requests", requests)
     uses_wrk = table not in ("http2", "grpc")
     load = lambda port, connections, seconds: (wrk if uses_wrk else h2load)(port, connections, seconds, requests)
     time.sleep(1)
-    idle = {name: resident_kb(family(pid)) for name, _, pid in subjects if pid}
+    if args.instructions:
+        return count_instructions(table, args, [subject for subject in subjects if subject[2]], load)
+    idle = {name: resident_kb(family(*hops)) for name, _, hops in subjects if hops}
     loaded, alone = ({name: [] for name, _, _ in subjects} for _ in range(2))
     for _, port, _ in subjects:
         load(port, args.connections, 1)
     for _ in range(args.rounds):
-        for name, port, pid in subjects:
-            pids = family(pid) if pid else []
+        for name, port, hops in subjects:
+            pids = family(*hops)
             before = cpu_seconds(pids)
             count, *rest = load(port, args.connections, args.seconds)
             loaded[name].append(((cpu_seconds(pids) - before) * 1e6 / count, *rest))
             alone[name].append(load(port, 1, max(1, args.seconds // 3))[2:])
     median = lambda rows, column: statistics.median(row[column] for row in rows)
-    own = next(name for name, _, pid in subjects if pid)
+    own = next(name for name, _, hops in subjects if hops)
     latency = ("p50 us", "p99 us", "p50 alone", "p99 alone") if uses_wrk else ("mean us", "", "alone", "")
     print(f"\n{table}: {args.rounds} rounds of {args.seconds} s, {args.connections} requests at once; alone: one at a time")
     print(f"{'':12}{'CPU us/req':>11}{'ratio':>7}{'requests/s':>12}" + "".join(f"{title:>10}" for title in latency) + f"{'idle MB':>9}")
-    for name, _, pid in subjects:
+    for name, _, hops in subjects:
         cpu, rate, *busy = (median(loaded[name], column) for column in range(4))
         ratio = statistics.median(row[0] / ours[0] for row, ours in zip(loaded[name], loaded[own]))
-        shown = f"{cpu:11.1f}{ratio:7.2f}" if pid else f"{'':18}"
+        shown = f"{cpu:11.1f}{ratio:7.2f}" if hops else f"{'':18}"
         times = [*busy, *(median(alone[name], column) for column in (0, 1))]
         times = "".join(f"{value:10.0f}" if title else f"{'':10}" for title, value in zip(latency, times))
-        print(f"{name:12}{shown}{rate:12,.0f}{times}" + (f"{idle[name] / 1024:9.1f}" if pid else ""))
+        print(f"{name:12}{shown}{rate:12,.0f}{times}" + (f"{idle[name] / 1024:9.1f}" if hops else ""))
     if table == "http1" and args.idle:
-        for name, port, pid in subjects:
-            if pid:
+        for name, port, hops in subjects:
+            if hops:
                 count = min(args.idle, connections_max() * (1 if name == "haproxy" else 2) - 100)
-                before = resident_kb(family(pid))
+                before = resident_kb(family(*hops))
                 clients = idle_connections(port, count)
                 time.sleep(1)
-                grown = resident_kb(family(pid)) - before
+                grown = resident_kb(family(*hops)) - before
                 print(f"{name:12}{grown / count:8.1f} KB for each of {count} idle connections")
                 for client in clients:
                     client.close()
@@ -398,7 +450,10 @@ def main():
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--connections", type=int, default=32)
     parser.add_argument("--idle", type=int, default=10_000, help="idle connections to open; 0 for none")
+    parser.add_argument("--instructions", metavar="DIRECTORY", help="count instructions with callgrind, and keep the profiles there")
     args = parser.parse_args()
+    if args.instructions:
+        os.makedirs(args.instructions, exist_ok=True)
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     processes = Processes()
