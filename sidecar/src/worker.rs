@@ -4,9 +4,10 @@
 //! Nothing on the path of a request crosses to another worker. `listeners` runs it.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 
+use http::HeaderValue;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
@@ -66,6 +67,8 @@ pub(crate) struct Worker {
 pub(crate) struct Client {
     /// The client's address.
     pub(crate) address: IpAddr,
+    /// The same for `X-Forwarded-For`, formatted by the first request that needs it.
+    pub(crate) address_text: OnceLock<HeaderValue>,
     /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<callboard::mesh::Caller>,
     /// At the edge: the connection from outside.

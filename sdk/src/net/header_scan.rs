@@ -33,13 +33,11 @@ pub fn has_header(headers: &HeaderMap, name: &HeaderName) -> bool {
 #[inline]
 #[must_use]
 pub fn find_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
-    if headers.len() <= SCAN_MAX {
-        headers
-            .iter()
-            .find_map(|(key, value)| (key == name).then_some(value))
-    } else {
-        headers.get(name)
+    // Walking the names alone costs much less than walking them with their values.
+    if headers.keys_len() <= SCAN_MAX && !has_header(headers, name) {
+        return None;
     }
+    headers.get(name)
 }
 
 /// Removes a header in every spelling, because CGI and its descendants read an underscore as a

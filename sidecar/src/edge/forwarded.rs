@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::rules::Networks;
 use crate::clients::outside::{OutsideConnection, address_text};
-use crate::forward::headers::{FORWARDED_FOR, append_forwarded_for};
+use crate::forward::headers::{FORWARDED_FOR, append_forwarded_for, forwarded_address};
 
 static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -82,7 +82,7 @@ pub(super) struct Origin<'a> {
 pub(super) fn set(headers: &mut HeaderMap, origin: Origin<'_>) {
     let connection = origin.connection;
     if connection.is_proxy() {
-        append_forwarded_for(headers, connection.peer());
+        append_forwarded_for(headers, &forwarded_address(connection.peer()));
         headers.insert(&REAL_IP, address_text(origin.client));
     } else {
         headers.insert(&FORWARDED_FOR, connection.peer_text.clone());

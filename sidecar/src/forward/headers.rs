@@ -19,16 +19,20 @@ static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cer
 
 /// Tells the local application who calls: appends the address to `X-Forwarded-For`, and removes
 /// `X-Forwarded-Client-Cert` unless the caller's certificate was verified.
-pub(crate) fn identify_caller(headers: &mut HeaderMap, address: IpAddr, is_verified: bool) {
+pub(crate) fn identify_caller(headers: &mut HeaderMap, address: &HeaderValue, is_verified: bool) {
     append_forwarded_for(headers, address);
     if !is_verified {
         remove_header(headers, &CLIENT_CERT);
     }
 }
 
+/// Returns an address as `X-Forwarded-For` lists it.
+pub(crate) fn forwarded_address(address: IpAddr) -> HeaderValue {
+    HeaderValue::try_from(address.to_canonical().to_string()).expect("an address is a value")
+}
+
 /// Appends an address to `X-Forwarded-For`, and joins its lines.
-pub(crate) fn append_forwarded_for(headers: &mut HeaderMap, address: IpAddr) {
-    let address = address.to_canonical().to_string();
+pub(crate) fn append_forwarded_for(headers: &mut HeaderMap, address: &HeaderValue) {
     let earlier = headers
         .get_all(&FORWARDED_FOR)
         .iter()

@@ -95,7 +95,10 @@ pub(crate) async fn forward(
     // without a verified certificate must not supply `X-Forwarded-Client-Cert`.
     if upstream.shared.is_application() {
         let is_verified = client.caller.is_some();
-        headers::identify_caller(request.headers_mut(), client.address, is_verified);
+        let address = client
+            .address_text
+            .get_or_init(|| headers::forwarded_address(client.address));
+        headers::identify_caller(request.headers_mut(), address, is_verified);
     }
 
     // The HTTP version of the next hop decides the form of the request target and of the headers.

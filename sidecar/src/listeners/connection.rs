@@ -6,7 +6,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -153,6 +153,7 @@ pub(super) async fn serve(
     };
     let client = Arc::new(Client {
         address,
+        address_text: OnceLock::new(),
         caller,
         outside,
         worker,

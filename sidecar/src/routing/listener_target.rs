@@ -144,6 +144,7 @@ impl ListenerTarget {
         {
             let mut client = Client::clone(peer);
             client.address = address;
+            client.address_text.take();
             return Arc::new(client);
         }
         Arc::clone(peer)
