@@ -340,6 +340,13 @@ impl Endpoint {
         self.health
     }
 
+    /// Reports whether it is critical only because checks have timed out. Such an instance gets
+    /// calls while no other is healthy.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
     /// Returns the effective weight for the current health: 0 while critical or drained.
     #[must_use]
     pub fn weight_effective(&self) -> u32 {

@@ -20,6 +20,7 @@
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
 
 mod application;
+mod busy_application;
 mod certificate_files;
 mod chaos;
 mod cold_start;

@@ -273,7 +273,10 @@ impl Upstream {
 
         let targets = self.targets();
         let label = &self.label;
-        if targets.active().any(|member| is_healthy(member)) {
+        if targets
+            .active()
+            .any(|member| is_healthy(member) || member.endpoint().is_busy())
+        {
             if targets.is_known {
                 return None;
             }
