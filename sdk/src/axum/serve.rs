@@ -445,14 +445,15 @@ impl Server {
     async fn finish_in_time(self) {
         let grace = self.drain.grace;
         let patience = grace.saturating_sub(time_to_end_streams(grace));
-        let overdue = self.overdue.clone();
+        // Also cancelled when the server is done: a watch of its health does not count as in flight.
+        let overdue = self.overdue.clone().drop_guard();
 
         let mut finishing = std::pin::pin!(self.finish());
         if tokio::time::timeout(patience, &mut finishing)
             .await
             .is_err()
         {
-            overdue.cancel();
+            drop(overdue);
             finishing.await;
         }
     }
