@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use super::counter::PickCounter;
 use super::guard::{NoEndpoint, PickGuard};
 use super::hash;
-use super::host_name::HostNames;
 use super::localities::{Localities, ShareBasis};
 use super::policy::Policy;
 use super::request::PickRequest;
@@ -71,7 +70,6 @@ pub(super) struct Shared {
     confirmed_at_ms: AtomicU64,
     /// The source of snapshots. Weak, because the source owns the balancer.
     pub(super) source: OnceLock<Weak<dyn SnapshotSource>>,
-    pub(super) host_names: HostNames,
 }
 
 /// The state that a pick reads. Replaced as a whole.
@@ -148,7 +146,6 @@ impl Balancer {
                 has_bounds,
                 confirmed_at_ms: AtomicU64::new(Clock::process().exact()),
                 source: OnceLock::new(),
-                host_names: HostNames::default(),
             }),
         };
 

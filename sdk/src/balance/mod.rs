@@ -39,7 +39,6 @@ mod filter;
 mod group_weight;
 mod guard;
 pub mod hash;
-mod host_name;
 mod localities;
 mod locality;
 #[cfg(test)]
@@ -67,7 +66,6 @@ pub use endpoint_set::EndpointSet;
 pub(crate) use group_weight::{Diversion, GroupWeight, bad_rate};
 pub(crate) use guard::EndListener;
 pub use guard::{NoEndpoint, PickGuard};
-pub(crate) use host_name::{HostName, Lookup};
 pub use owners::Owners;
 #[allow(deprecated, reason = "re-exports a type of earlier releases")]
 pub use picker::Follower;

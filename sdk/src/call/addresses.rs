@@ -12,7 +12,8 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::balance::{Balancer, HostName, Lookup, PickGuard};
+use super::host_name::{HostName, Lookup};
+use crate::balance::{Balancer, PickGuard};
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::net::{ConnectError, LOOKUP_TIMEOUT, Resolver};
 use crate::snapshot::Member;
@@ -48,7 +49,7 @@ impl TriedAddresses {
             earlier.release();
         }
 
-        let name = balancer.host_name(endpoint.stats().key());
+        let name = HostName::of(endpoint, balancer);
         refresh(&name, endpoint).await;
 
         let mut unreachable = Vec::new();

@@ -203,11 +203,11 @@ impl<'a> AttemptLog<'a> {
 
         // Without another endpoint, the retry goes to one that has failed.
         let excluded = if self.has_untried_endpoint() {
-            &self.tried[..]
+            self.tried.iter().map(|key| key.in_log()).collect()
         } else {
-            &[]
+            Vec::new()
         };
-        let bound = repeats_max(service.latest_calls(excluded), || {
+        let bound = repeats_max(service.latest_calls(&excluded), || {
             let members = snapshot.members().iter();
             let in_flight: u64 = members.map(|member| member.stats().in_flight()).sum();
             in_flight as f64 * self.plan.destination.budget.share()

@@ -25,6 +25,7 @@ mod health_paths;
 mod hedge;
 mod hedged_attempt;
 mod histogram;
+mod host_name;
 mod judged_body;
 mod limit;
 mod limiter;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::classify::ResponseClassifier;
 use super::hedge::Hedges;
+use super::host_name::connection_keys;
 use super::limiter::Limiter;
 use super::settings::HttpSettings;
 use crate::balance::Balancer;
@@ -42,6 +43,6 @@ impl<P> Upstream<P> {
         let snapshot = balancer.snapshot();
         let version = snapshot.generation() + u64::from(snapshot.ejections().keys_issued());
         let has_changed = self.version.swap(version, Relaxed) != version;
-        has_changed.then(|| balancer.connection_keys().into_iter().collect())
+        has_changed.then(|| connection_keys(&snapshot))
     }
 }

@@ -17,7 +17,6 @@ use super::failure::Class;
 use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
 use super::recent_calls::{LatestCalls, OutlierCandidate, PeerComparison, RecentCalls};
-use super::stats::EndpointKey;
 use super::weight::Weight;
 
 /// How long a service counts as overloaded after calls timed out everywhere.
@@ -163,9 +162,16 @@ impl EjectionState {
     /// Builds the state for the addresses of one endpoint. Their keys are unique in the whole
     /// service, because they share its connection pool.
     pub(crate) fn for_addresses(&self) -> Self {
+        // Short pauses suit a service with one endpoint, but that may have several addresses.
+        let usual = Ejection::default();
+        let rule = Ejection {
+            pause_base: self.rule.pause_base.max(usual.pause_base),
+            pause_max: self.rule.pause_max.max(usual.pause_max),
+            ..self.rule.clone()
+        };
         Self {
             next_key: Arc::clone(&self.next_key),
-            ..Self::new(self.rule.clone(), self.clock.clone())
+            ..Self::new(rule, self.clock.clone())
         }
     }
 
@@ -241,8 +247,8 @@ impl EjectionState {
         &self.recent
     }
 
-    /// Returns the latest calls to all endpoints but the `excluded` ones.
-    pub(crate) fn latest_calls(&self, excluded: &[EndpointKey]) -> LatestCalls {
+    /// Returns the latest calls to all endpoints but those with the `excluded` keys.
+    pub(crate) fn latest_calls(&self, excluded: &[u32]) -> LatestCalls {
         self.recent.latest(excluded)
     }
 

@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use super::failure::Class;
 use super::history::{Evidence, History};
 use super::response_times::moving_mean;
-use super::stats::EndpointKey;
 
 /// The number of calls that are kept.
 const KEPT: usize = 256;
@@ -144,11 +143,11 @@ impl RecentCalls {
         self.latency_us.load(Relaxed)
     }
 
-    /// Returns the latest calls to all endpoints but the `excluded` ones.
-    pub(super) fn latest(&self, excluded: &[EndpointKey]) -> LatestCalls {
+    /// Returns the latest calls to all endpoints but those with the `excluded` keys.
+    pub(super) fn latest(&self, excluded: &[u32]) -> LatestCalls {
         let failed = self
             .newest_first()
-            .filter(|entry| !excluded.iter().any(|key| entry.is_of(key.in_log())))
+            .filter(|entry| !excluded.iter().any(|key| entry.is_of(*key)))
             .take(LatestCalls::LEN as usize)
             .filter(|entry| entry.class() >= Class::Throttled as u32);
         LatestCalls {

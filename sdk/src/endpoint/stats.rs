@@ -7,8 +7,10 @@
 
 mod judging;
 
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use http::HeaderValue;
 
@@ -88,6 +90,9 @@ pub struct EndpointStats {
     outlier: OutlierState,
     history: Mutex<History>,
     response_times: ResponseTimes,
+    /// The addresses of its host name. Their type is that of `call::host_name`, a later layer,
+    /// because they are endpoints with a balancer themselves.
+    pub(crate) host_name: AssertUnwindSafe<OnceLock<Arc<dyn Any + Send + Sync>>>,
 }
 
 #[derive(Debug, Default)]
@@ -137,6 +142,7 @@ impl EndpointStats {
             outlier: OutlierState::default(),
             history: Mutex::default(),
             response_times: ResponseTimes::default(),
+            host_name: AssertUnwindSafe::default(),
         }
     }
 

@@ -7,6 +7,8 @@
 mod address;
 mod chunk;
 mod connect;
+#[cfg(feature = "tls")]
+mod crypto;
 mod dialer;
 mod discard_body;
 mod file_version;
@@ -38,6 +40,8 @@ pub use address::Address;
 pub use chunk::Chunk;
 pub use connect::ConnectError;
 pub(crate) use connect::open;
+#[cfg(feature = "tls")]
+pub(crate) use crypto::crypto_provider;
 pub use dialer::Stream;
 pub use dialer::{Dialer, Memory, MemoryListener, memory};
 pub use discard_body::discard;
@@ -59,7 +63,7 @@ pub use tls::Tls;
 #[cfg(feature = "check")]
 pub(crate) use tls::versions;
 #[cfg(feature = "tls")]
-pub(crate) use tls::{crypto_provider, signature_methods, spiffe_id};
+pub(crate) use tls::{signature_methods, spiffe_id};
 pub use tls_options::TlsOptions;
 pub use token_file::TokenFile;
 pub use upgraded::UpgradedStream;

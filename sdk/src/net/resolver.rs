@@ -41,7 +41,7 @@ impl Resolver {
     /// # Errors
     /// When there is none, or no server responded in time.
     pub(crate) async fn resolve(&self, host: &str, port: u16) -> io::Result<Resolved> {
-        let mut found = in_time(self.look_up(host, port)).await?;
+        let mut found = in_time(Box::pin(self.look_up(host, port))).await?;
 
         found.addresses.sort_unstable();
         found.addresses.dedup();
@@ -80,7 +80,8 @@ impl Resolver {
     /// When there is no usable record, or no server responded in time.
     #[cfg(feature = "dns")]
     pub(crate) async fn endpoints(&self, name: &str) -> io::Result<Vec<Endpoint>> {
-        in_time(hickory::endpoints(&hickory::build(self)?, name)).await
+        let resolver = Box::new(hickory::build(self)?);
+        in_time(Box::pin(hickory::endpoints(&resolver, name))).await
     }
 }
 

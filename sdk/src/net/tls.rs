@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
@@ -18,6 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::address::without_brackets;
+use super::crypto::crypto_provider;
 use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
 use super::verifier::Verifier;
@@ -53,20 +54,6 @@ macro_rules! signature_methods {
     };
 }
 pub(crate) use signature_methods;
-
-/// Returns the algorithms of all TLS connections: those of ring.
-pub(crate) fn crypto_provider() -> CryptoProvider {
-    #[allow(deprecated, reason = "newer rustls prefers its post-quantum provider")]
-    let mut provider = ring::default_provider();
-
-    // Newer rustls begins with P-384, whose handshake costs several times as much.
-    provider.kx_groups = vec![
-        ring::kx_group::X25519,
-        ring::kx_group::SECP256R1,
-        ring::kx_group::SECP384R1,
-    ];
-    provider
-}
 
 /// Whose certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq)]

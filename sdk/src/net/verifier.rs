@@ -11,7 +11,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use x509_parser::public_key::PublicKey;
 
-use super::tls::crypto_provider;
+use super::crypto::crypto_provider;
 
 /// Small container images have no CAs, and "unknown issuer" would blame the server.
 const NO_ROOTS: &str = "the trust store of this system is empty; install the package \

@@ -1,9 +1,9 @@
 //! The addresses of an endpoint that is registered with a host name.
 //!
 //! They are balanced and judged like the endpoints of a service, by a balancer of their own. Watches,
-//! weights and reports still know one endpoint. `call::addresses` does the lookups and connects.
+//! weights and reports still know one endpoint. `addresses` does the lookups and connects.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -11,48 +11,56 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::balancer::Balancer;
-use super::guard::PickGuard;
-use super::policy::Policy;
-use super::request::PickRequest;
+use crate::balance::{Balancer, PickGuard, PickRequest, Policy};
 use crate::endpoint::{CallRecord, Endpoint, EndpointKey};
 use crate::snapshot::{Member, Snapshot};
 
-/// The host names that a balancer has led calls to, by the key of their endpoint.
-pub(super) type HostNames = Mutex<HashMap<EndpointKey, Arc<HostName>>>;
-
 /// What is known about the host name of one endpoint.
-pub(crate) struct HostName {
+pub(super) struct HostName {
     addresses: Balancer,
     /// None before the first call.
-    pub(crate) lookup: Mutex<Option<Lookup>>,
+    pub(super) lookup: Mutex<Option<Lookup>>,
 }
 
 /// The latest lookup of a name, which may still run.
 #[derive(Clone)]
-pub(crate) struct Lookup {
-    pub(crate) begun: Instant,
-    pub(crate) ended: CancellationToken,
+pub(super) struct Lookup {
+    pub(super) begun: Instant,
+    pub(super) ended: CancellationToken,
     /// From when a call starts the next one.
-    pub(crate) expires: Instant,
+    pub(super) expires: Instant,
     /// Why the last one that ended has failed.
-    pub(crate) error: Option<Arc<str>>,
+    pub(super) error: Option<Arc<str>>,
 }
 
 impl HostName {
+    /// Returns the state of an endpoint of `balancer`. It lasts as long as that endpoint is listed.
+    pub(super) fn of(endpoint: &Member, balancer: &Balancer) -> Arc<Self> {
+        let state = endpoint.stats().host_name.get_or_init(|| {
+            let no_addresses = Arc::new(balancer.snapshot().empty_for_addresses());
+            Arc::new(Self {
+                addresses: Balancer::new(Policy::default(), no_addresses),
+                lookup: Mutex::default(),
+            })
+        });
+        Arc::clone(state)
+            .downcast()
+            .expect("only this function sets the state")
+    }
+
     /// Replaces the addresses. Those that stay keep their statistics and connections.
-    pub(crate) fn set_addresses(&self, addresses: Vec<SocketAddr>) {
+    pub(super) fn set_addresses(&self, addresses: Vec<SocketAddr>) {
         let rows = addresses.into_iter().map(Endpoint::of_address);
         let next = self.addresses.snapshot().next(rows, 1);
         self.addresses.publish(Arc::new(next));
     }
 
-    pub(crate) fn has_addresses(&self) -> bool {
+    pub(super) fn has_addresses(&self) -> bool {
         self.addresses.has_pickers()
     }
 
     /// Picks an address that is not `unreachable`, if possible one that was not `tried`.
-    pub(crate) fn pick(
+    pub(super) fn pick(
         &self,
         tried: &[EndpointKey],
         unreachable: &[EndpointKey],
@@ -97,42 +105,17 @@ impl Rank {
     }
 }
 
-impl Balancer {
-    /// Returns the state of an endpoint's host name.
-    pub(crate) fn host_name(&self, key: EndpointKey) -> Arc<HostName> {
-        let mut names = self.shared.host_names.lock();
-        if let Some(name) = names.get(&key) {
-            return Arc::clone(name);
+/// Returns the keys under which connections to the listed endpoints are pooled: their own, and those
+/// of their addresses.
+pub(super) fn connection_keys(snapshot: &Snapshot) -> HashSet<EndpointKey> {
+    let mut all: HashSet<_> = keys(snapshot).collect();
+    for member in snapshot.members().iter() {
+        let state = member.stats().host_name.get();
+        if let Some(name) = state.and_then(|state| state.downcast_ref::<HostName>()) {
+            all.extend(keys(&name.addresses.snapshot()));
         }
-
-        // Removed endpoints are forgotten in batches, because that visits all others.
-        let snapshot = self.snapshot();
-        if names.len() > 2 * snapshot.members().len() {
-            let listed = keys(&snapshot).filter_map(|key| names.remove_entry(&key));
-            *names = listed.collect();
-        }
-
-        let name = Arc::new(HostName {
-            addresses: Balancer::new(Policy::default(), Arc::new(snapshot.empty_for_addresses())),
-            lookup: Mutex::default(),
-        });
-        names.insert(key, Arc::clone(&name));
-        name
     }
-
-    /// Returns the keys under which connections to the listed endpoints are pooled: their own, and
-    /// those of their addresses.
-    pub(crate) fn connection_keys(&self) -> Vec<EndpointKey> {
-        let names = self.shared.host_names.lock();
-        let mut all = Vec::new();
-        for key in keys(&self.snapshot()) {
-            all.push(key);
-            if let Some(name) = names.get(&key) {
-                all.extend(keys(&name.addresses.snapshot()));
-            }
-        }
-        all
-    }
+    all
 }
 
 fn keys(snapshot: &Snapshot) -> impl Iterator<Item = EndpointKey> {
