@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use callboard_tests::member::{self, Member};
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
@@ -13,11 +14,15 @@ const PAGE: &str = include_str!("../../sdk/docs/shards.md");
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn start(node: &Node, directory: &Path, id: &str) -> Process {
+    start_at(&node.http.address.to_string(), directory, id)
+}
+
+fn start_at(servers: &str, directory: &Path, id: &str) -> Process {
     let mut command = Command::new(binaries::example("sharded_worker"));
     command
         .arg(id)
         .current_dir(directory)
-        .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string());
+        .env("CALLBOARD_HTTP_ADDR", servers);
     Process::start(&mut command)
 }
 
@@ -119,4 +124,61 @@ fn a_worker_that_restarts_during_an_outage_has_its_shards_again() {
     for (before, after) in before.iter().zip(&after) {
         assert!(after.iter().all(|shard| before.contains(shard)));
     }
+}
+
+/// Returns the node of each passing row of the workers.
+fn nodes_of_workers(server: &Member) -> Option<Vec<String>> {
+    let rows = server.get("/v1/health/service/workers?passing")?;
+    let rows = rows.as_array()?.iter();
+    Some(rows.map(|row| member::text(&row["Node"]["Node"])).collect())
+}
+
+#[test]
+#[ignore = "slow: cargo verify"]
+fn the_restart_of_a_server_moves_no_shard() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let directory = temporary.path();
+    let flags = ["-server", "-bootstrap-expect", "3"];
+    let mut servers = ["s1", "s2", "s3"].map(|name| Member::start(name, directory, &flags));
+    servers[1].join(&servers[0]);
+    servers[2].join(&servers[0]);
+    member::wait_for_voters(&servers);
+
+    let addresses = servers
+        .each_ref()
+        .map(|server| server.http.address.to_string());
+    let workers = ["worker-1", "worker-2"].map(|id| start_at(&addresses.join(","), directory, id));
+    let before = divided(workers.each_ref());
+
+    let nodes = wait::until("the workers' nodes", LIMIT, || {
+        nodes_of_workers(&servers[0])
+    });
+    servers.sort_by_key(|server| server.name != nodes[0]);
+    servers[0].process.terminate();
+    servers[0].process.wait(LIMIT);
+    wait::until_true("the workers to move", LIMIT, || {
+        nodes_of_workers(&servers[1]).is_some_and(|now| now.len() == 2 && !now.contains(&nodes[0]))
+    });
+
+    // A new process reads the owners, so that it cannot still have those from before.
+    assert_eq!(owned_shards(&servers[1]), before);
+    servers[0].restart();
+    member::wait_for_voters(&servers);
+    assert_eq!(owned_shards(&servers[1]), before);
+    assert_eq!(divided(workers.each_ref()), before);
+}
+
+/// Returns the shards of the first two workers, as a new client of a server sees them.
+#[tokio::main(flavor = "current_thread")]
+async fn owned_shards(server: &Member) -> [Vec<u32>; 2] {
+    let builder = callboard::Client::builder().server(server.http.address.to_string());
+    let client = builder.build().expect("the address is valid");
+    let mut watch = client.watch("workers").expect("the name is valid");
+    watch.ready(2, LIMIT).await.expect("both workers pass");
+
+    let owners = watch.ownership().current();
+    ["worker-1", "worker-2"].map(|id| {
+        let owner = |shard: &u32| owners.of(format!("shard-{shard}")).map(|owner| owner.id());
+        (0..12).filter(|shard| owner(shard) == Some(id)).collect()
+    })
 }
