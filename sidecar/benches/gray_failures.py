@@ -226,15 +226,17 @@ def envoy(args: argparse.Namespace, caller: Caller) -> list[str]:
 
 def haproxy(args: argparse.Namespace, caller: Caller) -> list[str]:
     scenario = caller.scenario
+    # A request that stays open keeps leastconn away from a hung instance, which works better than a timeout unless all of them hang.
+    timeout = 60 if scenario.fault in ("hung", "stall") and not scenario.standby else caller.peer_timeout()
     lines = ["global", "nbthread 1", "defaults", "timeout connect 2s", "timeout client 60s", "timeout check 2s",
-             "timeout server %dms" % (1000 * caller.peer_timeout()), "retries 2", "option redispatch 1"]
+             "timeout server %dms" % (1000 * timeout), "retries 2", "option redispatch 1"]
     lines += ["mode tcp"] if scenario.tcp else ["mode http", "retry-on conn-failure empty-response" + " response-timeout 503" * scenario.chain]
     lines += ["listen web", "bind 127.0.0.1:%d" % caller.port, "option httpchk GET /health", "option allbackups",
               "balance " + ("leastconn" if scenario.weight == 1 else "roundrobin")]
 
-    # The check passes, so only `rise` keeps a broken instance out: for 30 s, as in Envoy.
+    # Each passing check resets the count of errors, and only `rise` keeps a broken instance out: for 30 s, as in Envoy.
     if scenario.fault and not scenario.chain:
-        lines += ["default-server rise 15 observe layer%d error-limit 5 on-error mark-down" % (4 if scenario.tcp else 7)]
+        lines += ["default-server inter 10s rise 3 observe layer%d error-limit 3 on-error mark-down" % (4 if scenario.tcp else 7)]
     lines += ["server s%d 127.0.0.1:%d weight %d check" % (one.port, one.port, one.weight) + " backup" * (one in caller.standby)
               for one in caller.instances + caller.standby]
     return ["haproxy", "-db", "-f", caller.write("cfg", "\n".join(lines) + "\n")]
