@@ -445,15 +445,14 @@ impl Server {
     async fn finish_in_time(self) {
         let grace = self.drain.grace;
         let patience = grace.saturating_sub(time_to_end_streams(grace));
-        // Also cancelled when the server is done: a watch of its health does not count as in flight.
-        let overdue = self.overdue.clone().drop_guard();
+        let overdue = self.overdue.clone();
 
         let mut finishing = std::pin::pin!(self.finish());
         if tokio::time::timeout(patience, &mut finishing)
             .await
             .is_err()
         {
-            drop(overdue);
+            overdue.cancel();
             finishing.await;
         }
     }
@@ -524,7 +523,7 @@ impl Serving {
         let Self { server, registered } = self;
         server.probes.flight.leave();
         let drain = server.drain;
-        registered.drain_with(drain, server.finish()).await
+        registered.drain_with(drain, server.finish_in_time()).await
     }
 }
 
