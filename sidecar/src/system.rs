@@ -13,6 +13,9 @@ pub(crate) use linux::*;
 
 #[cfg(target_os = "linux")]
 mod linux {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
     use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, socketpair};
 
     use super::{OwnedFd, RangeInclusive, io};
@@ -25,6 +28,13 @@ mod linux {
 
     pub(crate) const HANDOVER_SEND: SendFlags = SendFlags::NOSIGNAL;
     pub(crate) const HANDOVER_RECEIVE: RecvFlags = RecvFlags::CMSG_CLOEXEC;
+
+    /// Keeps other sidecars from choosing a port while the result lives. An abstract socket has the
+    /// same scope as a port, the network namespace, and ends with its process.
+    pub(crate) fn reserve_port(port: u16) -> io::Result<OwnedFd> {
+        let name = SocketAddr::from_abstract_name(format!("callboard-application-port-{port}"))?;
+        Ok(UnixDatagram::bind_addr(&name)?.into())
+    }
 
     /// Connects two sockets that keep messages apart, and report the end of the other process.
     pub(crate) fn handover_pair() -> io::Result<(OwnedFd, OwnedFd)> {
@@ -50,6 +60,11 @@ mod elsewhere {
 
     pub(crate) const HANDOVER_SEND: SendFlags = SendFlags::empty();
     pub(crate) const HANDOVER_RECEIVE: RecvFlags = RecvFlags::empty();
+
+    /// Reserves nothing, because only Linux has abstract sockets.
+    pub(crate) fn reserve_port(_port: u16) -> io::Result<OwnedFd> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Refuses a handover, because the Unix sockets of macOS lack `SOCK_SEQPACKET`.
     pub(crate) fn handover_pair() -> io::Result<(OwnedFd, OwnedFd)> {

@@ -1,7 +1,7 @@
 //! Binds the addresses of the ports, once for each worker.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use super::inherited::Inherited;
 use super::socket::BoundSocket;
 use crate::config::ListenAddress;
 use crate::error::Error;
-use crate::system::{APPLICATION_PORTS, REUSE_PORT_BALANCES};
+use crate::system::REUSE_PORT_BALANCES;
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
@@ -53,34 +53,6 @@ pub(crate) fn bind(
         address: address.to_string(),
         source,
     })
-}
-
-/// Returns a port for the application that is free on all addresses now. It is not held, because
-/// an application without `SO_REUSEADDR` could not bind it then.
-pub(crate) fn free_port() -> Result<u16, Error> {
-    // At random, so that sidecars that start together choose different ports.
-    free_port_from(fastrand::usize(..)).map_err(|source| Error::Listen {
-        what: "the application".to_owned(),
-        address: format!(
-            "a port from {} to {}",
-            APPLICATION_PORTS.start(),
-            APPLICATION_PORTS.end()
-        ),
-        source,
-    })
-}
-
-/// Tries each of [`APPLICATION_PORTS`] once, beginning with the one at `offset`.
-fn free_port_from(offset: usize) -> io::Result<u16> {
-    let count = APPLICATION_PORTS.len();
-    for port in APPLICATION_PORTS.cycle().skip(offset % count).take(count) {
-        let socket = socket2::Socket::new(Domain::IPV4, Type::STREAM, None)?;
-        match socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
-            bound => return bound.map(|()| port),
-        }
-    }
-    Err(io::ErrorKind::AddrInUse.into())
 }
 
 /// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so
@@ -150,23 +122,6 @@ fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundS
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_port_of_an_application_is_not_ephemeral_and_not_in_use() {
-        let first = free_port_from(0).unwrap();
-        let _application = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, first)).unwrap();
-
-        let second = free_port_from(0).unwrap();
-        let ephemeral = if cfg!(target_os = "linux") {
-            32_768..=60_999
-        } else {
-            49_152..=u16::MAX
-        };
-        assert!(
-            !ephemeral.contains(&first) && first < second,
-            "{first}, {second}"
-        );
-    }
 
     #[test]
     fn a_regular_file_is_not_replaced_by_a_socket() {

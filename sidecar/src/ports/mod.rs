@@ -1,5 +1,6 @@
 //! Where clients connect: binding addresses, inheriting sockets, and handing them to a new process.
 
+pub(crate) mod application_port;
 pub(crate) mod bind;
 pub(crate) mod handover;
 pub(crate) mod inherited;

@@ -28,7 +28,8 @@ use crate::admin::{Admin, Events};
 use crate::config::{CallConfig, Config, Policy, Protocol};
 use crate::error::Error;
 use crate::listeners::threads::WorkerPool;
-use crate::ports::bind::{bind, free_port};
+use crate::ports::application_port::ApplicationPort;
+use crate::ports::bind::bind;
 use crate::ports::handover::Predecessor;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
@@ -53,6 +54,7 @@ pub struct Server {
     inbound: Vec<BoundSocket>,
     upstreams: Vec<Vec<BoundSocket>>,
     edge: Option<BoundEdge>,
+    application_port: Option<ApplicationPort>,
     predecessor: Option<Predecessor>,
 }
 
@@ -143,13 +145,14 @@ impl Server {
         inherited.close_rest();
 
         // This comes last, so that none of the sidecar's own ports gets the same number.
-        let application_port = config.chooses_port().then(free_port).transpose()?;
+        let application_port = config.chooses_port().then(ApplicationPort::choose);
+        let application_port = application_port.transpose()?;
 
         let addresses = Addresses {
             admin: admin_address.tcp().unwrap_or(config.admin),
             outbound: outbound_address,
             inbound: inbound_address,
-            application_port,
+            application_port: application_port.as_ref().map(|port| port.number),
             edge: edge
                 .as_ref()
                 .map(|edge| edge.addresses.clone())
@@ -165,6 +168,7 @@ impl Server {
             inbound,
             upstreams,
             edge,
+            application_port,
             predecessor,
         })
     }
@@ -214,6 +218,9 @@ impl Server {
     }
 
     async fn serve(mut self, mut lifecycle: Lifecycle) -> Result<(), Error> {
+        // Held until the end, because an application may close its port and open it again.
+        let _reserved = self.application_port.take();
+
         let drain = self.config.timeouts.drain;
         if self.config.is_named_by_login() && !self.take_name_from_login(&mut lifecycle).await? {
             end_application(&mut lifecycle, drain).await;
