@@ -96,5 +96,7 @@ fn the_first_page_of_the_sidecar_works_with_consul() {
         tools::CONSUL.program().display(),
         consul::ARGUMENTS.join(" ")
     );
+    // Consul sometimes hangs after SIGTERM: https://github.com/hashicorp/consul/issues/12247
+    let rest = rest.replace("kill %1", "kill -KILL %1");
     paste("steps-consul", &format!("{before}{agent}{rest}"));
 }
