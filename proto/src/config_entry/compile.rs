@@ -72,7 +72,7 @@ pub fn compile(entries: &dyn Entries, params: CompileRequest<'_>) -> Result<Chai
     // Adding the start node adds the whole graph. Flattening then merges nested splitters into the
     // outer ones, which can leave the nested ones unreachable.
     let start_node = compiler.add_start_node()?;
-    compiler.flatten_splitters();
+    compiler.flatten_splitters()?;
     remove_unreachable(&start_node, &mut compiler.nodes, &mut compiler.targets);
 
     let service_meta = match entries.entry(EntryKind::ServiceDefaults, params.service) {
@@ -551,7 +551,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Replaces each split that leads to another splitter by that splitter's splits.
-    fn flatten_splitters(&mut self) {
+    fn flatten_splitters(&mut self) -> Result<(), InvalidEntry> {
         let splitter_keys: Vec<String> = self
             .nodes
             .keys()
@@ -562,11 +562,19 @@ impl<'a> Compiler<'a> {
         for key in splitter_keys {
             // Splitters form no cycle, so this terminates.
             while let Some(splits) = self.flatten_one_level(&key) {
+                // Splitters that share their destinations double the splits with each level.
+                if splits.len() > NODES_MAX {
+                    return Err(InvalidEntry(format!(
+                        "discovery chain {:?} has more than {NODES_MAX} nested splits",
+                        self.params.service
+                    )));
+                }
                 if let Some(node) = self.nodes.get_mut(&key) {
                     node.splits = splits;
                 }
             }
         }
+        Ok(())
     }
 
     /// Returns the splits of a node with one level of nested splitters expanded; `None` if no split

@@ -300,3 +300,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn splitters_that_double_their_shares_with_each_level_are_refused() {
+    let mut entries =
+        vec![json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})];
+    for level in 0..40 {
+        let half = |side| json!({"Weight": 50, "Service": format!("{side}{}", level + 1)});
+        for side in ["a", "b"] {
+            entries.push(
+                json!({"Kind": "service-splitter", "Name": format!("{side}{level}"),
+                "Splits": [half("a"), half("b")]}),
+            );
+        }
+    }
+
+    let refusal = Table::of(entries.into())
+        .chain("a0", &ChainRequest::default())
+        .unwrap_err();
+    assert!(refusal.0.contains("more than 10000 nested splits"));
+}

@@ -1,11 +1,11 @@
 //! Compiles the config entries of a service: routes lead to splits, splits to resolvers, and
 //! resolvers to targets.
 //!
-//! Chains of redirects and splits are followed up to a limit, and cycles are refused. Entries that
+//! Chains of redirects and splits are followed to their end, and cycles are refused. Entries that
 //! cannot be followed are an error of the service that uses them; other services are not affected.
 //! Targets in peers are skipped where there is an alternative, and refused otherwise.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use callboard_proto::config_entry::{FailoverTarget, HttpMatch, RouteDestination, ServiceResolver};
@@ -13,7 +13,7 @@ use callboard_proto::spill::{self, Spill};
 
 use super::change::{HeaderChanges, Rewrite};
 use super::entries::Entries;
-use super::error::{DEPTH_MAX, RuleError};
+use super::error::RuleError;
 use super::hash::Hashes;
 use super::matcher::Matcher;
 use super::retry;
@@ -21,14 +21,14 @@ use super::rules::{Action, Algorithm, Branch, Rules, Target};
 use super::split::Split;
 use super::subset::Subset;
 
-/// Maximum number of targets of one service.
-const TARGETS_MAX: usize = 256;
-/// Maximum number of routes of one service.
-const ROUTES_MAX: usize = 1024;
+/// Maximum number of targets of one service, and of shares of one split. A control node accepts no
+/// more.
+const TARGETS_MAX: usize = 10_000;
 /// The weight of a whole split: weights count in steps of 0.01 %.
 const WHOLE_SPLIT: u64 = 10_000;
-/// Maximum number of nested splits. Their weights multiply, and four levels fit into a `u64`.
-const SPLIT_LEVELS_MAX: u32 = 4;
+/// The weight of all calls, of which four nested splits can take exact shares. Deeper ones are
+/// rounded up.
+const ALL_CALLS: u64 = WHOLE_SPLIT.pow(4);
 /// Envoy's defaults for the minimum and maximum number of points on a ring.
 const RING_SIZE_DEFAULTS: (u32, u32) = (1024, 8 << 20);
 
@@ -190,9 +190,6 @@ impl Compiler<'_> {
 
         let mut routes = Vec::new();
         for route in router.iter().flat_map(|router| &router.routes) {
-            if routes.len() >= ROUTES_MAX {
-                return Err(RuleError::too_many("routes", ROUTES_MAX, service));
-            }
             let conditions = route.matches.as_ref();
             let http = conditions.and_then(|conditions| conditions.http.as_ref());
             let destination = route.destination.as_ref().unwrap_or(&default_destination);
@@ -228,14 +225,7 @@ impl Compiler<'_> {
 
     /// Builds an action that divides the calls of a service or subset, and changes nothing else.
     fn action(&mut self, service: &str, subset: &str) -> Result<Action, RuleError> {
-        let all_calls = Branch {
-            weight: 1,
-            target: 0,
-            request: Vec::new(),
-            response: Vec::new(),
-        };
-        let mut branches = Vec::new();
-        self.add_branches(service, subset, &all_calls, 0, &mut branches)?;
+        let branches = self.branches(service, subset)?;
 
         // With a single branch, a call needs no draw.
         let split = if branches.len() > 1 {
@@ -257,78 +247,64 @@ impl Compiler<'_> {
     }
 
     /// Flattens the splitter of `service` and the splitters nested in it, so that a call needs only
-    /// one weighted choice. Appends one branch (a weight, a target and header changes) to
-    /// `branches` for each final destination.
-    ///
-    /// `depth` is the number of splitters that led here. `parent` has the product of their weights,
-    /// and their header changes.
-    fn add_branches(
-        &mut self,
-        service: &str,
-        subset: &str,
-        parent: &Branch,
-        depth: u32,
-        branches: &mut Vec<Branch>,
-    ) -> Result<(), RuleError> {
-        // A splitter applies only to calls that name no subset.
+    /// one weighted choice. Returns one branch (a weight, a target and header changes) for each
+    /// final destination.
+    fn branches(&mut self, service: &str, subset: &str) -> Result<Vec<Branch>, RuleError> {
         let entries = self.entries;
-        let splits = match entries.splitter(service) {
-            Some(splitter) if subset.is_empty() => splitter.splits.as_slice(),
-            _ => &[],
+        let all_calls = Branch {
+            weight: ALL_CALLS,
+            target: 0,
+            request: Vec::new(),
+            response: Vec::new(),
         };
-        let shares: Vec<_> = splits
-            .iter()
-            .map(|split| (weight_of(split.weight), split))
-            .filter(|(weight, _)| *weight > 0)
-            .collect();
+        let mut pending = vec![Share {
+            service,
+            subset,
+            splitters: Vec::new(),
+            branch: all_calls,
+        }];
 
-        // Nothing is split, so all calls that get here go to one target.
-        if shares.is_empty() {
-            let mut branch = parent.clone();
-            branch.target = self.target(service, subset)?;
-            branches.push(branch);
-            return Ok(());
-        }
-        // The depth limit keeps the product of the weights within a `u64`, and also stops a cycle.
-        if depth >= SPLIT_LEVELS_MAX {
-            return Err(RuleError::cycle("splits", service));
-        }
-
-        for (weight, split) in shares {
-            let request = HeaderChanges::new(split.request_headers.as_ref())?;
-            let response = HeaderChanges::new(split.response_headers.as_ref())?;
-            let mut branch = parent.clone();
-            branch.weight = branch.weight.saturating_mul(weight);
-            branch.request.push(request);
-            branch.response.push(response);
-
-            // A split to the service itself means its instances, not the splitter again.
-            let to_service = non_empty_or(&split.service, service);
-            let is_nested = !to_service.eq_ignore_ascii_case(service)
-                && split.service_subset.is_empty()
-                && entries.splitter(to_service).is_some();
-            if is_nested {
-                self.add_branches(to_service, "", &branch, depth + 1, branches)?;
-            } else {
-                // Each level multiplies the weight by up to `WHOLE_SPLIT` (100 %). Scale it as if
-                // every remaining level were a split of 100 %, so that the weights of shallow and
-                // deep branches can be compared.
-                let unused_levels = SPLIT_LEVELS_MAX - 1 - depth;
-                branch.weight = branch.weight.saturating_mul(WHOLE_SPLIT.pow(unused_levels));
-                branch.target = self.target(to_service, &split.service_subset)?;
-                branches.push(branch);
+        let mut branches = Vec::new();
+        while let Some(share) = pending.pop() {
+            let parts = share.divide(entries)?;
+            if parts.is_empty() {
+                let target = self.target(share.service, share.subset)?;
+                branches.push(Branch {
+                    target,
+                    ..share.branch
+                });
             }
 
-            if branches.len() > TARGETS_MAX {
+            // The order of the branches decides where a hash goes, so it is that of the entries.
+            pending.extend(parts.into_iter().rev());
+            if branches.len() + pending.len() > TARGETS_MAX {
                 return Err(RuleError::too_many("shares", TARGETS_MAX, service));
             }
         }
-        Ok(())
+        Ok(branches)
     }
 
     /// Returns the position of the target that a name and a subset lead to. The first call for a
     /// target adds it, with its failover targets.
     fn target(&mut self, name: &str, subset: &str) -> Result<usize, RuleError> {
+        let mut next = self.targets.len();
+        let position = self.position(name, subset)?;
+
+        // A failover adds targets, which may have a failover too.
+        while let Some(added) = self.targets.get(next) {
+            let name = added.service.clone();
+            let subset = added.subset.as_ref().map_or("", Subset::name).to_owned();
+            if let Some(resolver) = self.entries.resolver(spill::split(&name).0) {
+                let wanted = spill::failover(resolver, &subset, self.datacenter);
+                self.targets[next].failover = self.failover(&name, &subset, &wanted, next)?;
+            }
+            next += 1;
+        }
+        Ok(position)
+    }
+
+    /// As [`Self::target`], but a new target has no failover yet.
+    fn position(&mut self, name: &str, subset: &str) -> Result<usize, RuleError> {
         let (name, subset) = self.follow_redirects(name, subset)?;
         let (service, _) = self.split_name(&name);
         let resolver = self.entries.resolver(service);
@@ -345,16 +321,10 @@ impl Compiler<'_> {
             return Err(RuleError::too_many("targets", TARGETS_MAX, service));
         }
 
-        // The target is added before its failover is followed, because that may lead back to it.
         let target = self.resolve(&name, subset, resolver)?;
         let position = self.targets.len();
         self.positions.insert(key, position);
         self.targets.push(target);
-
-        if let Some(resolver) = resolver {
-            let wanted = spill::failover(resolver, subset, self.datacenter);
-            self.targets[position].failover = self.failover(&name, subset, &wanted, position)?;
-        }
         Ok(position)
     }
 
@@ -362,17 +332,16 @@ impl Compiler<'_> {
     fn follow_redirects(&self, name: &str, subset: &str) -> Result<(String, String), RuleError> {
         let mut name = name.to_owned();
         let mut subset = subset.to_owned();
-        let mut visited = Vec::new();
+        let mut visited = HashSet::new();
         loop {
             let key = target_key(&name, &subset);
-            if visited.len() >= DEPTH_MAX || visited.contains(&key) {
+            if !visited.insert(key) {
                 return Err(RuleError::cycle("redirects", spill::split(&name).0));
             }
 
             let Some((to_name, to_subset)) = self.redirect(&name, &subset)? else {
                 return Ok((name, subset));
             };
-            visited.push(key);
             name = to_name;
             subset = to_subset;
         }
@@ -487,12 +456,60 @@ impl Compiler<'_> {
             let to_name = self.name(to_service, non_empty_or(&target.datacenter, &datacenter));
 
             // Redirects and default subsets can lead several entries to the same target.
-            let position = self.target(&to_name, to_subset)?;
+            let position = self.position(&to_name, to_subset)?;
             if position != primary && !positions.contains(&position) {
                 positions.push(position);
             }
         }
         Ok(positions)
+    }
+}
+
+/// A part of the calls on its way through nested splitters.
+struct Share<'a> {
+    service: &'a str,
+    subset: &'a str,
+    /// The services whose splitters have led here.
+    splitters: Vec<&'a str>,
+    /// The weight and the header changes so far.
+    branch: Branch,
+}
+
+impl<'a> Share<'a> {
+    /// The parts into which a splitter divides this share; none if no splitter applies.
+    fn divide(&self, entries: &'a Entries) -> Result<Vec<Self>, RuleError> {
+        // A split to a subset, or to the splitter's own service, means instances.
+        let is_own = |splitter: &&str| splitter.eq_ignore_ascii_case(self.service);
+        let is_final = !self.subset.is_empty() || self.splitters.last().is_some_and(is_own);
+        let Some(splitter) = entries.splitter(self.service).filter(|_| !is_final) else {
+            return Ok(Vec::new());
+        };
+        if self.splitters.iter().any(is_own) {
+            return Err(RuleError::cycle("splits", self.service));
+        }
+
+        let mut parts = Vec::new();
+        for split in splitter
+            .splits
+            .iter()
+            .filter(|split| weight_of(split.weight) > 0)
+        {
+            let mut branch = self.branch.clone();
+            branch.weight = branch.weight.div_ceil(WHOLE_SPLIT) * weight_of(split.weight);
+            branch
+                .request
+                .push(HeaderChanges::new(split.request_headers.as_ref())?);
+            branch
+                .response
+                .push(HeaderChanges::new(split.response_headers.as_ref())?);
+            parts.push(Self {
+                service: non_empty_or(&split.service, self.service),
+                subset: &split.service_subset,
+                splitters: [&self.splitters[..], &[self.service]].concat(),
+                branch,
+            });
+        }
+        Ok(parts)
     }
 }
 

@@ -1,14 +1,11 @@
 //! Why config entries cannot be followed.
 
-/// Maximum number of consecutive redirects.
-pub(super) const DEPTH_MAX: usize = 8;
-
 /// Why config entries cannot be followed. Calls of the service use the previous rules.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RuleError {
-    /// Redirects or splits form a cycle, or are too deep.
-    #[error("{what} of {service} form a cycle or are longer than {DEPTH_MAX} entries")]
+    /// Redirects or splits form a cycle.
+    #[error("{what} of {service} form a cycle")]
     Loop {
         /// Redirects or splits.
         what: &'static str,

@@ -272,6 +272,60 @@ fn failover_is_a_list_of_other_targets() {
     assert_eq!(rules.skipped(), ["failover of web to p9"]);
 }
 
+/// Entries of a kind that lead from `web` by way of `s1`, `s2` and so on to `s300`.
+fn chain(kind: &str, fields: impl Fn(String) -> Value) -> Rules {
+    let name = |n| {
+        if n == 0 {
+            "web".to_owned()
+        } else {
+            format!("s{n}")
+        }
+    };
+    rules((0..300).map(|n| entry(kind, &name(n), fields(name(n + 1)))))
+}
+
+#[test]
+fn chains_of_splits_redirects_and_failovers_are_followed_to_their_end() {
+    let get = Request::get("/").body(()).unwrap();
+    let halves = chain(
+        "service-splitter",
+        |next| json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": next}]}),
+    );
+    let mut calls = [0_u32; 301];
+    for turn in 0..1024 {
+        calls[halves.choose(&CallView::of(&get), None, turn).target] += 1;
+    }
+    for (level, count) in calls[..8].iter().enumerate() {
+        assert!(count.abs_diff(512 >> level) <= 2, "{calls:?}");
+    }
+
+    let redirects = chain(
+        "service-resolver",
+        |next| json!({"Redirect": {"Service": next}}),
+    );
+    let failovers = chain(
+        "service-resolver",
+        |next| json!({"Failover": {"*": {"Service": next}}}),
+    );
+    for rules in [halves, redirects, failovers] {
+        assert_eq!(&*rules.targets().last().unwrap().service, "s300");
+    }
+}
+
+#[test]
+fn a_router_may_have_thousands_of_routes_and_destinations() {
+    let route = |n| {
+        json!({"Match": {"HTTP": {"PathExact": format!("/{n}")}},
+        "Destination": {"Service": format!("s{n}")}})
+    };
+    let routes: Vec<_> = (0..2000).map(route).collect();
+    let rules = rules([entry("service-router", "web", json!({"Routes": routes}))]);
+
+    let get = Request::get("/1999").body(()).unwrap();
+    let chosen = rules.choose(&CallView::of(&get), None, 0);
+    assert_eq!(&*rules.targets()[chosen.target].service, "s1999");
+}
+
 #[test]
 fn invalid_entries_are_refused_with_a_reason() {
     let refused_with = |list: Vec<Value>, part: &str| {
@@ -286,21 +340,6 @@ fn invalid_entries_are_refused_with_a_reason() {
             redirect("b", "web"),
         ],
         "redirects of web form a cycle",
-    );
-    refused_with(
-        (0..20)
-            .map(|n| {
-                redirect(
-                    &if n == 0 {
-                        "web".into()
-                    } else {
-                        format!("s{n}")
-                    },
-                    &format!("s{}", n + 1),
-                )
-            })
-            .collect(),
-        "longer than 8",
     );
     let split = |from: &str, to: &str| {
         entry(
