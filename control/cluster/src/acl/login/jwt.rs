@@ -186,6 +186,8 @@ impl JwtMethod {
         for key in keys.matching(header.kid.as_deref()) {
             let error = match decode::<Map<String, Json>>(proof, key, &validation) {
                 Ok(signed) => {
+                    self.check_unbound_audience(&signed.claims)
+                        .map_err(refused)?;
                     check_times(self, &signed.claims, now).map_err(refused)?;
                     let lists = &self.list_claim_mappings;
                     return Ok(mapped(signed.claims, &self.claim_mappings, lists));
@@ -208,6 +210,22 @@ impl JwtMethod {
             }
         }
         Err(LoginError::UnknownKey)
+    }
+
+    /// A token that names its audience is for that one only (RFC 7519, section 4.1.3).
+    fn check_unbound_audience(&self, claims: &Map<String, Json>) -> Result<(), &'static str> {
+        let has_audience = match claims.get("aud") {
+            None | Some(Json::Null) => false,
+            Some(Json::Array(names)) => !names.is_empty(),
+            Some(_) => true,
+        };
+        if has_audience && self.bound_audiences.is_empty() {
+            return Err(
+                "BearerToken has an audience (claim aud), and the auth method accepts none; add \
+                 that audience to its BoundAudiences",
+            );
+        }
+        Ok(())
     }
 
     fn validation(&self, algorithm: Algorithm) -> Validation {

@@ -66,10 +66,12 @@ fn signing_key(jwk: &Json) -> Option<PublicKey> {
         return None;
     }
 
+    // Some providers pad their base64, against RFC 7515.
+    let number = |name: &str| Some(text(name)?.trim_end_matches('='));
     let key = match text("kty")? {
-        "RSA" => DecodingKey::from_rsa_components(text("n")?, text("e")?),
-        "EC" => DecodingKey::from_ec_components(text("x")?, text("y")?),
-        "OKP" => DecodingKey::from_ed_components(text("x")?),
+        "RSA" => DecodingKey::from_rsa_components(number("n")?, number("e")?),
+        "EC" => DecodingKey::from_ec_components(number("x")?, number("y")?),
+        "OKP" => DecodingKey::from_ed_components(number("x")?),
         _ => return None,
     };
     Some(PublicKey {

@@ -69,6 +69,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), BadSignature> {
         let verified = match (self.scheme, self.key.kind()) {
             (Scheme::Rsa(rsa), DecodingKeyKind::RsaModulusExponent { n, e }) => {
+                let [n, e] = [n, e].map(|number| without_leading_zeros(number));
                 RsaPublicKeyComponents { n, e }.verify(rsa, message, signature)
             }
             (Scheme::Rsa(rsa), DecodingKeyKind::SecretOrDer(key)) => {
@@ -81,6 +82,12 @@ impl Verifier<Vec<u8>> for RingVerifier {
         };
         verified.map_err(|Unspecified| BadSignature::new())
     }
+}
+
+/// Providers written in Java publish the sign byte of a number too, which ring refuses.
+fn without_leading_zeros(number: &[u8]) -> &[u8] {
+    let zeros = number.iter().take_while(|byte| **byte == 0).count();
+    &number[zeros..]
 }
 
 #[cfg(test)]
@@ -107,7 +114,16 @@ mod tests {
         let from_key_set = PublicKeys::from_key_set(file).unwrap();
         assert_eq!(signed.tokens.len(), 9);
 
-        for keys in [from_pem, from_key_set] {
+        // In base64, `AAAA` is three zero bytes.
+        let mut set: serde_json::Value = serde_json::from_slice(file).unwrap();
+        let mut keys = set["keys"].as_array_mut().unwrap().iter_mut();
+        let rsa = keys.find(|key| key["kty"] == "RSA").unwrap();
+        for number in ["n", "e"] {
+            rsa[number] = format!("AAAA{}", rsa[number].as_str().unwrap()).into();
+        }
+        let with_zeros = PublicKeys::from_key_set(set.to_string().as_bytes()).unwrap();
+
+        for keys in [from_pem, from_key_set, with_zeros] {
             let verify = |token: &str| JwtMethod::default().verify(&keys, token, Duration::ZERO);
             for (algorithm, token) in &signed.tokens {
                 assert!(verify(token).is_ok(), "{algorithm}");

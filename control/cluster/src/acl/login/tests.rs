@@ -272,6 +272,24 @@ fn the_unusable_setting_is_named() {
 }
 
 #[test]
+fn without_bound_audiences_only_a_token_without_an_audience_logs_in() {
+    let signer = Signer::new();
+    let keys = PublicKeys::from_pem(std::slice::from_ref(&signer.pem));
+    let verify = |audience: Json| {
+        let proof = signer.proof(|claims| claims["aud"] = audience.clone());
+        JwtMethod::default().verify(&keys, &proof, NOW)
+    };
+
+    for audience in [json!("vault"), json!(["vault"]), json!(7)] {
+        let refusal = verify(audience).unwrap_err().to_string();
+        assert!(refusal.contains("BoundAudiences"), "{refusal}");
+    }
+    for none in [json!(null), json!([])] {
+        verify(none).unwrap();
+    }
+}
+
+#[test]
 fn a_mistyped_rule_is_refused_and_a_stored_one_admits_nobody() {
     let signer = Signer::new();
     let proof = signer.proof(|_| {});
