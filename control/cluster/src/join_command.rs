@@ -63,7 +63,13 @@ async fn run(mut command: Command) -> io::Result<Vec<String>> {
         let errors: String = errors.trim().chars().take(SHOWN_CHARS).collect();
         return Err(io::Error::other(format!("{status}: {errors:?}")));
     }
-    let addresses: Vec<String> = output.split_whitespace().map(str::to_owned).collect();
+
+    // `jq` and the command lines of clouds print their strings in quotes.
+    let addresses: Vec<String> = output
+        .split_whitespace()
+        .map(|word| word.trim_matches(['"', '\'']).to_owned())
+        .filter(|address| !address.is_empty())
+        .collect();
     if addresses.is_empty() {
         return Err(io::Error::other("it printed no address"));
     }
@@ -91,6 +97,10 @@ mod tests {
             ("10.0.0.1", &["10.0.0.1"][..]),
             ("exec=echo a:1  [::1]:2", &["a:1", "[::1]:2"]),
             (r"exec=printf a\nb\tc\n", &["a", "b", "c"]),
+            (
+                r#"exec=echo "a:1" '[::1]' "" "b c""#,
+                &["a:1", "[::1]", "b", "c"],
+            ),
             ("exec=echo $HOME;", &["$HOME;"]),
         ] {
             assert_eq!(addresses(entry).await.unwrap(), expected);
