@@ -68,11 +68,9 @@ impl Releases {
     #[must_use]
     pub fn report(&self, service: &str, id: Option<u64>) -> Option<ReleaseReport> {
         let registry = self.cluster.registry();
-        let unmoved = upgrade::in_resolver(&registry, service);
-        let stored = registry.releases_of(service).iter().map(|row| &**row);
-        let release = unmoved
+        let releases = upgrade::releases_of(&registry, service);
+        let release = releases
             .iter()
-            .chain(stored)
             .rfind(|release| id.is_none_or(|id| release.id == id))?;
 
         Some(self.watches.with(service, |watched| {

@@ -15,6 +15,7 @@ use crate::notes::notes;
 use crate::pace::{estimate, least_time};
 use crate::plan::{ReleasePlan, deadline};
 use crate::release::{Cause, Release, ReleaseState};
+use crate::upgrade;
 use crate::watch::ReleaseWatch;
 
 /// A release of a service.
@@ -194,7 +195,7 @@ impl VersionFigures {
 
 fn earlier(registry: &Registry, release: &Release) -> Vec<ReleaseDecision> {
     let mut earlier = Vec::new();
-    let rows = registry.releases_of(release.service.as_str());
+    let rows = upgrade::releases_of(registry, release.service.as_str());
     for row in rows.iter().filter(|row| row.id <= release.id) {
         let last = (row.id < release.id).then(|| row.decision());
         let decisions = row.earlier.iter().cloned().chain(last);

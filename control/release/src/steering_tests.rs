@@ -1,9 +1,11 @@
 //! What requests do to a release, and where the calls go then.
 
+use std::time::Duration;
+
 use callboard_proto::CheckStatus;
 use callboard_proto::config_entry::EntryKind;
+use callboard_registry::{Author, Command, Outcome};
 use callboard_registry::{ChangedTopics, GlobalKey, PrimaryRow, Registry, Replicate};
-use callboard_registry::{Command, Outcome};
 use serde_json::{Value, json};
 
 use crate::plan::ReleasePlan;
@@ -272,6 +274,47 @@ fn a_release_in_a_resolver_moves_into_a_row() {
         assert!(web.share_of("2").abs_diff(percent) <= 1);
         assert!(upgrade::commands(&web.0, "web").is_none());
     }
+}
+
+#[test]
+fn the_decisions_in_the_history_of_a_resolver_move_with_their_times() {
+    let mut web = Web::with(&["1", "2"]);
+    for (second, id, state, percent) in [
+        (1, 7, "running", 10),
+        (2, 7, "aborted", 0),
+        (3, 9, "running", 10),
+        (4, 9, "running", 50),
+        // Another writer has changed the resolver, which is no decision.
+        (5, 9, "running", 50),
+    ] {
+        let mut resolver = json!({"ConnectTimeout": format!("{second}s")});
+        let fields = json!({"id": id, "plan": {"Version": "2"}, "state": state,
+            "percent": percent, "reason": "", "old": "", "scope": "", "protocol": ""});
+        for (name, value) in fields.as_object().unwrap() {
+            resolver["Meta"][format!("callboard-release-{name}")] = json!(value.to_string());
+        }
+        let author = Author {
+            time: Duration::from_secs(second),
+            ..Author::default()
+        };
+        web.apply(configuration("resolver", resolver).by(Some(author.into())));
+    }
+
+    let unmoved = upgrade::releases_of(&web.0, "web");
+    for command in upgrade::commands(&web.0, "web").unwrap() {
+        web.apply(command);
+    }
+    assert_eq!(web.0.releases_of("web"), unmoved);
+
+    let mut decisions = Vec::new();
+    for row in unmoved {
+        let all = row.earlier.iter().cloned().chain([row.decision()]);
+        decisions.extend(all.map(|it| (row.id, it.percent, it.time_ms)));
+    }
+    assert_eq!(
+        decisions,
+        [(7, 10, 1000), (7, 0, 2000), (9, 10, 3000), (9, 50, 4000)]
+    );
 }
 
 #[test]

@@ -4,16 +4,20 @@
 //! split and its protocol into the user's entries. They come back with every old snapshot, and
 //! steer calls like any other rule until they are moved.
 
+use std::sync::Arc;
+
 use callboard_proto::ServiceName;
 use callboard_proto::config_entry::{
     ConfigEntry, EntryKind, ServiceDefaults, ServiceResolver, Split,
 };
-use callboard_registry::{ChangedTopics, Command, Outcome, Registry, ReleaseCommand};
+use callboard_registry::{
+    ChangedTopics, Command, Outcome, Registry, ReleaseCommand, Subject, Version,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::plan::ReleasePlan;
-use crate::release::{Release, ReleaseState};
+use crate::release::{Release, ReleaseState, following};
 
 /// The beginning of the keys in `Meta`, each of which has one field as JSON.
 const PREFIX: &str = "callboard-release-";
@@ -53,10 +57,53 @@ pub(crate) fn in_resolvers(registry: &Registry) -> impl Iterator<Item = Release>
     })
 }
 
-/// The release that is still stored in the resolver of a service.
-pub(crate) fn in_resolver(registry: &Registry, service: &str) -> Option<Release> {
-    let resolver = resolver(registry, service)?;
-    as_row(resolver, Stored::read(resolver)?)
+/// The releases of a service, oldest first: its rows, or else those that its resolver and the
+/// history of that hold.
+pub(crate) fn releases_of(registry: &Registry, service: &str) -> Vec<Arc<Release>> {
+    let rows = registry.releases_of(service);
+    if !rows.is_empty() {
+        return rows.to_vec();
+    }
+
+    let mut releases = in_history(registry, service);
+    let is_in_effect = resolver(registry, service).and_then(Stored::read).is_some();
+    match releases.last_mut() {
+        Some(last) if is_in_effect => last.in_effect = true,
+        Some(last) if matches!(last.state, ReleaseState::Promoted | ReleaseState::Aborted) => {}
+        // The history does not tell how it ended.
+        _ => return Vec::new(),
+    }
+    releases.into_iter().map(Arc::new).collect()
+}
+
+/// Each decision was a version of the resolver, and has its time from there.
+fn in_history(registry: &Registry, service: &str) -> Vec<Release> {
+    let versions = registry.versions(&Subject::config(EntryKind::ServiceResolver, service));
+    let mut releases: Vec<Release> = Vec::new();
+    for mut next in versions.iter().filter_map(|version| in_version(version)) {
+        let time_ms = next.time_ms;
+        let before = releases.pop_if(|last| last.id == next.id);
+        if let Some(before) = &before {
+            next.time_ms = before.time_ms;
+            next.started_ms = before.started_ms;
+            next.earlier.clone_from(&before.earlier);
+        }
+        releases.push(Release {
+            revision: releases.len() as u64 + 1,
+            in_effect: false,
+            ..following(before.as_ref(), next, time_ms)
+        });
+    }
+    releases
+}
+
+fn in_version(version: &Version) -> Option<Release> {
+    let resolver = serde_json::from_slice(&version.content.as_ref()?.value).ok()?;
+    let time = version.author.as_ref().map(|author| author.time);
+    Some(Release {
+        time_ms: time.unwrap_or_default().as_millis() as u64,
+        ..as_row(&resolver, Stored::read(&resolver)?)?
+    })
 }
 
 /// Returns the commands that move a service's release out of its config entries, where the first
@@ -73,8 +120,10 @@ pub(crate) fn commands(registry: &Registry, service: &str) -> Option<Vec<Command
     // An existing row is kept: it is newer than an entry that was imported, or restored from its
     // history.
     if registry.release(service).is_none() {
-        let release = in_resolver(registry, service)?;
-        commands.push(Command::Release(ReleaseCommand::Put(release.into())));
+        for release in releases_of(registry, service) {
+            let row = Arc::unwrap_or_clone(release).into();
+            commands.push(Command::Release(ReleaseCommand::Put(row)));
+        }
     }
     if has_own_split(registry, service) {
         commands.extend(tried(&mut copy, EntryKind::ServiceSplitter, service, None));

@@ -76,8 +76,10 @@ pub(super) fn releases_survive_in_the_data_directory_and_in_a_snapshot(commit: &
     let decisions = |http: Http| {
         ["bad", "slow"].map(|service| {
             let report = http.get(&format!("/v1/release/{service}")).ok().json();
-            ["Release", "Label", "State", "Percent", "Reason"]
-                .map(|field| report[0]["Current"][field].clone())
+            let earlier = report[0]["Earlier"].as_array().expect("a list");
+            let fields = ["Release", "Label", "State", "Percent", "Reason", "Time"];
+            let all = earlier.iter().chain([&report[0]["Current"]]);
+            Vec::from_iter(all.map(|decision| fields.map(|field| decision[field].clone())))
         })
     };
     let decided = decisions(old.http);
