@@ -72,16 +72,8 @@ pub(crate) enum Watch {
     BlockingQuery,
 }
 
-/// What one watcher has received.
-#[derive(Default)]
-struct Watched {
-    /// When it first saw each revision.
-    seen: Vec<Instant>,
-    /// How many of its queries failed because the leader did not confirm them in time.
-    repeated: usize,
-}
-
-type Watcher = JoinHandle<Result<Watched>>;
+/// Returns when it first saw each revision.
+type Watcher = JoinHandle<Result<Vec<Instant>>>;
 
 pub(crate) async fn measure(
     table: &mut Table,
@@ -131,16 +123,12 @@ pub(crate) async fn measure(
         tokio::try_join!(try_join_all((0..catalog.services).map(change)), memory)?;
     let rate = (catalog.services * seconds) as f64 / begun.elapsed().as_secs_f64();
     let mut delays = Vec::new();
-    let mut repeated = 0;
     for (number, watcher) in watchers.into_iter().enumerate() {
-        let watched = timeout(Duration::from_secs(60), watcher)
+        let seen = timeout(Duration::from_secs(60), watcher)
             .await
             .context("a watcher missed a change")???;
-        repeated += watched.repeated;
         delays.extend(
-            watched
-                .seen
-                .iter()
+            seen.iter()
                 .zip(&acknowledged[number / WATCHERS])
                 .map(|(seen, at)| seen.duration_since(*at)),
         );
@@ -148,14 +136,6 @@ pub(crate) async fn measure(
     delays.sort_unstable();
     let title = format!("scale, {} {name}", catalog.services * WATCHERS);
     table.add(format!("{title}: changes"), "1/s", vec![rate], Aim::None);
-    if let Watch::BlockingQuery = watch {
-        table.add(
-            format!("{title}: failed and repeated"),
-            "",
-            vec![repeated as f64],
-            Aim::None,
-        );
-    }
     for (percent, aim) in [(50, Aim::None), (95, Aim::AtMost(100.0)), (99, Aim::None)] {
         let delay = delays[delays.len() * percent / 100].as_secs_f64() * 1e3;
         table.add(format!("{title}: p{percent}"), "ms", vec![delay], aim);
@@ -174,27 +154,19 @@ async fn query(node: SocketAddr, service: usize, revisions: Range<usize>) -> Res
     let path = format!("/v1/health/service/s{service}");
     let mut index = connection.get(&path).await?.index;
     Ok(tokio::spawn(async move {
-        let mut watched = Watched::default();
-        while watched.seen.len() < revisions.len() {
+        let mut seen = Vec::new();
+        while seen.len() < revisions.len() {
             connection.shrink();
             let reply = connection.get(&format!("{path}?index={index}")).await?;
-
-            // This load overwhelms a small machine, where a query may wait for the busy leader
-            // longer than `rpc_hold_timeout`. A client asks again, and its delay goes on.
-            if reply.status == 500 && reply.body == b"No cluster leader" {
-                watched.repeated += 1;
-                continue;
-            }
-
             ensure!(
                 reply.status == 200,
                 "a blocking query failed: {}",
                 String::from_utf8_lossy(reply.body)
             );
             index = reply.index;
-            note(reply.body, revisions.start, &mut watched.seen)?;
+            note(reply.body, revisions.start, &mut seen)?;
         }
-        Ok(watched)
+        Ok(seen)
     }))
 }
 
@@ -208,15 +180,11 @@ async fn stream(node: SocketAddr, service: usize, revisions: Range<usize>) -> Re
         .await
         .context("the stream does not begin")??;
     Ok(tokio::spawn(async move {
-        let mut watched = Watched::default();
-        while watched.seen.len() < revisions.len() {
-            note(
-                &lines(&mut stream).await?,
-                revisions.start,
-                &mut watched.seen,
-            )?;
+        let mut seen = Vec::new();
+        while seen.len() < revisions.len() {
+            note(&lines(&mut stream).await?, revisions.start, &mut seen)?;
         }
-        Ok(watched)
+        Ok(seen)
     }))
 }
 

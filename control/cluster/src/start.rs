@@ -1,9 +1,9 @@
 //! Starting a node: opens the Raft log and the registry, then starts gossip and the background
 //! tasks.
 //!
-//! Raft and gossip run in the consensus runtime. Everything else stays in the caller's runtime,
-//! also the batching of writes: a batch then changes threads once in each direction, however many
-//! commands it has.
+//! Raft, gossip and read barriers run in the consensus runtime. Everything else stays in the
+//! caller's runtime, also the batching of writes: a batch then changes threads once in each
+//! direction, however many commands it has.
 
 use std::net::SocketAddr;
 use std::panic::resume_unwind;
@@ -106,7 +106,7 @@ impl Cluster {
                 tasks,
                 stop,
             );
-            let cluster = log.into_cluster(gossip, shared, options.leader_wait);
+            let cluster = log.into_cluster(gossip, shared, &consensus_tasks, options.leader_wait);
 
             let id = cluster_id::run(cluster.clone(), id_file, cluster.shared.stop.clone());
             cluster.tasks().duty("cluster id", id);
@@ -277,7 +277,13 @@ impl OpenLog {
     }
 
     /// Builds the handle, and starts the tasks that carry its writes and reads.
-    fn into_cluster(self, gossip: Gossip, shared: Arc<Shared>, leader_wait: Duration) -> Cluster {
+    fn into_cluster(
+        self,
+        gossip: Gossip,
+        shared: Arc<Shared>,
+        consensus_tasks: &Tasks,
+        leader_wait: Duration,
+    ) -> Cluster {
         let status = self.raft.subscribe_changes();
         let forwarder = Forwarder::new(
             self.raft,
@@ -290,7 +296,7 @@ impl OpenLog {
         shared
             .tasks
             .duty("writes", batch::run(forwarder.clone(), received));
-        let read_barriers = ReadBarriers::start(&forwarder, &shared.tasks);
+        let read_barriers = ReadBarriers::start(&forwarder, consensus_tasks);
 
         // Not before the replay of the log has ended: the locks in it were lost long ago.
         self.lock_delays.record_while_leading(status.clone());

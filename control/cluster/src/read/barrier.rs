@@ -2,7 +2,8 @@
 //! the read started.
 //!
 //! A follower asks the leader for the log index to wait for. Reads that arrive while a request is
-//! in flight share the next one.
+//! in flight share the next one. Both servers handle it in their consensus runtime: behind the
+//! requests of clients it would time out, and a busy leader would seem absent.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::error::Error;
-use crate::rpc::ReadGuarantee;
+use crate::rpc::{Lane, ReadGuarantee};
 use crate::tasks::Tasks;
 use crate::write::leader_forwarding::{Forwarder, Leader};
 
@@ -97,9 +98,17 @@ async fn ask_for_all(
     guarantee: ReadGuarantee,
     mut waiting: mpsc::Receiver<Waiting>,
 ) {
+    // Thousands of client agents must not compete with Raft.
+    let is_client_agent = forwarder.feed.is_some();
+    let lane = if is_client_agent {
+        Lane::General
+    } else {
+        Lane::Barrier
+    };
+
     let mut reads = Vec::new();
     while waiting.recv_many(&mut reads, READS_MAX).await > 0 {
-        let index = forwarder.confirm_leader(guarantee).await;
+        let index = forwarder.confirm_leader(guarantee, lane).await;
         for read in reads.drain(..) {
             // A cancelled read has dropped its receiver.
             let _ = read.send(index);

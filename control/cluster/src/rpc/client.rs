@@ -56,6 +56,8 @@ pub(crate) enum Lane {
     RaftToAgent(Rpc),
     /// Checkpoints and comparisons for client agents.
     CheckpointToAgent,
+    /// Read barriers that are sent from the consensus runtime, and served in that of the leader.
+    Barrier,
     /// Everything else.
     General,
 }

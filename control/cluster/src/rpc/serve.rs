@@ -1,8 +1,8 @@
 //! The server for internal requests of other control nodes: accepts connections, limits them, and
 //! finds out by the certificate what the caller may ask for.
 //!
-//! A connection carries either Raft messages or other requests, so its first request decides where
-//! it is served: in the consensus runtime, or in the general one with the requests of clients.
+//! A connection carries either Raft messages, read barriers or other requests, so its first request
+//! decides where it is served: in the consensus runtime, or with the requests of clients.
 
 use std::convert::Infallible;
 use std::io;
@@ -42,6 +42,8 @@ const REQUESTS_MAX: u32 = 8192;
 
 /// How the first request on a connection for Raft messages begins.
 const RAFT_REQUEST: &[u8] = b"POST /internal/raft/";
+/// The same for read barriers; the longer of the two.
+const BARRIER_REQUEST: &[u8] = b"POST /internal/barrier?dedicated";
 
 /// The RPC server of a node before it serves. Connections of other nodes wait until
 /// [`Self::serve`].
@@ -183,9 +185,11 @@ async fn open(service: Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr, 
         }
     };
 
-    let mut stream = BufReader::with_capacity(RAFT_REQUEST.len(), stream);
+    let mut stream = BufReader::with_capacity(BARRIER_REQUEST.len(), stream);
     let runtime = match tokio::time::timeout(IDLE_MAX, stream.fill_buf()).await {
-        Ok(Ok(RAFT_REQUEST)) => &service.consensus_runtime,
+        Ok(Ok(first)) if first.starts_with(RAFT_REQUEST) || first == BARRIER_REQUEST => {
+            &service.consensus_runtime
+        }
         Ok(Ok(_)) => &service.general_runtime,
         // The caller went away, or stayed silent, before its first request.
         Ok(Err(_)) | Err(_) => return,

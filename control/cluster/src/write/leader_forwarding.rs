@@ -462,7 +462,9 @@ impl Forwarder {
         let replaced = async {
             loop {
                 self.until_replaced(term).await;
-                if let Some(index) = self.confirm_leader(ReadGuarantee::Lease).await
+                if let Some(index) = self
+                    .confirm_leader(ReadGuarantee::Lease, Lane::General)
+                    .await
                     && self.wait_applied(index).await.is_ok()
                 {
                     return;
@@ -486,18 +488,19 @@ impl Forwarder {
     /// Has the leader confirm that it leads. Returns the log index up to which a node must apply
     /// entries to show every write acknowledged before the call; `None` when no leader confirms
     /// it.
-    pub(crate) async fn confirm_leader(&self, guarantee: ReadGuarantee) -> Option<u64> {
+    pub(crate) async fn confirm_leader(&self, guarantee: ReadGuarantee, lane: Lane) -> Option<u64> {
         match self.leader() {
             Leader::Local(_) => self.raft.read_barrier(guarantee.into()).await.ok(),
             Leader::Remote(leader) => {
+                // Earlier releases ignore the query, and begin other connections without it.
+                let path = match lane {
+                    Lane::Barrier => "/internal/barrier?dedicated",
+                    _ => "/internal/barrier",
+                };
                 let request = encode(&guarantee);
-                let call = self.client.call(
-                    leader.address,
-                    Lane::General,
-                    "/internal/barrier",
-                    request,
-                    CONFIRM_MAX,
-                );
+                let call = self
+                    .client
+                    .call(leader.address, lane, path, request, CONFIRM_MAX);
                 let response = self.while_leading(leader, LostResponse::Harmless, call);
                 decode::<Result<u64, RequestError>>(&response.await.ok()?)
                     .ok()?
