@@ -29,6 +29,7 @@ mod cut_off;
 mod datacenters;
 mod dead_instances;
 mod decisions;
+mod default_address;
 mod default_ports;
 mod disclosure;
 mod durability;

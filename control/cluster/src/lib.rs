@@ -90,6 +90,7 @@ pub use gossip::{
     MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::{Cluster, View};
+pub use membership::former_address::FormerAddress;
 pub use membership::join::retry_join;
 pub use membership::leave::ForceLeaveError;
 pub use membership::server_info::{Health, ServerHealth, ServerInfo};

@@ -6,9 +6,10 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 /// The files of a data directory, by name; those of the Raft log by their prefix.
-const OWN: [&str; 13] = [
+const OWN: [&str; 14] = [
     "log.redb",
     "lock",
+    "advertise-addr",
     "cluster-id",
     "client-agent.json",
     "members.json",

@@ -31,7 +31,9 @@ use crate::identity::node_uuid;
 use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
 use crate::membership::recovery;
-use crate::membership::{bootstrap, cluster_id, coordinates, join, known_members, reconcile};
+use crate::membership::{
+    bootstrap, cluster_id, coordinates, former_address, join, known_members, reconcile,
+};
 use crate::options::{BootstrapMode, ClusterOptions};
 use crate::read::barrier::ReadBarriers;
 use crate::read::cut_off;
@@ -67,6 +69,9 @@ impl Cluster {
             let log = OpenLog::open(&options, &tasks).await?;
             let local = local_member(&options, log.raft.node_id());
             let network = options.network;
+            if let Some(data_dir) = &options.data_dir {
+                former_address::store(data_dir, network.advertise).await;
+            }
 
             let consensus_tasks = tasks.on(&options.consensus_runtime);
             let stop = CancellationToken::new();

@@ -52,8 +52,8 @@ keys! {
         /// The address of the ports for other nodes, or a template such as `{{ GetPrivateIP }}`.
         /// Default: `"0.0.0.0"`.
         pub(super) bind_addr: Option<String>,
-        /// The address by which other nodes reach this one. Default: `bind_addr`, or an address of
-        /// the host.
+        /// The address by which other nodes reach this one. Default: `bind_addr`, or the private
+        /// address of the host.
         pub(super) advertise_addr: Option<String>,
         /// The tagged address `lan_ipv4` of this node.
         pub(super) advertise_addr_ipv4: Option<String>,

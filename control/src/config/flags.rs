@@ -68,7 +68,7 @@ pub struct AgentFlags {
     /// Address for other nodes [default: 0.0.0.0, with -dev 127.0.0.1]
     #[arg(long, env = "CALLBOARD_BIND")]
     pub bind: Option<String>,
-    /// Address that other nodes use to reach this one [default: the bind address]
+    /// Address that other nodes use to reach this one [default: the bind address, or a private one]
     #[arg(long, env = "CALLBOARD_ADVERTISE")]
     pub advertise: Option<String>,
     /// Address shown to other datacenters

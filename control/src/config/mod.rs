@@ -10,6 +10,7 @@ mod adjust;
 mod auto_encrypt;
 mod cluster;
 mod connect;
+mod default_address;
 mod definitions;
 mod dns;
 mod environment;

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use callboard_cluster::FormerAddress;
 use ipnet::IpNet;
 use nix::unistd::{Group, User};
 
+use super::default_address;
 use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::host::Host;
@@ -108,9 +110,19 @@ fn bind_address(file: &FileConfig, dev: bool, host: &Host) -> Result<IpAddr, Con
     one("bind_addr", file.bind_addr.as_deref(), default.into(), host)
 }
 
-fn advertised_address(file: &FileConfig, bind: IpAddr, host: &Host) -> Result<IpAddr, ConfigError> {
-    let default = if bind.is_unspecified() {
-        host.outward
+fn advertised_address(
+    file: &FileConfig,
+    bind: IpAddr,
+    host: &Host,
+    data_dir: Option<&Path>,
+    warnings: &mut Vec<String>,
+) -> Result<IpAddr, ConfigError> {
+    let is_set = file
+        .advertise_addr
+        .as_ref()
+        .is_some_and(|text| !text.trim().is_empty());
+    let default = if bind.is_unspecified() && !is_set {
+        default_address::choose(host, bind, data_dir.and_then(FormerAddress::read), warnings)
     } else {
         bind
     };
@@ -187,10 +199,12 @@ impl NetSettings {
         file: &FileConfig,
         dev: bool,
         host: &Host,
+        warnings: &mut Vec<String>,
     ) -> Result<NetSettings, ConfigError> {
         let ports = &file.ports;
         let bind = bind_address(file, dev, host)?;
-        let advertise = advertised_address(file, bind, host)?;
+        let data_dir = file.data_dir.as_deref().filter(|_| !dev);
+        let advertise = advertised_address(file, bind, host, data_dir, warnings)?;
         let client = ips(
             "client_addr",
             file.client_addr.as_deref().unwrap_or("127.0.0.1"),

@@ -130,7 +130,7 @@ pub(super) fn resolve(
             .as_ref()
             .map(|domain| domain.trim_matches('.').to_lowercase())
             .filter(|domain| !domain.is_empty()),
-        net: NetSettings::resolve(&file, dev, host)?,
+        net: NetSettings::resolve(&file, dev, host, &mut warnings)?,
         data_dir,
         pid_file: unless_empty(file.pid_file.clone()),
         log: LogSettings::resolve(&file, dev, flags.as_consul, &mut warnings)?,

@@ -10,6 +10,7 @@ pub(crate) mod bootstrap_promise;
 pub(crate) mod cluster_id;
 pub(crate) mod coordinates;
 pub(crate) mod deregister_member;
+pub(crate) mod former_address;
 pub(crate) mod health;
 pub(crate) mod health_history;
 pub(crate) mod join;
