@@ -23,7 +23,7 @@ const NAMES: [&str; 3] = ["s1", "s2", "s3"];
 const FLAGS: [&str; 3] = ["-server", "-bootstrap-expect", "3"];
 
 /// Three servers; the first one leads.
-fn servers(dir: &Path) -> Vec<Member> {
+pub(crate) fn servers(dir: &Path) -> Vec<Member> {
     joined(NAMES.map(|name| Member::start(name, dir, &FLAGS)).into())
 }
 

@@ -2,9 +2,10 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
-//! | `membership`, `join_command`, `default_ports` | forming, joining and leaving a cluster |
+//! | `membership`, `join_command`, `default_ports`, `default_address` | forming, joining and leaving a cluster |
 //! | `identity` | wrong clusters, copied and lost data directories, a lost majority |
 //! | `leader_failure` | leaders that hang, lose their disk or their quorum, or are stopped |
+//! | `pauses`, `renamed` | servers that wake from a pause, or return under other names |
 //! | `durability`, `linear` | acknowledged writes are kept, in one order |
 //! | `client_agent`, `local_state`, `owners` | reads at a client agent; the services of a host |
 //! | `dead_instances`, `full_host` | TTLs at bad moments; draining a host whose disk is full |
@@ -49,9 +50,11 @@ mod node_port;
 mod node_tls;
 mod open_files;
 mod owners;
+mod pauses;
 mod planned_changes;
 mod readable_secrets;
 mod readiness;
+mod renamed;
 mod size;
 mod undisturbed;
 mod upgrade;

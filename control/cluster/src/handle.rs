@@ -21,6 +21,7 @@ use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
 use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
+use crate::pauses::PauseDetector;
 use crate::read::barrier::ReadBarriers;
 use crate::rpc::ReadGuarantee;
 use crate::tasks::Tasks;
@@ -28,9 +29,8 @@ use crate::timings::Timings;
 use crate::watch::Hub;
 use crate::write::batch::Proposal;
 use crate::write::forwarded::ForwardedWrites;
-use crate::write::leader_forwarding::{Forwarder, Leader};
+use crate::write::leader_forwarding::Forwarder;
 use crate::write::lock_delay::LockDelays;
-use crate::write::log_entry;
 use crate::write::quota::Quota;
 
 /// The handle; clones are cheap and share one registry.
@@ -61,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) cut_off: watch::Sender<bool>,
     pub(crate) health_history: HealthHistory,
     pub(crate) events: Mutex<Option<mpsc::Receiver<TimedBroadcast>>>,
+    pub(crate) pauses: PauseDetector,
     pub(crate) quota: Quota,
     pub(crate) commit_timings: Timings,
     pub(crate) forwarded_writes: ForwardedWrites,
@@ -80,7 +81,7 @@ pub struct View {
 
 impl Cluster {
     /// Writes a command. When this returns, the write is on disk at a quorum, and every later read
-    /// on this node shows it.
+    /// on this node shows it. A duty of the leader uses its [term](Self::term) instead.
     ///
     /// # Errors
     /// See [`Error`] for whether the write took effect.
@@ -96,20 +97,6 @@ impl Cluster {
     pub async fn propose_for(&self, caller: Secret, command: Command) -> Result<Outcome, Error> {
         self.propose_with(Some(caller).filter(|_| !self.is_server()), command)
             .await
-    }
-
-    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands
-    /// are never forwarded: another leader may have renewed the TTL in the meantime.
-    pub async fn propose_as_leader(&self, commands: &[Command]) -> Result<(), Error> {
-        let Leader::Local(term) = self.forwarder.leader() else {
-            return Err(Error::NoLeader);
-        };
-        let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
-        self.forwarder
-            .propose(entry, term)
-            .await
-            .map(|_| ())
-            .map_err(|error| Error::Propose(Arc::new(error)))
     }
 
     /// Queues a command for the log and waits for its outcome. A refusal becomes an error.
@@ -278,39 +265,11 @@ impl Cluster {
         self.status.borrow().ready
     }
 
-    /// Waits until [`Cluster::is_leader`] differs from `leads` and returns the new value; `None`
-    /// when the consensus engine has stopped.
-    pub async fn leadership_change(&self, leads: bool) -> Option<bool> {
-        let mut status = self.status.clone();
-        status
-            .wait_for(|status| status.ready != leads)
-            .await
-            .ok()
-            .map(|status| status.ready)
-    }
-
     /// Why this node had to stop its part in the cluster: a running member has the same identity,
     /// or its data is outdated.
     #[must_use]
     pub fn stop_reason(&self) -> Option<String> {
         self.shared.stop_reason.get().cloned()
-    }
-
-    /// Runs `work` anew in each term of this node as the leader, until `stop` is cancelled.
-    pub async fn while_leader<F: Future<Output = ()>>(
-        &self,
-        stop: CancellationToken,
-        work: impl Fn() -> F,
-    ) {
-        let terms = async {
-            while self.leadership_change(false).await.is_some() {
-                tokio::select! {
-                    _ = self.leadership_change(true) => {}
-                    () = work() => {}
-                }
-            }
-        };
-        stop.run_until_cancelled(terms).await;
     }
 
     /// Whether the log of this node was damaged, and a leader has not repaired it yet.

@@ -1,7 +1,7 @@
 //! The replicated registry as the rest of the control node sees it: writes, reads, waiting for
 //! changes, leadership and membership.
 //!
-//! [`Cluster`] is the only handle; no type of the consensus engine or of the gossip library is
+//! [`Cluster`] is the handle; no type of the consensus engine or of the gossip library is
 //! visible outside. A write returns when it is on disk at a quorum and visible on this node.
 //!
 //! It knows nothing of the routes of the HTTP API, of DNS or of health checks: the crates above
@@ -12,6 +12,7 @@
 //! - A new state is published before readers are woken, and before its writer gets a response.
 //! - A write whose response is lost is repeated only if the log shows that it had no effect.
 //! - A command is written only if every node that receives the log has stated that it reads it.
+//! - A duty of the leader writes through a [`LeaderTerm`], and so only in the term that decided.
 //! - Raft and gossip run in a runtime of their own, so that no request delays a heartbeat.
 //!
 //! # The way of a write
@@ -24,6 +25,7 @@
 //! | Module | Responsible for |
 //! | --- | --- |
 //! | `start`, `handle` | building the [`Cluster`], and its interface |
+//! | `leader_term`, `pauses` | the handle of the leader's duties; noticing a pause of this process |
 //! | `write`, `read`, [`watch`] | writes, the freshness of reads, and blocked readers |
 //! | `gossip`, `membership` | which nodes are up, and which of them receive the log and vote |
 //! | `rpc`, `agent` | requests between nodes; client agents without a copy of the registry |
@@ -58,9 +60,11 @@ mod handle;
 mod http2;
 pub mod identity;
 pub mod join_command;
+mod leader_term;
 pub mod links;
 mod membership;
 mod options;
+mod pauses;
 pub mod private_files;
 mod read;
 mod role;
@@ -90,11 +94,13 @@ pub use gossip::{
     MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::{Cluster, View};
+pub use leader_term::LeaderTerm;
 pub use membership::former_address::FormerAddress;
 pub use membership::join::retry_join;
 pub use membership::leave::ForceLeaveError;
 pub use membership::server_info::{Health, ServerHealth, ServerInfo};
 pub use options::{BootstrapMode, ClusterOptions, Network};
+pub use pauses::Pause;
 pub use role::Role;
 pub use rpc::{RpcHandlers, RpcServer, RpcTls};
 pub use upkeep::certificate_expiry::state_expiry;

@@ -35,6 +35,7 @@ use crate::membership::{
     bootstrap, cluster_id, coordinates, former_address, join, known_members, reconcile,
 };
 use crate::options::{BootstrapMode, ClusterOptions};
+use crate::pauses::PauseDetector;
 use crate::read::barrier::ReadBarriers;
 use crate::read::cut_off;
 use crate::rpc::{RpcClient, RpcServer};
@@ -44,6 +45,7 @@ use crate::upkeep::hanging_log;
 use crate::upkeep::operator_log;
 use crate::upkeep::outdated;
 use crate::upkeep::size_monitor;
+use crate::upkeep::stalled_restore;
 use crate::watch::Hub;
 use crate::write::batch;
 use crate::write::forwarded::ForwardedWrites;
@@ -152,8 +154,20 @@ impl Cluster {
             comparison::leader::run(self.clone(), stop()),
         );
         tasks.duty("divergence", comparison::member::run(self.clone(), stop()));
+
+        // In the runtime of the clients' requests, because it is their heartbeats that a pause
+        // holds up.
+        let shared = self.shared.clone();
+        tasks.duty("pauses", async move {
+            shared.stop.run_until_cancelled(shared.pauses.run()).await;
+        });
+
         if self.is_server() {
             tasks.duty("registry size", size_monitor::run(self.clone(), stop()));
+            tasks.duty(
+                "stalled restores",
+                stalled_restore::run(self.clone(), stop()),
+            );
         }
     }
 
@@ -412,6 +426,7 @@ fn shared_state(
         cut_off: tokio::sync::watch::Sender::new(false),
         health_history: HealthHistory::default(),
         events: Mutex::new(Some(events)),
+        pauses: PauseDetector::default(),
         quota: Quota::default(),
         commit_timings: Timings::default(),
         forwarded_writes: ForwardedWrites::default(),

@@ -8,6 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
+use crate::pauses::Pause;
+
 /// The timers of one kind, by key.
 #[derive(Debug)]
 pub struct TtlTimers<K> {
@@ -102,6 +104,26 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
         due
     }
 
+    /// As [`Self::due`], but a timer whose renewal the pause may have held up gets a whole TTL from
+    /// the end of the pause. Other timers keep their time, so that regular pauses cannot prevent
+    /// every expiry.
+    pub fn due_despite(&mut self, pause: Option<Pause>, now: Instant) -> Vec<K> {
+        let mut due = self.due(now);
+        let Some(Pause { ended, length }) = pause else {
+            return due;
+        };
+
+        due.retain(|key| {
+            let Timer { at, ttl, .. } = self.by_key[key];
+            let is_excused = at <= ended + length && now < ended + ttl;
+            if is_excused {
+                self.renew(key, ended);
+            }
+            !is_excused
+        });
+        due
+    }
+
     /// When the next timer fires.
     pub fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
@@ -165,6 +187,27 @@ mod tests {
             starts.map(|(key, seconds)| timers.start(key, Duration::from_secs(seconds), now));
         assert_eq!(sooner, [true, false, false, true, false, true]);
         assert_eq!(timers.due(now + Duration::from_secs(9)), [3, 1, 2]);
+    }
+
+    #[test]
+    fn a_pause_gives_a_new_ttl_to_the_timers_that_ran_out_in_it_or_soon_after() {
+        let begin = Instant::now();
+        let at = |second| begin + Duration::from_secs(second);
+        let mut timers = TtlTimers::default();
+        for ttl in [5, 15, 30] {
+            timers.start(ttl, Duration::from_secs(ttl), begin);
+        }
+
+        let pause = Some(Pause {
+            ended: at(10),
+            length: Duration::from_secs(8),
+        });
+        let mut fired = Vec::new();
+        for second in 10..60 {
+            let due = timers.due_despite(pause, at(second));
+            fired.extend(due.into_iter().map(|ttl| (ttl, second)));
+        }
+        assert_eq!(fired, [(5, 15), (15, 25), (30, 30)]);
     }
 
     proptest! {

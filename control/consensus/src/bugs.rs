@@ -23,13 +23,15 @@ pub enum Bug {
     ForgottenVote,
     /// A leader that is deposed during a write acknowledges it.
     DeposedAcknowledgement,
+    /// A leader that wakes from a pause forwards the expiries of its timers to its successor.
+    StaleExpiry,
 }
 
 static ON: OnceLock<Bug> = OnceLock::new();
 
 impl Bug {
     /// Every bug.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::LostSync,
         Self::StaleRead,
         Self::AppliedTwice,
@@ -38,6 +40,7 @@ impl Bug {
         Self::OverlappingChanges,
         Self::ForgottenVote,
         Self::DeposedAcknowledgement,
+        Self::StaleExpiry,
     ];
 
     /// Enables this bug for the process, unless a bug is already enabled.

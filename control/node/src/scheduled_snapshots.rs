@@ -102,7 +102,7 @@ impl ScheduledSnapshots {
             return;
         };
         let work = async {
-            while self.cluster.leadership_change(false).await.is_some() {
+            while self.cluster.term_change(&mut None).await {
                 let result = self.save_if_due(schedule).await;
                 *self.failure.lock() = result.clone().err();
                 let pause = result.unwrap_or_else(|error| {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, Index, InstanceId, Node, NodeName};
 
 use crate::command::{NodeUpdate, Outcome, Refusal};
@@ -62,16 +63,17 @@ impl Registry {
 
     /// The node with the same id and another name, which this one replaces.
     pub(crate) fn former_self(&self, key: &NodeName, node: &Node) -> Option<&Arc<Node>> {
-        if node.id.is_empty() {
-            return None;
-        }
-        let same = self
-            .node_ids
-            .range((node.id.clone(), NodeName::none())..)
-            .take_while(|(id, _)| *id == node.id);
-        same.map(|(_, other)| other)
-            .find(|other| *other != key)
-            .and_then(|other| self.nodes.get(other))
+        self.nodes_with_id(&node.id)
+            .find(|other| other.name.folded() != *key)
+    }
+
+    /// The nodes with exactly this id; none for an empty one.
+    pub fn nodes_with_id<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+        let id = Text::from(id);
+        self.node_ids
+            .range((id.clone(), NodeName::none())..)
+            .take_while(move |(other, _)| *other == id)
+            .filter_map(|(_, name)| self.nodes.get(name))
     }
 
     /// Returns whether the cluster members see the node as alive.

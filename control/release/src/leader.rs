@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard_cluster::Cluster;
+use callboard_cluster::{Cluster, LeaderTerm};
 use callboard_node::traffic::RefusedReporter;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::traffic::TrafficSummary;
@@ -95,14 +95,20 @@ impl Releases {
 
         // The lock keeps the leader's own decisions from coming between this read and its write.
         let _deciding = self.deciding.lock().await;
-        let registry = self.upgraded(service).await?;
+        // A new leader may still be applying the writes of its predecessor.
+        self.cluster.query(Consistency::Leader).await?;
+        let term = self
+            .cluster
+            .term()
+            .ok_or(callboard_cluster::Error::NoLeader)?;
+        let registry = self.upgraded(&term, service).await?;
         let Some(release) = act(&registry, service, id, action)? else {
             return Ok(None);
         };
 
         let id = release.id;
         if registry.release(service).map(|stored| &**stored) != Some(&release) {
-            self.write(&registry, release).await?;
+            self.write(&term, &registry, release).await?;
         }
         Ok(Some(id))
     }
@@ -111,12 +117,12 @@ impl Releases {
     ///
     /// # Errors
     /// When the decision cannot be written.
-    pub async fn advance(&self, service: &str) -> Result<Option<String>, Error> {
+    pub async fn advance(&self, term: &LeaderTerm, service: &str) -> Result<Option<String>, Error> {
         if !self.cluster.reads_releases(Duration::ZERO).await {
             return Ok(None);
         }
         let _deciding = self.deciding.lock().await;
-        let registry = self.upgraded(service).await?;
+        let registry = self.upgraded(term, service).await?;
         let Some(release) = registry.release(service) else {
             return Ok(None);
         };
@@ -130,7 +136,7 @@ impl Releases {
         } else {
             "cleared".to_owned()
         };
-        self.write(&registry, decided).await?;
+        self.write(term, &registry, decided).await?;
         Ok(Some(words))
     }
 
@@ -138,8 +144,8 @@ impl Releases {
     ///
     /// # Errors
     /// When this node does not lead.
-    pub async fn forget_unused(&self) -> Result<(), Error> {
-        let registry = self.cluster.registry();
+    pub async fn forget_unused(term: &LeaderTerm) -> Result<(), Error> {
+        let registry = term.registry();
         let before_ms = now_ms().saturating_sub(RECORD_KEPT_MS);
         let commands: Vec<Command> = registry
             .releases()
@@ -152,9 +158,7 @@ impl Releases {
                 })
             })
             .collect();
-        if !commands.is_empty() {
-            self.cluster.propose_as_leader(&commands).await?;
-        }
+        term.propose_all(&commands).await?;
         Ok(())
     }
 
@@ -178,7 +182,7 @@ impl Releases {
     }
 
     /// Returns the leader's registry, in which the resolver of the service holds no release.
-    async fn upgraded(&self, service: &str) -> Result<Arc<Registry>, Error> {
+    async fn upgraded(&self, term: &LeaderTerm, service: &str) -> Result<Arc<Registry>, Error> {
         let registry = self.cluster.query(Consistency::Leader).await?.registry;
         let Some(commands) = upgrade::commands(&registry, service) else {
             return Ok(registry);
@@ -195,18 +199,23 @@ impl Releases {
             .into_iter()
             .map(|command| command.by(author.clone()))
             .collect();
-        self.cluster.propose_as_leader(&commands).await?;
+        term.propose_all(&commands).await?;
         info!(service, "moved a release out of the config entries");
         Ok(self.cluster.query(Consistency::Consistent).await?.registry)
     }
 
     /// Writes the row that follows the one in `registry`.
-    async fn write(&self, registry: &Registry, release: Release) -> Result<(), Error> {
+    async fn write(
+        &self,
+        term: &LeaderTerm,
+        registry: &Registry,
+        release: Release,
+    ) -> Result<(), Error> {
         let service = release.service.clone();
         let last = registry.release(service.as_str()).map(|last| &**last);
         let release = following(last, release, now_ms());
         let command = Command::Release(ReleaseCommand::Put(release.clone().into()));
-        self.cluster.propose_as_leader(&[command]).await?;
+        term.propose(command).await?;
 
         // A restore, or another leader, may have come first.
         let after = self.cluster.query(Consistency::Consistent).await?.registry;

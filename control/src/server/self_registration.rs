@@ -6,14 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::Cluster;
 use callboard_cluster::acl::{self, Acl};
 use callboard_cluster::identity::Identity;
+use callboard_cluster::{Cluster, LeaderTerm};
 use callboard_node::datacenters::replication::Replication;
 use callboard_proto::Index;
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::config_entry::ConfigEntry;
-use callboard_registry::{AclTopic, Command, NodeUpdate, Registration, Topic};
+use callboard_registry::{AclCommand, AclTopic, Command, NodeUpdate, Registration, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
@@ -46,13 +46,11 @@ pub(super) async fn keep_registered(
     let mut has_led = false;
 
     loop {
-        let (leads, knows_leader, stopped) = {
+        let term = cluster.term();
+        let leads = term.is_some();
+        let (knows_leader, stopped) = {
             let status = status.borrow_and_update();
-            (
-                status.ready,
-                status.leader.is_some(),
-                status.fatal.is_some(),
-            )
+            (status.leader.is_some(), status.fatal.is_some())
         };
         if stopped || cluster.is_leaving() {
             return;
@@ -66,18 +64,25 @@ pub(super) async fn keep_registered(
         // writes them again whenever the anonymous token is missing.
         let is_seeded = cluster.registry().acl_token(ANONYMOUS).is_some();
         let mut is_acl_written = true;
-        if leads && !(has_led && is_seeded) && acl.is_enabled() {
+        if let Some(term) = &term
+            && !(has_led && is_seeded)
+            && acl.is_enabled()
+        {
             // Written before the node's own row: a client that sees the node can rely on the
             // tokens.
             let management = is_primary
                 .then(|| initial.due(&cluster.registry()))
                 .flatten();
-            is_acl_written = write_built_in_acl(&cluster, &acl, management).await;
+            let seed = acl::seed::command(management, acl::now());
+            let seed = acl.settings().with_secret(&cluster, seed, management).await;
+            is_acl_written = write_built_in_acl(term, seed).await;
         }
 
-        if leads && !has_led {
-            write_config_entries(&cluster, if is_primary { &bootstrap_entries } else { &[] }).await;
-            if let Err(error) = cluster.deregister_former_names().await {
+        if let Some(term) = &term
+            && !has_led
+        {
+            write_config_entries(term, if is_primary { &bootstrap_entries } else { &[] }).await;
+            if let Err(error) = term.deregister_former_name(cluster.local_member()).await {
                 error!(
                     error = &error as &dyn std::error::Error,
                     "could not deregister the former name of this node"
@@ -125,16 +130,10 @@ pub(super) async fn keep_registered(
     }
 }
 
-/// Creates the built-in policies and tokens that are missing, and the management token if a secret
-/// is given. Returns whether the write succeeded.
-async fn write_built_in_acl(
-    cluster: &Cluster,
-    acl: &Acl,
-    management: Option<&acl::Secret>,
-) -> bool {
-    let seed = acl::seed::command(management, acl::now());
-    let seed = acl.settings().with_secret(cluster, seed, management).await;
-    if let Err(error) = cluster.propose(Command::Acl(seed)).await {
+/// Creates the built-in policies and tokens that are missing, and the management token if `seed`
+/// has its secret. Returns whether the write succeeded.
+async fn write_built_in_acl(term: &LeaderTerm, seed: AclCommand) -> bool {
+    if let Err(error) = term.propose(Command::Acl(seed)).await {
         error!(
             error = &error as &dyn std::error::Error,
             "could not write the built-in policies and tokens; retrying"
@@ -174,7 +173,7 @@ fn written(cluster: &Cluster, identity: &Identity) -> bool {
 
 /// Writes the config entries of the configuration whose names do not exist yet. An existing entry
 /// is never changed.
-async fn write_config_entries(cluster: &Cluster, entries: &[ConfigEntry]) {
+async fn write_config_entries(term: &LeaderTerm, entries: &[ConfigEntry]) {
     for entry in entries {
         let body = match serde_json::to_string(entry) {
             Ok(body) => body.into(),
@@ -189,7 +188,7 @@ async fn write_config_entries(cluster: &Cluster, entries: &[ConfigEntry]) {
         };
 
         // An index of zero lets the write succeed only if the entry does not exist.
-        if let Err(error) = cluster
+        if let Err(error) = term
             .propose(Command::ConfigSet {
                 body,
                 cas: Some(Index::ZERO),

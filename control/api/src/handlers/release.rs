@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use callboard_cluster::LeaderTerm;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
-use callboard_release::{Action, Error, ReleasePlan, ReleaseReport};
+use callboard_release::{Action, Error, ReleasePlan, ReleaseReport, Releases};
 use http::Method;
 use tracing::warn;
 
@@ -173,27 +174,30 @@ pub async fn advance_releases(api: Arc<Api>) {
         .is_some()
     {
         // A node that is not in charge drops what it holds in memory about every release.
-        let is_in_charge = api.cluster.is_leader() && !api.replication.is_secondary();
-        let services = if is_in_charge {
-            api.releases.services()
-        } else {
-            Vec::new()
+        let Some(term) = api
+            .cluster
+            .term()
+            .filter(|_| !api.replication.is_secondary())
+        else {
+            api.releases.retain(&[]);
+            failing.clear();
+            continue;
         };
+        let services = api.releases.services();
         api.releases.retain(&services);
         if !services.is_empty() {
             let refused = api.traffic.lock().refused_reporters(Instant::now());
             api.releases.set_refused(&refused);
         }
 
-        if is_in_charge
-            && let Some(Err(error)) = api
-                .stop
-                .run_until_cancelled(api.releases.forget_unused())
-                .await
+        if let Some(Err(error)) = api
+            .stop
+            .run_until_cancelled(Releases::forget_unused(&term))
+            .await
         {
             warn!(%error, "could not remove the releases of former services; retrying");
         }
-        failing = advance_each(&api, services, &failing).await;
+        failing = advance_each(&api, &term, services, &failing).await;
     }
 }
 
@@ -201,12 +205,13 @@ pub async fn advance_releases(api: Arc<Api>) {
 /// is logged only if the service is not among those that `failed_before`.
 async fn advance_each(
     api: &Api,
+    term: &LeaderTerm,
     services: Vec<String>,
     failed_before: &BTreeSet<String>,
 ) -> BTreeSet<String> {
     let mut failing = BTreeSet::new();
     for service in services {
-        let advance = api.releases.advance(&service);
+        let advance = api.releases.advance(term, &service);
         match api.stop.run_until_cancelled(advance).await {
             Some(Ok(Some(decision))) => audit(api, service, decision),
             Some(Err(error)) => {

@@ -10,7 +10,7 @@ use callboard_registry::{AclCommand, AclTopic, Command, Registry, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::Cluster;
+use crate::{Cluster, LeaderTerm};
 
 /// The pause after a failed deletion.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -48,25 +48,24 @@ pub async fn delete_expired_tokens(
     clock: impl Fn() -> Duration,
     stop: CancellationToken,
 ) {
-    let mut status = cluster.subscribe();
-    loop {
-        // `ready` means that this node leads and has applied the writes of all earlier leaders.
-        tokio::select! {
-            () = stop.cancelled() => return,
-            ready = status.wait_for(|status| status.ready) => if ready.is_err() { return },
-        }
+    cluster
+        .while_leader(stop, |term| as_leader(term, &clock))
+        .await;
+}
 
+async fn as_leader(term: LeaderTerm, clock: impl Fn() -> Duration) {
+    loop {
         // Subscribe before reading, so that a token that is created in between is not missed.
-        let mut tokens = cluster.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
-        let (accessors, until_next_expiry) = due(&cluster.registry(), clock());
+        let mut tokens = term.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
+        let (accessors, until_next_expiry) = due(&term.registry(), clock());
         let mut pause = until_next_expiry.unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
 
         if !accessors.is_empty() {
             pause = PAUSE;
             let command = Command::Acl(AclCommand::TokensDelete { accessors });
-            match cluster.propose(command).await {
+            match term.propose(command).await {
                 // The pause was computed from the state before the deletion, so look again.
-                Ok(_) => continue,
+                Ok(()) => continue,
                 Err(error) => {
                     warn!(
                         error = &error as &dyn std::error::Error,
@@ -77,7 +76,6 @@ pub async fn delete_expired_tokens(
         }
 
         tokio::select! {
-            () = stop.cancelled() => return,
             () = tokens.changed() => {}
             () = tokio::time::sleep(pause) => {}
         }

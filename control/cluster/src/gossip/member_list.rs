@@ -4,7 +4,7 @@
 //! other one that went down has failed. An update with a lower incarnation than the known one is
 //! outdated and ignored. The gossip task changes the list; all other code reads copies of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use callboard_proto::NodeName;
@@ -60,6 +60,11 @@ impl Member {
     pub fn is_up(&self) -> bool {
         matches!(self.status, MemberStatus::Alive | MemberStatus::Leaving)
     }
+
+    /// Of several names with one identity, the highest is the present one.
+    fn precedence(&self) -> (bool, u64) {
+        (self.is_up(), self.info.incarnation)
+    }
 }
 
 /// A member, as it is sent to another node.
@@ -92,7 +97,19 @@ impl MemberList {
     pub fn by_raft_id(&self, id: u64) -> Option<&Member> {
         self.members
             .values()
-            .find(|member| member.info.raft_id == id)
+            .filter(|member| member.info.raft_id == id)
+            .max_by_key(|member| member.precedence())
+    }
+
+    /// As [`Self::iter`], but a member that has returned under another name has only that one.
+    pub(crate) fn without_former_names(&self) -> impl Iterator<Item = &Member> {
+        let mut highest = HashMap::new();
+        for member in self.iter() {
+            let known = highest.entry(member.info.raft_id).or_default();
+            *known = member.precedence().max(*known);
+        }
+        self.iter()
+            .filter(move |member| highest[&member.info.raft_id] == member.precedence())
     }
 
     /// The number of members with a status.
@@ -176,6 +193,7 @@ impl MemberList {
             Some(known) if known.status == status => known.since,
             _ => now,
         };
+        let raft_id = info.raft_id;
         self.members.insert(
             info.folded_name(),
             Member {
@@ -185,6 +203,16 @@ impl MemberList {
                 since,
             },
         );
+        self.remove_former_names(raft_id);
+    }
+
+    /// A former name that is down will not return. Listed as failed, it would invite a
+    /// `force-leave` of a running member.
+    fn remove_former_names(&mut self, raft_id: u64) {
+        let present = self.by_raft_id(raft_id).map(Member::precedence);
+        self.members.retain(|_, member| {
+            member.info.raft_id != raft_id || member.is_up() || Some(member.precedence()) == present
+        });
     }
 
     /// Records that gossip found a member up.
@@ -310,6 +338,7 @@ mod tests {
             .unwrap();
         MemberInfo {
             name: name.to_owned(),
+            raft_id: name.to_ascii_lowercase().bytes().map(u64::from).sum(),
             incarnation,
             ..member.info
         }
@@ -317,6 +346,28 @@ mod tests {
 
     fn status(members: &MemberList, name: &str) -> Option<MemberStatus> {
         members.get(name).map(|member| member.status)
+    }
+
+    #[test]
+    fn a_former_name_gives_way_and_is_removed_once_it_is_down() {
+        let now = Instant::now();
+        let former = info("a", 1);
+        let renamed = MemberInfo {
+            raft_id: former.raft_id,
+            ..info("b", 2)
+        };
+        let mut members = MemberList::default();
+        members.member_up(&former, now);
+        let of_another_node = members.clone().failing(&["a"]).rows();
+
+        members.member_up(&renamed, now);
+        assert_eq!(members.by_raft_id(former.raft_id).unwrap().info, renamed);
+        assert_eq!(members.without_former_names().count(), 1);
+
+        members.member_down(&former, now);
+        members.merge(of_another_node, now);
+        assert_eq!(status(&members, "a"), None);
+        assert_eq!(status(&members, "b"), Some(MemberStatus::Alive));
     }
 
     #[test]

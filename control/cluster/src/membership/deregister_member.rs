@@ -5,42 +5,49 @@
 
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, Node, NodeName};
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
-use futures_util::future::try_join_all;
+use callboard_registry::{Command, Missing, NodeUpdate, Outcome, Prune, Registration, Registry};
 use tracing::info;
 
 use crate::error::Error;
-use crate::handle::Cluster;
+use crate::gossip::MemberInfo;
+use crate::leader_term::LeaderTerm;
 
-impl Cluster {
-    /// Removes the nodes that have the id of this one under another name: it was renamed while it
-    /// was stopped. They would keep the id reserved, and their services passing. On the leader.
+impl LeaderTerm {
+    /// Removes the node that has the id of `member` under another name: the member was renamed
+    /// while it was stopped. That node would keep the id reserved, and its services passing.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn deregister_former_names(&self) -> Result<(), Error> {
-        let own = self.local_member();
+    pub async fn deregister_former_name(&self, member: &MemberInfo) -> Result<(), Error> {
         let registry = self.registry();
-        let is_former = |node: &Node| {
-            *node.id == *own.node_id && !node.name.as_str().eq_ignore_ascii_case(&own.name)
-        };
-        let former: Vec<_> = registry.nodes().filter(|node| is_former(node)).collect();
-        for node in former {
-            info!(node = %node.name, "deregistering the former name of this node");
+        let members = self.gossip().members();
+        let former = registry
+            .nodes_with_id(&member.node_id)
+            .filter(|node| !node.name.as_str().eq_ignore_ascii_case(&member.name));
+        for node in former.collect::<Vec<_>>() {
+            // Two running hosts that were given one `node_id` must not remove each other in turn.
+            let holder = members.get(node.name.as_str()).filter(|it| it.is_up());
+            if holder.is_some_and(|it| it.info.raft_id != member.raft_id) {
+                continue;
+            }
+            info!(node = %node.name, member = member.name, "deregistering the former name of a member");
             self.deregister_member(&node.name).await?;
         }
         Ok(())
     }
 
-    /// Removes a node with everything that its agent keeps registered. On the leader.
+    /// Removes a node with everything that its agent keeps registered.
     ///
     /// # Errors
     /// See [`Error`]. A part may be removed; the node then still has the identity of the member.
     pub(crate) async fn deregister_member(&self, node: &NodeName) -> Result<(), Error> {
         let Removal { first, last } = removal(&self.registry(), node);
-        try_join_all(first.into_iter().map(|command| self.propose(command))).await?;
-        self.propose(last).await?;
-        Ok(())
+        for outcome in self.propose_all(&first).await? {
+            if let Outcome::Refused(refusal) = outcome {
+                return Err(refusal.into());
+            }
+        }
+        self.propose(last).await
     }
 }
 
@@ -120,7 +127,7 @@ mod tests {
 
     use super::*;
     use crate::identity::alive_check;
-    use callboard_registry::{ChangedTopics, Outcome};
+    use callboard_registry::ChangedTopics;
 
     fn apply(registry: &mut Registry, command: Command) {
         let outcome = registry.apply(command, &mut ChangedTopics::default());

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use callboard_consensus::{Follower, Status};
 use callboard_proto::api::query::Consistency;
-use callboard_registry::{AutopilotCommand, AutopilotRow, AutopilotSettings, Command, Topic};
+use callboard_registry::{AutopilotRow, AutopilotSettings, Topic};
 
 use super::server_info::{Health, ServerHealth, ServerInfo};
 use crate::error::Error;
@@ -125,18 +125,6 @@ impl Cluster {
             servers,
             settled: status.settled,
         })
-    }
-
-    /// Writes the initial autopilot settings, on the leader, unless the registry contains some.
-    pub(crate) async fn write_initial_autopilot(
-        &self,
-        initial: &AutopilotSettings,
-    ) -> Result<(), Error> {
-        if self.registry().autopilot().is_none() {
-            self.propose(Command::Autopilot(AutopilotCommand::Begin(initial.clone())))
-                .await?;
-        }
-        Ok(())
     }
 }
 

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use crate::gossip::{Broadcast, JoinError, Member, MemberStatus};
 use crate::handle::Cluster;
+use crate::leader_term::LeaderTerm;
 use crate::rpc::{LeaderRequest, RequestError};
 
 /// How long each step may take.
@@ -190,15 +191,17 @@ impl Cluster {
         let _ = tokio::time::timeout(STEP_MAX, updated).await;
         Ok(())
     }
+}
 
-    /// Removes a member, on the leader: marks it as leaving in gossip, removes it from the Raft
+impl LeaderTerm {
+    /// Removes a member: marks it as leaving in gossip, removes it from the Raft
     /// cluster, and deregisters its node from the catalog if `node` gives its name and node id.
     pub(crate) async fn remove_member(
         &self,
         raft_id: u64,
         node: Option<(NodeName, String)>,
     ) -> Result<(), RequestError> {
-        let member = self.members().by_raft_id(raft_id).cloned();
+        let member = self.gossip().members().by_raft_id(raft_id).cloned();
         if let Some(member) = member.filter(|member| member.status == MemberStatus::Alive) {
             // The member's own announcement may not have arrived; without one, the leader would
             // admit it again.
@@ -209,8 +212,8 @@ impl Cluster {
                 incarnation,
                 prune: false,
             };
-            let mut members = self.gossip.subscribe();
-            self.gossip
+            let mut members = self.gossip().subscribe();
+            self.gossip()
                 .broadcast(leave)
                 .await
                 .map_err(|error| RequestError::Failed(error.to_string()))?;
@@ -238,7 +241,7 @@ impl Cluster {
     /// Removes a node from the Raft cluster, unless it is unknown there or the only voter.
     pub(crate) async fn remove_from_raft(&self, raft_id: u64) -> Result<(), RequestError> {
         let (known, last) = {
-            let status = self.status.borrow();
+            let status = self.status();
             let contains =
                 |peers: &[callboard_consensus::Peer]| peers.iter().any(|peer| peer.id == raft_id);
             let voter = contains(&status.voters);
@@ -250,8 +253,7 @@ impl Cluster {
         if !known || last {
             return Ok(());
         }
-        self.forwarder
-            .raft
+        self.raft()
             .remove(raft_id)
             .await
             .map_err(|error| RequestError::from(&error))

@@ -12,17 +12,18 @@ use std::time::{Duration, Instant};
 use callboard_consensus::{Peer, Status};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::{CheckStatus, NodeName};
-use callboard_registry::{AutopilotSettings, Command, NodeUpdate, Registration};
+use callboard_registry::{AutopilotCommand, AutopilotSettings, Command, NodeUpdate, Registration};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::autopilot::{self, Action};
 use crate::error::Error;
-use crate::gossip::{Member, MemberInfo, MemberList, MemberRole, MemberStatus};
+use crate::gossip::{Broadcast, Member, MemberInfo, MemberList, MemberRole, MemberStatus};
 use crate::handle::Cluster;
 use crate::identity::{
     ALIVE, CONSUL_SERVICE, NOT_LIVE, alive_check, node_row, serf_health, server_instance,
 };
+use crate::leader_term::LeaderTerm;
 use crate::rpc::PeerAddress;
 
 /// The interval between two rounds when nothing changes.
@@ -67,23 +68,25 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let mut member_list = cluster.gossip.subscribe();
-    let mut status = cluster.status.clone();
-    let mut leading_since: Option<Instant> = None;
+    let mut term = cluster.term();
+    let mut leading_since = Instant::now();
     let mut memory = Memory::default();
 
     loop {
         // Every node needs the addresses; only the leader changes anything.
         let members = member_list.borrow_and_update().clone();
         update_addresses(&cluster, &members);
-        let leads = {
-            let status = status.borrow_and_update();
-            memory.note_voter_names(&members, &status);
-            status.ready
-        };
+        memory.note_voter_names(&members, &cluster.status());
 
-        leading_since = leads.then(|| leading_since.unwrap_or_else(Instant::now));
-        let complete = if let Some(since) = leading_since {
-            round_as_leader(&cluster, &members, &mut memory, &initial_autopilot, since).await
+        let complete = if let Some(term) = term.as_ref().filter(|term| !term.is_over()) {
+            round_as_leader(
+                term,
+                &members,
+                &mut memory,
+                &initial_autopilot,
+                leading_since,
+            )
+            .await
         } else {
             cluster.shared.health_history.clear();
             true
@@ -99,120 +102,13 @@ pub(crate) async fn run(
         tokio::select! {
             () = stop.cancelled() => return,
             changed = member_list.changed() => if changed.is_err() { return },
-            changed = status.wait_for(|status| status.ready != leads) => {
-                if changed.is_err() {
+            is_running = cluster.term_change(&mut term) => {
+                if !is_running {
                     return;
                 }
+                leading_since = Instant::now();
             }
             () = tokio::time::sleep(if complete { INTERVAL } else { RETRY }) => {}
-        }
-    }
-}
-
-/// Runs one round in which the leader brings the Raft cluster and the catalog in step with the
-/// member list of gossip. Returns whether nothing is left to do.
-async fn round_as_leader(
-    cluster: &Cluster,
-    members: &MemberList,
-    memory: &mut Memory,
-    initial_autopilot: &AutopilotSettings,
-    leading_since: Instant,
-) -> bool {
-    let mut complete = true;
-
-    // An earlier leader may have ended in the middle of a change of the voters.
-    if !cluster.status.borrow().settled {
-        let finished = cluster.forwarder.raft.finish_change().await;
-        complete &= succeeded(
-            finished,
-            "completing a change of the voters failed; retrying",
-        );
-    }
-
-    memory
-        .first_seen
-        .retain(|id, _| members.by_raft_id(*id).is_some());
-    for member in members.iter() {
-        let first_seen = memory.first_seen.entry(member.info.raft_id);
-        let seen_for = first_seen.or_insert_with(Instant::now).elapsed();
-        complete &= reconcile(cluster, member, seen_for).await;
-    }
-
-    // The loop above cannot see members that have disappeared from the list.
-    for info in memory.previous.values() {
-        if members.get(&info.name).is_none() {
-            complete &= remove(cluster, info).await;
-        }
-    }
-
-    let written = cluster.write_initial_autopilot(initial_autopilot).await;
-    complete &= succeeded(
-        written,
-        "writing the initial autopilot settings failed; retrying",
-    );
-    complete &= run_autopilot(cluster, members, &memory.voter_names).await;
-
-    // A new leader may have just started, so its member list counts as complete only after a while.
-    if leading_since.elapsed() > GRACE {
-        complete &= fail_unlisted_nodes(cluster, members).await;
-    }
-    if leading_since.elapsed() > UNLISTED_MAX {
-        remove_unlisted_learners(cluster, members).await;
-    }
-    complete
-}
-
-/// Promotes or removes a server if `autopilot` says so. Returns whether nothing is left to do now.
-async fn run_autopilot(
-    cluster: &Cluster,
-    members: &MemberList,
-    names: &HashMap<u64, String>,
-) -> bool {
-    let registry = cluster.registry();
-    let Some(row) = registry.autopilot() else {
-        return false;
-    };
-    // Assessing the health also records since when each server has had its status. So it is done in
-    // every round, although the report is not needed here.
-    if cluster.local_health().is_err() {
-        return false;
-    }
-
-    let status = cluster.status();
-    let replaced = autopilot::replaced_voters(&status, members, names);
-    let name = |id| {
-        members
-            .by_raft_id(id)
-            .map(|member| member.info.name.clone())
-            .or_else(|| names.get(&id).cloned())
-    };
-
-    // One change at a time: after each, the next round decides on the new state.
-    match autopilot::next_action(&status, members, &row.settings, &replaced, Instant::now()) {
-        None => true,
-        Some(Action::Promote(id)) => {
-            info!(server = name(id), "promoting a server to voter");
-            succeeded(
-                cluster.forwarder.raft.promote(id).await,
-                "promoting a server failed; retrying",
-            );
-            false
-        }
-        Some(Action::Remove(id)) => {
-            let reason = if replaced.contains(&id) {
-                "it returned without its data"
-            } else {
-                "it failed"
-            };
-            warn!(
-                server = name(id),
-                reason, "removing a server from the voters"
-            );
-            succeeded(
-                cluster.remove_from_raft(id).await,
-                "removing a failed server failed; retrying",
-            );
-            false
         }
     }
 }
@@ -223,7 +119,7 @@ fn update_addresses(cluster: &Cluster, members: &MemberList) {
     // A voter counts as a server, even if it describes itself as a client agent.
     let is_voter = |id: u64| status.voters.iter().any(|voter| voter.id == id);
     let known: HashMap<u64, PeerAddress> = members
-        .iter()
+        .without_former_names()
         .filter(|member| member.status != MemberStatus::Left)
         .map(|member| {
             let id = member.info.raft_id;
@@ -245,41 +141,156 @@ fn update_addresses(cluster: &Cluster, members: &MemberList) {
     cluster.forwarder.client.close_idle_except(&addresses);
 }
 
+/// Runs one round in which the leader brings the Raft cluster and the catalog in step with the
+/// member list of gossip. Returns whether nothing is left to do.
+async fn round_as_leader(
+    term: &LeaderTerm,
+    members: &MemberList,
+    memory: &mut Memory,
+    initial_autopilot: &AutopilotSettings,
+    leading_since: Instant,
+) -> bool {
+    let mut complete = true;
+
+    // An earlier leader may have ended in the middle of a change of the voters.
+    if !term.status().settled {
+        let finished = term.raft().finish_change().await;
+        complete &= succeeded(
+            finished,
+            "completing a change of the voters failed; retrying",
+        );
+    }
+
+    memory
+        .first_seen
+        .retain(|id, _| members.by_raft_id(*id).is_some());
+    // Gossip needs a few seconds to find out that the former name of a member is down.
+    for member in members.without_former_names() {
+        let first_seen = memory.first_seen.entry(member.info.raft_id);
+        let seen_for = first_seen.or_insert_with(Instant::now).elapsed();
+        complete &= reconcile(term, member, seen_for).await;
+    }
+
+    // The loop above cannot see members that have disappeared from the list. One that has only
+    // changed its name keeps its place.
+    for info in memory.previous.values() {
+        if members.get(&info.name).is_none() && members.by_raft_id(info.raft_id).is_none() {
+            complete &= remove(term, info).await;
+        }
+    }
+
+    if term.registry().autopilot().is_none() {
+        let begin = AutopilotCommand::Begin(initial_autopilot.clone());
+        complete &= succeeded(
+            term.propose(Command::Autopilot(begin)).await,
+            "writing the initial autopilot settings failed; retrying",
+        );
+    }
+    complete &= run_autopilot(term, members, &memory.voter_names).await;
+
+    // A new leader may have just started, so its member list counts as complete only after a while.
+    if leading_since.elapsed() > GRACE {
+        complete &= fail_unlisted_nodes(term, members).await;
+    }
+    if leading_since.elapsed() > UNLISTED_MAX {
+        remove_unlisted_learners(term, members).await;
+    }
+    complete
+}
+
+/// Promotes or removes a server if `autopilot` says so. Returns whether nothing is left to do now.
+async fn run_autopilot(
+    term: &LeaderTerm,
+    members: &MemberList,
+    names: &HashMap<u64, String>,
+) -> bool {
+    let registry = term.registry();
+    let Some(row) = registry.autopilot() else {
+        return false;
+    };
+    if !term.record_server_health() {
+        return false;
+    }
+
+    let status = term.status();
+    let replaced = autopilot::replaced_voters(&status, members, names);
+    let name = |id| {
+        members
+            .by_raft_id(id)
+            .map(|member| member.info.name.clone())
+            .or_else(|| names.get(&id).cloned())
+    };
+
+    // One change at a time: after each, the next round decides on the new state.
+    match autopilot::next_action(&status, members, &row.settings, &replaced, Instant::now()) {
+        None => true,
+        Some(Action::Promote(id)) => {
+            info!(server = name(id), "promoting a server to voter");
+            succeeded(
+                term.raft().promote(id).await,
+                "promoting a server failed; retrying",
+            );
+            false
+        }
+        Some(Action::Remove(id)) => {
+            let reason = if replaced.contains(&id) {
+                "it returned without its data"
+            } else {
+                "it failed"
+            };
+            warn!(
+                server = name(id),
+                reason, "removing a server from the voters"
+            );
+            succeeded(
+                term.remove_from_raft(id).await,
+                "removing a failed server failed; retrying",
+            );
+            false
+        }
+    }
+}
+
 /// Does what the status of a member requires. Returns whether nothing is left to do.
-async fn reconcile(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
-    let local = member.info.raft_id == cluster.node_id();
+async fn reconcile(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
+    let local = member.info.raft_id == term.local_member().raft_id;
     match member.status {
-        MemberStatus::Alive if local => update_address(cluster, &member.info).await,
+        MemberStatus::Alive if local => update_address(term, &member.info).await,
         MemberStatus::Alive => {
-            let admitted = admit(cluster, member, seen_for).await;
-            register(cluster, member).await && admitted
+            let admitted = admit(term, member, seen_for).await;
+            register(term, member).await && admitted
         }
         MemberStatus::Leaving => true,
         MemberStatus::Failed | MemberStatus::Left if local => true,
         MemberStatus::Failed
-            if cluster
-                .gossip
+            if term
+                .gossip()
                 .statement(member.info.raft_id)
                 .is_some_and(|stated| stated.terminated) =>
         {
+            let leave = Broadcast::Leave {
+                name: member.info.name.clone(),
+                incarnation: member.info.incarnation,
+                prune: false,
+            };
             succeeded(
-                cluster.force_leave(&member.info.name, false).await,
+                term.gossip().broadcast(leave).await.map(drop),
                 "removing a stopped member failed; retrying",
             )
         }
-        MemberStatus::Failed => fail(cluster, &member.name).await,
-        MemberStatus::Left => remove(cluster, &member.info).await,
+        MemberStatus::Failed => fail(term, &member.name).await,
+        MemberStatus::Left => remove(term, &member.info).await,
     }
 }
 
 /// Adds a member to the Raft cluster, unless it is a client agent without a copy of the registry.
 /// Returns whether nothing is left to do; that is also so for a member that is refused.
-async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
+async fn admit(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
     let info = &member.info;
-    let stated = cluster.gossip.statement(info.raft_id);
+    let stated = term.gossip().statement(info.raft_id);
     if stated.as_ref().is_some_and(|statement| statement.observes) {
         // A client agent gets no log, but it may have been a learner before its upgrade.
-        let removed = cluster.remove_from_raft(info.raft_id).await;
+        let removed = term.remove_from_raft(info.raft_id).await;
         return succeeded(
             removed,
             "removing a client agent from the Raft cluster failed; retrying",
@@ -292,13 +303,13 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
     if stated.is_none() && !info.is_server() && seen_for < STATEMENT_WAIT {
         return false;
     }
-    if find_peer(&cluster.status(), info.raft_id).is_some() {
-        return update_address(cluster, info).await;
+    if find_peer(&term.status(), info.raft_id).is_some() {
+        return update_address(term, info).await;
     }
 
     // Two servers with `bootstrap` have each begun a log of their own, and the two cannot be
     // merged.
-    let own_role = cluster.local_member().role;
+    let own_role = term.local_member().role;
     if let (
         MemberRole::Server {
             bootstrap: true, ..
@@ -316,12 +327,12 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         return true;
     }
 
-    let theirs = cluster
-        .gossip
+    let theirs = term
+        .gossip()
         .statement(info.raft_id)
         .map(|statement| statement.cluster)
         .unwrap_or_default();
-    if !theirs.is_empty() && theirs != cluster.id() {
+    if !theirs.is_empty() && theirs != term.cluster_id() {
         warn!(
             member = info.name,
             cluster = theirs,
@@ -336,22 +347,22 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         address: info.rpc.to_string(),
     };
     succeeded(
-        cluster.forwarder.raft.admit(peer).await,
+        term.raft().admit(peer).await,
         "adding a member to the Raft cluster failed; retrying",
     )
 }
 
 /// Corrects the address of a member in the Raft cluster.
-async fn update_address(cluster: &Cluster, info: &MemberInfo) -> bool {
+async fn update_address(term: &LeaderTerm, info: &MemberInfo) -> bool {
     let address = info.rpc.to_string();
-    match find_peer(&cluster.status(), info.raft_id) {
+    match find_peer(&term.status(), info.raft_id) {
         Some(known) if known.address != address => {
             let peer = Peer {
                 id: info.raft_id,
                 address,
             };
             succeeded(
-                cluster.forwarder.raft.readdress(peer).await,
+                term.raft().readdress(peer).await,
                 "updating a member's address failed; retrying",
             )
         }
@@ -375,8 +386,8 @@ fn succeeded<E: std::error::Error + 'static>(result: Result<(), E>, message: &'s
     result.is_ok()
 }
 
-async fn propose(cluster: &Cluster, command: Command) -> bool {
-    updated(cluster.propose(command).await.map(|_| ()))
+async fn propose(term: &LeaderTerm, command: Command) -> bool {
+    updated(term.propose(command).await)
 }
 
 /// Logs a failed write to the catalog. Returns whether it succeeded.
@@ -392,23 +403,27 @@ fn updated(written: Result<(), Error>) -> bool {
 
 /// Registers a live member in the catalog: its node, a passing `serfHealth` check and, for a
 /// server, the service `consul`. Returns whether nothing is left to do.
-async fn register(cluster: &Cluster, member: &Member) -> bool {
+async fn register(term: &LeaderTerm, member: &Member) -> bool {
     let name = &member.name;
     let info = &member.info;
-    let registry = cluster.registry();
+    let registry = term.registry();
     let node = node_row(name, &info.node_id, info.rpc.ip(), info.rpc.ip());
     let known = registry.node(name);
 
     if known.is_some_and(|known| known.id != node.id && !known.id.is_empty()) {
         // Gossip lists one member per name, so the earlier node no longer exists.
         info!(node = %name, "deregistering an earlier node of the same name");
-        if !updated(cluster.deregister_member(name).await) {
+        if !updated(term.deregister_member(name).await) {
             return false;
         }
     }
 
+    if !updated(term.deregister_former_name(info).await) {
+        return false;
+    }
+
     // Only the parts that differ are written, so that a round without changes writes nothing.
-    let registry = cluster.registry();
+    let registry = term.registry();
     let node_fits = registry
         .node(name)
         .is_some_and(|known| known.id == node.id && known.address == node.address);
@@ -442,12 +457,12 @@ async fn register(cluster: &Cluster, member: &Member) -> bool {
         },
         checks_replace: false,
     };
-    propose(cluster, Command::Register(Box::new(registration))).await
+    propose(term, Command::Register(Box::new(registration))).await
 }
 
 /// Sets the `serfHealth` check of a node to critical.
-async fn fail(cluster: &Cluster, node: &NodeName) -> bool {
-    let registry = cluster.registry();
+async fn fail(term: &LeaderTerm, node: &NodeName) -> bool {
+    let registry = term.registry();
     let Some(check) = registry.check(node, SERF_HEALTH) else {
         return true;
     };
@@ -457,7 +472,7 @@ async fn fail(cluster: &Cluster, node: &NodeName) -> bool {
     let status = CheckStatus::Critical;
     let output = NOT_LIVE.into();
     propose(
-        cluster,
+        term,
         Command::UpdateCheck {
             node: node.clone(),
             id: serf_health(),
@@ -469,37 +484,37 @@ async fn fail(cluster: &Cluster, node: &NodeName) -> bool {
 }
 
 /// Removes a member that left from the Raft cluster and the catalog.
-async fn remove(cluster: &Cluster, info: &MemberInfo) -> bool {
-    if info.raft_id == cluster.node_id() {
+async fn remove(term: &LeaderTerm, info: &MemberInfo) -> bool {
+    if info.raft_id == term.local_member().raft_id {
         return true;
     }
     let name = NodeName::parse(&info.name).ok();
-    let registry = cluster.registry();
+    let registry = term.registry();
     let row = name.as_ref().and_then(|name| registry.node(name));
     let registered = row.is_some_and(|row| *row.id == *info.node_id);
-    if !registered && find_peer(&cluster.status(), info.raft_id).is_none() {
+    if !registered && find_peer(&term.status(), info.raft_id).is_none() {
         return true;
     }
     info!(
         member = info.name,
         "removing a member that left from the Raft cluster and the catalog"
     );
-    let removed = cluster
+    let removed = term
         .remove_member(info.raft_id, name.map(|name| (name, info.node_id.clone())))
         .await;
     succeeded(removed, "removing a member that left failed; retrying")
 }
 
 /// Marks registered nodes as failed that gossip has not listed since this node leads.
-async fn fail_unlisted_nodes(cluster: &Cluster, members: &MemberList) -> bool {
-    let registry = cluster.registry();
-    let own = &cluster.local_member().name;
+async fn fail_unlisted_nodes(term: &LeaderTerm, members: &MemberList) -> bool {
+    let registry = term.registry();
+    let own = &term.local_member().name;
     let mut complete = true;
     for node in registry.nodes() {
         if members.get(node.name.as_str()).is_none()
             && !node.name.as_str().eq_ignore_ascii_case(own)
         {
-            complete &= fail(cluster, &node.name).await;
+            complete &= fail(term, &node.name).await;
         }
     }
     complete
@@ -507,9 +522,9 @@ async fn fail_unlisted_nodes(cluster: &Cluster, members: &MemberList) -> bool {
 
 /// Removes learners that no member has as its identity. This happens when a node loses its disk: it
 /// returns with the same name and a new identity.
-async fn remove_unlisted_learners(cluster: &Cluster, members: &MemberList) {
+async fn remove_unlisted_learners(term: &LeaderTerm, members: &MemberList) {
     let unlisted: Vec<u64> = {
-        let status = cluster.status.borrow();
+        let status = term.status();
         let learners = status.learners.iter().map(|peer| peer.id);
         learners
             .filter(|id| members.by_raft_id(*id).is_none())
@@ -517,7 +532,7 @@ async fn remove_unlisted_learners(cluster: &Cluster, members: &MemberList) {
     };
     for id in unlisted {
         succeeded(
-            cluster.remove_from_raft(id).await,
+            term.remove_from_raft(id).await,
             "removing an unlisted learner failed; retrying",
         );
     }

@@ -1,6 +1,7 @@
 //! Tests of whole nodes.
 
 mod clock;
+mod leader;
 mod log_entries;
 mod node_port;
 mod retry_join;

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::handle::Cluster;
+use crate::leader_term::LeaderTerm;
 
 /// The pause after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
@@ -25,14 +26,14 @@ const BATCH_MAX: usize = 256;
 
 /// Runs until `stop` is cancelled.
 pub async fn expire_decisions(cluster: Cluster, stop: CancellationToken) {
-    cluster.while_leader(stop, || as_leader(&cluster)).await;
+    cluster.while_leader(stop, as_leader).await;
 }
 
-async fn as_leader(cluster: &Cluster) {
+async fn as_leader(term: LeaderTerm) {
     let mut absences = Absences::default();
     loop {
-        let mut changes = cluster.hub().subscribe(&[Topic::Decisions]);
-        let (mut due, pause) = absences.due(&cluster.registry(), Instant::now());
+        let mut changes = term.hub().subscribe(&[Topic::Decisions]);
+        let (mut due, pause) = absences.due(&term.registry(), Instant::now());
         if due.is_empty() {
             tokio::select! {
                 () = changes.changed() => tokio::time::sleep(pause.min(GATHER)).await,
@@ -40,9 +41,14 @@ async fn as_leader(cluster: &Cluster) {
             }
             continue;
         }
+        if term.has_just_resumed() {
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
+
         due.truncate(BATCH_MAX);
         let commands: Vec<Command> = due.iter().cloned().map(Command::Decide).collect();
-        if let Err(error) = cluster.propose_as_leader(&commands).await {
+        if let Err(error) = term.propose_all(&commands).await {
             warn!(
                 error = &error as &dyn std::error::Error,
                 "could not end expired decisions; retrying"

@@ -11,6 +11,7 @@ use tracing::warn;
 use crate::acl::now;
 use crate::error::Error;
 use crate::handle::Cluster;
+use crate::leader_term::LeaderTerm;
 
 /// The shortest pause, which also follows a failed write.
 const PAUSE_SHORT: Duration = Duration::from_secs(1);
@@ -24,14 +25,14 @@ pub async fn trim_history(
     stop: CancellationToken,
 ) {
     cluster
-        .while_leader(stop, || as_leader(&cluster, limits.clone()))
+        .while_leader(stop, |term| as_leader(term, limits.clone()))
         .await;
 }
 
-async fn as_leader(cluster: &Cluster, mut settings: watch::Receiver<HistoryLimits>) {
+async fn as_leader(term: LeaderTerm, mut settings: watch::Receiver<HistoryLimits>) {
     loop {
         let limits = *settings.borrow_and_update();
-        if let Err(error) = trim(cluster, limits).await {
+        if let Err(error) = trim(&term, limits).await {
             warn!(
                 error = &error as &dyn std::error::Error,
                 "could not remove expired versions; retrying"
@@ -41,36 +42,35 @@ async fn as_leader(cluster: &Cluster, mut settings: watch::Receiver<HistoryLimit
         }
         tokio::select! {
             Ok(()) = settings.changed() => {}
-            () = until_replaced(cluster, limits) => {}
+            () = until_replaced(&term, limits) => {}
             () = tokio::time::sleep((limits.age / 10).clamp(PAUSE_SHORT, PAUSE_LONG)) => {}
         }
     }
 }
 
 /// Writes the notes that may have an effect.
-async fn trim(cluster: &Cluster, limits: HistoryLimits) -> Result<(), Error> {
-    let is_default = [limits, cluster.registry().history_limits()] == [HistoryLimits::default(); 2];
-    let has_work = !is_default || cluster.registry().history_bytes() > 0;
+async fn trim(term: &LeaderTerm, limits: HistoryLimits) -> Result<(), Error> {
+    let is_default = [limits, term.registry().history_limits()] == [HistoryLimits::default(); 2];
+    let has_work = !is_default || term.registry().history_bytes() > 0;
 
     // This is repeated for servers that were upgraded since. It needs an entry of its own, because
     // an earlier release would ignore the other note too.
-    if has_work || !cluster.registry().forgets_short_lived_keys() {
+    if has_work || !term.registry().forgets_short_lived_keys() {
         let command = Command::of_note(Note::ForgetShortLived);
-        cluster.propose_as_leader(&[command]).await?;
+        term.propose(command).await?;
     }
     if has_work {
         let command = Command::of_note(Note::Trim { now: now(), limits });
-        cluster.propose_as_leader(&[command]).await?;
+        term.propose(command).await?;
     }
     Ok(())
 }
 
 /// Waits until a restored snapshot has brought other limits, or the history of an earlier release.
-async fn until_replaced(cluster: &Cluster, limits: HistoryLimits) {
+async fn until_replaced(term: &LeaderTerm, limits: HistoryLimits) {
     loop {
-        let mut changes = cluster.hub().subscribe(&[Topic::History]);
-        if cluster.registry().history_limits() != limits
-            || !cluster.registry().forgets_short_lived_keys()
+        let mut changes = term.hub().subscribe(&[Topic::History]);
+        if term.registry().history_limits() != limits || !term.registry().forgets_short_lived_keys()
         {
             return;
         }

@@ -8,3 +8,4 @@ pub(crate) mod history_trim;
 pub(crate) mod operator_log;
 pub(crate) mod outdated;
 pub(crate) mod size_monitor;
+pub(crate) mod stalled_restore;

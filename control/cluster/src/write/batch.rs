@@ -88,7 +88,7 @@ async fn process(
     answers: Vec<oneshot::Sender<Result<Outcome, Error>>>,
 ) {
     let entry = log_entry::encode(&batch).expect("commands are plain data and always encode");
-    if entry.len() > ENTRY_MAX && batch.len() > 1 {
+    if must_split(&entry, &batch) {
         return process_halves(forwarder, token, batch, answers).await;
     }
 
@@ -133,8 +133,17 @@ async fn propose(
     batch: Vec<Command>,
 ) -> Result<Vec<Outcome>, Error> {
     let write = forwarder.write(entry, batch, token).await?;
-    let outcomes = machine::decode_outcomes(&write.answer);
-    outcomes.map_err(|error| {
+    outcomes(&write.answer)
+}
+
+/// Whether a batch, encoded as `entry`, needs several entries.
+pub(crate) fn must_split(entry: &[u8], batch: &[Command]) -> bool {
+    batch.len() > BATCH_MAX || entry.len() > ENTRY_MAX && batch.len() > 1
+}
+
+/// The outcomes in the registry's response to an entry.
+pub(crate) fn outcomes(answer: &[u8]) -> Result<Vec<Outcome>, Error> {
+    machine::decode_outcomes(answer).map_err(|error| {
         Error::Forwarded(format!("malformed response of the registry: {error}").into())
     })
 }

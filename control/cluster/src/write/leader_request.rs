@@ -297,7 +297,8 @@ impl Cluster {
             LeaderRequest::RemoveMember { raft_id, node } => {
                 // The removed node receives no further log entries, so it must not wait for any:
                 // the index stays 0.
-                self.remove_member(raft_id, node).await?;
+                let term = self.term().ok_or(Error::NoLeader)?;
+                term.remove_member(raft_id, node).await?;
                 LeaderResult::Done
             }
         };
@@ -354,6 +355,12 @@ impl Cluster {
         in_status.max(self.forwarder.outcomes.last_applied())
     }
 
+    /// Only the leader records lock delays. If this node has been replaced since an earlier
+    /// attempt, the error sends the request to its successor.
+    fn ensure_knows_lock_delays(&self) -> Result<(), Error> {
+        self.is_leader().then_some(()).ok_or(Error::NoLeader)
+    }
+
     /// Proposes a transaction unless one of its locks is delayed. Starts again if such a key
     /// changes between that check and the write.
     async fn transact_on_leader(
@@ -365,6 +372,7 @@ impl Cluster {
             // A key gets a lock delay when its lock is lost. The index is read before the delays
             // are checked and goes into the transaction, so that the registry detects a later loss.
             let seen = self.registry().index();
+            self.ensure_knows_lock_delays()?;
             let now = Instant::now();
             let delayed = |key: &&Text| self.lock_delays.is_delayed(key, now);
             let faults = ops.iter().enumerate().filter_map(|(op, operation)| {
@@ -419,6 +427,7 @@ impl Cluster {
             // The index is read before the lock delay: the registry detects a lock that is lost in
             // between.
             let seen = self.registry().index();
+            self.ensure_knows_lock_delays()?;
             if self.lock_delays.is_delayed(&key, Instant::now()) {
                 return Ok(false);
             }

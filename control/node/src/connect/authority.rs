@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::Cluster;
+use callboard_cluster::{Cluster, LeaderTerm};
 use callboard_proto::Index;
 use callboard_proto::config_entry::Action;
 use callboard_proto::text::Text;
@@ -187,19 +187,14 @@ impl Authority {
             == options.datacenter
     }
 
-    async fn prune(&self) {
+    async fn prune(&self, term: &LeaderTerm) {
         let now = now().unix_timestamp();
         let over = |root: &Arc<CaRoot>| !root.active && root.kept_until <= now;
-        let registry = self.shared.cluster.registry();
-        if !self.shared.cluster.is_leader()
-            || !self.is_primary(&registry)
-            || !registry.ca_roots().any(over)
-        {
+        let registry = term.registry();
+        if !self.is_primary(&registry) || !registry.ca_roots().any(over) {
             return;
         }
-        if let Err(error) = self
-            .shared
-            .cluster
+        if let Err(error) = term
             .propose(Command::Connect(ConnectCommand::Prune { now }))
             .await
         {
@@ -244,7 +239,10 @@ pub async fn watch(authority: Authority, stop: CancellationToken) {
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(PRUNE_INTERVAL) => authority.prune().await,
+            () = tokio::time::sleep(PRUNE_INTERVAL) => {}
+        }
+        if let Some(term) = authority.shared.cluster.term() {
+            authority.prune(&term).await;
         }
     }
 }

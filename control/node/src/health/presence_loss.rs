@@ -17,17 +17,19 @@ use crate::health::session::Sessions;
 /// Runs until `stop` is cancelled.
 pub async fn watch(cluster: Cluster, checks: Checks, sessions: Sessions, stop: CancellationToken) {
     let presences = checks.shared_presences();
-    let mut leads = false;
+    let mut term = None;
     loop {
         let next = presences.table.lock().next();
+        let has_led = term.is_some();
         tokio::select! {
             () = stop.cancelled() => return,
             () = presences.lost.notified() => {}
             () = sleep_until(next) => expire(&cluster.registry(), &checks, &sessions),
-            changed = cluster.leadership_change(leads) => {
-                let Some(changed) = changed else { return };
-                leads = changed;
-                if !leads {
+            is_running = cluster.term_change(&mut term) => {
+                if !is_running {
+                    return;
+                }
+                if has_led {
                     *presences.table.lock() = Table::default();
                 }
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::ttl_timers::{TtlTimers, sleep_until};
-use callboard_cluster::{Cluster, Error, SessionHolder, SessionTimers};
+use callboard_cluster::{Cluster, Error, LeaderTerm, SessionHolder, SessionTimers};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
@@ -24,8 +24,6 @@ use crate::health::presence::{Dependent, Presences};
 /// A session expires after this many times its TTL, as with Consul. A renewal may be on its way,
 /// and clients configure half of the time that they need.
 const TTL_FACTOR: u32 = 2;
-/// The maximum number of expiries in one log entry.
-const EXPIRIES_MAX: usize = 512;
 
 /// Limits on sessions.
 #[derive(Debug, Clone, Copy)]
@@ -184,42 +182,29 @@ impl Sessions {
             start(&mut timers, session);
         }
     }
+}
 
-    /// Deletes expired sessions.
-    /// Only a server that `leads` does so. On any other, the timers just start again.
-    async fn delete_expired(&self, leads: bool) {
-        let due = self.shared.timers.lock().due(Instant::now());
-        let cluster = &self.shared.cluster;
+/// Deletes the sessions whose timers have fired.
+async fn delete_expired(term: &LeaderTerm, timers: &Mutex<TtlTimers<Text>>) {
+    let now = Instant::now();
+    let due = timers.lock().due_despite(term.last_pause(now), now);
+    let commands: Vec<_> = due
+        .iter()
+        .map(|id| Command::SessionDestroy { id: id.clone() })
+        .collect();
+    let Err(error) = term.propose_all(&commands).await else {
+        return;
+    };
 
-        // Proposed together, so that many expiries share one log entry.
-        let ends = due.chunks(EXPIRIES_MAX).map(|ids| async move {
-            let commands: Vec<_> = ids
-                .iter()
-                .map(|id| Command::SessionDestroy { id: id.clone() })
-                .collect();
-            let ended = if leads {
-                cluster.propose_as_leader(&commands).await
-            } else {
-                Err(Error::NoLeader)
-            };
-            (ids, ended)
-        });
-
-        // A timer fires once. A session that was not deleted needs a new one, or it would neither
-        // expire nor be renewable.
-        for (ids, ended) in futures_util::future::join_all(ends).await {
-            let Err(error) = ended else { continue };
-            if leads {
-                warn!(
-                    error = &error as &dyn std::error::Error,
-                    "could not delete an expired session; its TTL starts again"
-                );
-            }
-            let registry = cluster.registry();
-            for session in ids.iter().filter_map(|id| registry.session(id)) {
-                start(&mut self.shared.timers.lock(), session);
-            }
-        }
+    // A timer fires once. A session that was not deleted needs a new one, or it would neither
+    // expire nor be renewable.
+    warn!(
+        error = &error as &dyn std::error::Error,
+        "could not delete an expired session; its TTL starts again"
+    );
+    let registry = term.registry();
+    for session in due.iter().filter_map(|id| registry.session(id)) {
+        start(&mut timers.lock(), session);
     }
 }
 
@@ -234,22 +219,28 @@ pub async fn watch(sessions: Sessions, stop: CancellationToken) {
     let cluster = sessions.shared.cluster.clone();
     let mut subscription = cluster.hub().subscribe(&[Topic::Sessions]);
     let mut seen = Arc::default();
-    let mut leads = false;
+    let mut term = None;
     loop {
         sessions.update_timers(&mut seen);
         let next = sessions.shared.timers.lock().next();
+        let leads = term.is_some();
         tokio::select! {
             () = stop.cancelled() => return,
             () = subscription.changed() => {}
             () = sessions.shared.timer_moved.notified() => {}
-            changed = cluster.leadership_change(leads) => {
-                let Some(changed) = changed else { return };
-                leads = changed;
-                if leads {
+            is_running = cluster.term_change(&mut term) => {
+                if !is_running {
+                    return;
+                }
+                if term.is_some() {
                     sessions.start_all(&seen);
                 }
             }
-            () = sleep_until(next) => sessions.delete_expired(leads).await,
+            () = sleep_until(next), if leads => {
+                if let Some(term) = term.as_ref().filter(|term| !term.is_over()) {
+                    delete_expired(term, &sessions.shared.timers).await;
+                }
+            }
         }
     }
 }

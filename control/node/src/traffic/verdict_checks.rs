@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard_cluster::Cluster;
+use callboard_cluster::{Cluster, LeaderTerm};
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CALLERS_VERDICT, CheckOwner};
 use callboard_proto::{
@@ -35,7 +35,7 @@ pub async fn publish_verdicts(
     stop: CancellationToken,
 ) {
     cluster
-        .while_leader(stop, || as_leader(&cluster, &table))
+        .while_leader(stop, |term| as_leader(term, &table))
         .await;
 }
 
@@ -50,7 +50,7 @@ pub fn is_critical(registry: &Registry, node: &NodeName, id: &InstanceId) -> boo
 /// Decides in rounds, from the calls that processes report, which instances all callers should
 /// avoid. Each such *verdict* is published as a check in the registry, which is removed when the
 /// verdict ends.
-async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
+async fn as_leader(term: LeaderTerm, table: &Mutex<Traffic>) {
     let mut verdicts = Verdicts::default();
     // The instances that have or should have a check.
     let mut published = BTreeSet::new();
@@ -63,7 +63,7 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
         tokio::time::sleep(pause).await;
 
         let now = Instant::now();
-        let registry = cluster.registry();
+        let registry = term.registry();
         let summaries = table.lock().at(now);
         verdicts.update(&summaries, |service| candidates(&registry, service), now);
 
@@ -80,9 +80,7 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<Traffic>) {
         }
 
         let commands = next_batch(&registry, &verdicts.instances(), &mut published);
-        if !commands.is_empty()
-            && let Err(error) = cluster.propose_as_leader(&commands).await
-        {
+        if let Err(error) = term.propose_all(&commands).await {
             warn!(
                 error = &error as &dyn std::error::Error,
                 "could not publish verdicts on instances; retrying"

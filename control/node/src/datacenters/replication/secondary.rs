@@ -131,13 +131,13 @@ impl Replication {
             let mut rows = self.cluster.hub().subscribe(&[Topic::Primary]);
             let rounds = async {
                 loop {
-                    let leads = self.cluster.is_leader();
-                    let pause = self.round(leads).await;
+                    let mut term = self.cluster.term();
+                    let pause = self.round(term.is_some()).await;
                     tokio::select! {
                         () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                         _ = links.changed() => {}
                         () = rows.changed(), if pause.is_none() || self.status().failure.is_some() => {}
-                        Some(_) = self.cluster.leadership_change(leads) => {}
+                        true = self.cluster.term_change(&mut term) => {}
                     }
                 }
             };

@@ -5,10 +5,11 @@
 //! follows the registry and starts and stops probes; `owner` decides which node runs a check,
 //! `scripts` which scripts a node runs; `alias` evaluates alias checks; `outputs` holds delayed
 //! outputs. TTL timers exist in the leader's memory; heartbeats that arrive at other nodes are
-//! forwarded.
+//! forwarded, and `expiry` acts on those that stay away.
 
 mod alias;
 mod checks;
+mod expiry;
 mod key;
 mod last_heartbeat;
 mod outputs;

@@ -2,7 +2,7 @@
 //!
 //! One task per node compares successive states of the registry, which share most of their memory.
 //! It keeps a probe for every check that this node runs, restarts TTL timers, evaluates alias
-//! checks, writes delayed outputs, and deregisters instances that stay critical for too long.
+//! checks, and writes delayed outputs. At the leader, it also calls `expiry`.
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -10,15 +10,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::check::schedule::Reap;
-use callboard::check::{CheckResult, Context, ttl};
+use callboard::check::{CheckResult, Context};
 use callboard_cluster::ttl_timers::sleep_until;
-use callboard_cluster::{Cluster, Error};
+use callboard_cluster::{Cluster, Error, LeaderTerm};
 use callboard_consensus::{Peer, Status};
+use callboard_proto::api::query::Consistency;
 use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::definition::Probe;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
-use callboard_registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
+use callboard_registry::{CheckChange, Command, Refusal, Registry, Topic};
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -26,15 +27,12 @@ use tracing::{info, warn};
 
 use super::alias::alias_status;
 use super::checks::Checks;
+use super::expiry;
 use super::key::{Key, key_of, ttl_of};
 use super::last_heartbeat;
 use super::owner::Owners;
 use super::probing::{ProbeTask, VERDICTS_MAX};
 use crate::host::child_process::TOKEN_VARIABLES;
-
-/// The output of a check whose presence has ended.
-const PROCESS_ENDED: &str =
-    "Process ended: its connection to the registry closed, and no heartbeat followed";
 
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
@@ -87,26 +85,29 @@ pub fn watch_with(
         // its token.
         let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
         let mut subscription = cluster.hub().subscribe(&topics);
-        let mut leads = false;
+        let mut term = None;
         let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
         reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         watcher.apply_changes(&stop).await;
 
         loop {
-            let next = watcher.next_due();
+            let next = watcher.next_due(term.is_some());
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = subscription.changed() => watcher.apply_changes(&stop).await,
                 () = watcher.checks.shared.timer_moved.notified() => {}
                 () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
-                () = sleep_until(next) => watcher.write_due(leads).await,
-                _ = reaping.tick() => watcher.reap().await,
-                now = cluster.leadership_change(leads) => {
-                    let Some(now) = now else { return };
-                    leads = now;
+                () = sleep_until(next) => watcher.write_due(term.as_ref()).await,
+                _ = reaping.tick() => if let Some(term) = &term {
+                    expiry::reap(term, &watcher.reaps).await;
+                },
+                is_running = cluster.term_change(&mut term) => {
+                    if !is_running {
+                        return;
+                    }
                     // A new leader restarts all TTL timers. The silence shortens them only in the
                     // first leadership, and only if no other server could have received heartbeats.
-                    if leads {
+                    if term.is_some() {
                         watcher.apply_changes(&stop).await;
                         let silence = silence.take().filter(|_| cluster.status().is_only_voter());
                         watcher.start_timers(silence.unwrap_or_default());
@@ -347,74 +348,61 @@ impl Watcher {
         state.qualities.remove(&key);
     }
 
-    fn next_due(&self) -> Option<Instant> {
+    /// TTL timers count only at the leader, which receives the heartbeats.
+    fn next_due(&self, leads: bool) -> Option<Instant> {
         let state = self.checks.shared.state.lock();
-        [state.timers.next(), state.outputs.next()]
+        [state.timers.next().filter(|_| leads), state.outputs.next()]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Makes TTL checks critical whose timers have fired, and writes the delayed outputs that are
-    /// due. Timers count only once they were `restarted` for the present leadership: until then,
-    /// heartbeats went to another node.
-    async fn write_due(&mut self, restarted: bool) {
-        let leads = restarted && self.checks.shared.cluster.is_leader();
-        let registry = self.checks.shared.cluster.registry();
-        let (process_ended, fired, outputs) = {
-            let mut state = self.checks.shared.state.lock();
-            let now = Instant::now();
-            (
-                std::mem::take(&mut state.ended),
-                state.timers.due(now),
-                state.outputs.due(now),
-            )
-        };
+    /// Writes the expiries and the delayed outputs that are due.
+    async fn write_due(&self, term: Option<&LeaderTerm>) {
+        let shared = &self.checks.shared;
+        if let Some(term) = term.filter(|term| !term.is_over()) {
+            let fired = expiry::fail_silent_checks(term, &shared.state).await;
 
-        // Only the leader lets checks expire. The output of an expiry quotes the last heartbeat's.
-        let mut expired = Vec::new();
-        for key in fired.iter().filter(|_| leads) {
-            let Some(check) = registry.check(&key.0, key.1.as_str()) else {
-                continue;
-            };
-            if check.status != CheckStatus::Critical {
-                let delayed = outputs.iter().find(|(other, _)| other == key);
-                let last_output = delayed.map_or(&check.output, |(_, output)| output);
-                expired.push((
-                    key.clone(),
-                    log_expiry(key, process_ended.contains(key), last_output),
-                ));
-            }
-        }
-
-        // The expiry of a check replaces its delayed output.
-        let mut updates = Vec::new();
-        for (key, output) in outputs {
-            if let Some(check) = registry.check(&key.0, key.1.as_str())
-                && !expired.iter().any(|(other, _)| *other == key)
-            {
-                updates.push(update(key, check.status, output));
-            }
-        }
-        for (key, output) in expired {
-            updates.push(update(key, CheckStatus::Critical, output));
-        }
-
-        // Proposed together, so that many expiries share one log entry.
-        let cluster = &self.checks.shared.cluster;
-        let writes = updates.into_iter().map(|command| cluster.propose(command));
-        for result in futures_util::future::join_all(writes).await {
-            report(result.map(|_| ()));
-        }
-
-        // A timer fires once, so one whose check has not become critical must start again.
-        if restarted {
-            let registry = cluster.registry();
+            // A timer fires once, so one whose check has not become critical must start again.
+            let registry = term.registry();
             for (node, id) in &fired {
                 if let Some(check) = registry.check(node, id.as_str()) {
                     self.checks.restart_if_missed(check);
                 }
             }
+        }
+        self.write_delayed_outputs().await;
+    }
+
+    async fn write_delayed_outputs(&self) {
+        let shared = &self.checks.shared;
+        let now = Instant::now();
+        if shared
+            .state
+            .lock()
+            .outputs
+            .next()
+            .is_none_or(|due| due > now)
+        {
+            return;
+        }
+
+        // An output is written with the status of its check, and this node's copy of that is old
+        // after a pause.
+        let view = shared.cluster.query(Consistency::Leader).await;
+        let outputs = shared.state.lock().outputs.due(now);
+        let registry = match view {
+            Ok(view) => view.registry,
+            Err(error) => return report(Err(error)),
+        };
+
+        // Proposed together, so that they share one log entry.
+        let writes = outputs.into_iter().filter_map(|(key, output)| {
+            let status = registry.check(&key.0, key.1.as_str())?.status;
+            Some(shared.cluster.propose(update(key, status, output)))
+        });
+        for result in futures_util::future::join_all(writes.collect::<Vec<_>>()).await {
+            report(result.map(drop));
         }
     }
 
@@ -438,55 +426,6 @@ impl Watcher {
             let written = cluster.propose(update(key, status, output.into())).await;
             report(written.map(|_| ()));
         }
-    }
-
-    /// Deregisters instances that stay critical for too long.
-    async fn reap(&mut self) {
-        if !self.checks.shared.cluster.is_leader() {
-            return;
-        }
-
-        let now = Instant::now();
-        let due: Vec<Key> = self
-            .reaps
-            .iter()
-            .filter(|(_, reap)| reap.is_due(now))
-            .map(|(key, _)| key.clone())
-            .collect();
-
-        for (node, id) in due {
-            // The timers are by check, but what goes is the whole instance.
-            let Some(instance) = self
-                .seen
-                .check(&node, id.as_str())
-                .map(|check| check.instance.clone())
-            else {
-                continue;
-            };
-
-            // The node goes with its last instance, unless it has an agent: that has a health check
-            // and so never becomes empty.
-            info!(%node, %instance, check = %id, "deregistering an instance that stayed critical");
-            let command = Command::DeregisterInstance {
-                node,
-                id: instance,
-                prune: Prune::EmptyNode,
-                missing: Missing::Ignore,
-            };
-            let written = self.checks.shared.cluster.propose(command).await;
-            report(written.map(|_| ()));
-        }
-    }
-}
-
-/// Logs that the TTL of a check has run out, and returns the output that says so.
-fn log_expiry((node, check): &Key, has_process_ended: bool, last_output: &Text) -> Text {
-    if has_process_ended {
-        info!(%node, %check, "the process of a check ended; it is critical now");
-        PROCESS_ENDED.into()
-    } else {
-        info!(%node, %check, "a check had no report within its TTL; it is critical now");
-        ttl::expired(last_output).into()
     }
 }
 

@@ -1,0 +1,108 @@
+//! The leader's duties for checks: it fails those without a heartbeat, and deregisters instances
+//! that stay critical.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use callboard::check::schedule::Reap;
+use callboard::check::ttl;
+use callboard_cluster::LeaderTerm;
+use callboard_proto::CheckStatus;
+use callboard_registry::{Command, Missing, Prune};
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use super::checks::State;
+use super::key::Key;
+
+/// The output of a check whose presence has ended.
+const PROCESS_ENDED: &str =
+    "Process ended: its connection to the registry closed, and no heartbeat followed";
+
+/// Makes the checks critical whose timers fire now, and returns the keys of those timers.
+pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) -> Vec<Key> {
+    let registry = term.registry();
+    let (fired, process_ended) = {
+        let mut state = state.lock();
+        let now = Instant::now();
+        let fired = state.timers.due_despite(term.last_pause(now), now);
+        (fired, std::mem::take(&mut state.ended))
+    };
+
+    let mut expired = Vec::new();
+    let mut commands = Vec::new();
+    for key @ (node, id) in &fired {
+        let check = registry.check(node, id.as_str());
+        let Some(check) = check.filter(|check| check.status != CheckStatus::Critical) else {
+            continue;
+        };
+
+        // The expiry quotes the output of the last heartbeat, and replaces it if it is delayed.
+        let outputs = &mut state.lock().outputs;
+        let output = if process_ended.contains(key) {
+            PROCESS_ENDED.into()
+        } else {
+            ttl::expired(outputs.newest(key).as_ref().unwrap_or(&check.output)).into()
+        };
+        outputs.remove(key);
+
+        expired.push(key);
+        commands.push(Command::UpdateCheck {
+            node: node.clone(),
+            id: id.clone(),
+            status: CheckStatus::Critical,
+            output,
+        });
+    }
+
+    if let Err(error) = term.propose_all(&commands).await {
+        let error = &error as &dyn std::error::Error;
+        warn!(
+            error,
+            "could not write expired checks; their TTLs start again"
+        );
+        return fired;
+    }
+    for key @ (node, check) in expired {
+        if process_ended.contains(key) {
+            info!(%node, %check, "the process of a check ended; it is critical now");
+        } else {
+            info!(%node, %check, "a check had no report within its TTL; it is critical now");
+        }
+    }
+    fired
+}
+
+/// Deregisters the instances with a check that has been critical for too long.
+pub(super) async fn reap(term: &LeaderTerm, reaps: &HashMap<Key, Reap>) {
+    let now = Instant::now();
+    if term.has_just_resumed() {
+        return;
+    }
+
+    for ((node, id), reap) in reaps {
+        if !reap.is_due(now) {
+            continue;
+        }
+        let registry = term.registry();
+        let check = registry.check(node, id.as_str());
+        let Some(check) = check.filter(|check| check.status == CheckStatus::Critical) else {
+            continue;
+        };
+
+        // The node goes with its last instance, unless it has an agent: that has a health check and
+        // so never becomes empty.
+        let instance = &check.instance;
+        info!(%node, %instance, check = %id, "deregistering an instance that stayed critical");
+        let command = Command::DeregisterInstance {
+            node: node.clone(),
+            id: instance.clone(),
+            prune: Prune::EmptyNode,
+            missing: Missing::Ignore,
+        };
+        if let Err(error) = term.propose(command).await {
+            let error = &error as &dyn std::error::Error;
+            warn!(%node, %instance, error, "could not deregister an instance; retrying");
+        }
+    }
+}
