@@ -25,6 +25,7 @@ enum Fault {
     FullDisk,
     StepClock,
     Pause,
+    PauseAll,
     TransferLeadership,
     /// Removes two servers at once, sometimes through a server that is cut off. If they stay
     /// members of gossip, the leader adds and promotes them again.
@@ -50,6 +51,7 @@ impl Faults {
             FullDisk,
             StepClock,
             Pause,
+            PauseAll,
         ];
         if nodes.len() > 1 {
             // A run never has both of these faults: repairing a damaged log needs a majority of
@@ -147,11 +149,12 @@ impl Faults {
                 disk.capacity = Some(disk.used() + room);
             }
             Fault::StepClock => system::step_wall_clock(),
-            // Time jumps for all servers at once, and none of them runs meanwhile.
-            Fault::Pause => {
-                let pause = millis(100..1500);
-                system::set_elapsed(system::elapsed() + pause);
-                tokio::time::advance(pause).await;
+            Fault::Pause => pause(node, millis(100..5000)),
+            Fault::PauseAll => {
+                let length = millis(100..1500);
+                for node in &nodes {
+                    pause(node, length);
+                }
             }
             Fault::TransferLeadership => {
                 let Some(at) = node.process() else { return };
@@ -176,10 +179,11 @@ impl Faults {
         }
     }
 
-    /// Ends the faults of network and disks.
+    /// Ends pauses, and the faults of network and disks.
     pub(crate) fn heal(&self) {
         *self.network.links.lock() = Links::default();
         for node in &self.nodes {
+            node.is_paused.send_replace(false);
             let mut disk = node.disk.lock();
             disk.slowness = 0;
             disk.capacity = None;
@@ -223,6 +227,17 @@ impl Faults {
             from.iter()
                 .flat_map(|from| to.iter().map(|to| (from.ip, to.ip))),
         );
+    }
+}
+
+/// Stops all tasks of a host for a time, as SIGSTOP does.
+fn pause(node: &Node, length: Duration) {
+    let is_paused = node.is_paused.clone();
+    if !is_paused.send_replace(true) {
+        tokio::spawn(async move {
+            tokio::time::sleep(length).await;
+            is_paused.send_replace(false);
+        });
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
+use callboard_proto::check::TTL_EXPIRED;
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 
@@ -21,6 +22,9 @@ pub(crate) struct Invariants {
     /// For each session, the index of its creation and the time until which its holder may rely on
     /// it.
     pub(crate) leases: BTreeMap<Text, (Index, Duration)>,
+    /// An index at which a heartbeat had been accepted, and the time until which no later write may
+    /// fail its check.
+    pub(crate) heartbeat: Option<(Index, Duration)>,
     pub(crate) steps: u64,
 }
 
@@ -115,6 +119,16 @@ impl Invariants {
                 assert!(
                     *known == content,
                     "two registries differ at index {index}\n{name} has {registry:?}"
+                );
+            }
+
+            if let Some((accepted, until)) = self.heartbeat {
+                let mut failed = registry
+                    .checks()
+                    .filter(|it| it.output.starts_with(TTL_EXPIRED));
+                assert!(
+                    elapsed() >= until || failed.all(|check| check.modified <= accepted),
+                    "a check expired before its TTL, at {until:?}"
                 );
             }
 

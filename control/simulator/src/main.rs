@@ -13,12 +13,14 @@ mod clients;
 mod datacenters;
 mod disk;
 mod faults;
+mod heartbeats;
 mod history;
 mod invariants;
 mod network;
 mod node;
 mod recovery;
 mod scenario;
+mod scheduler;
 mod search;
 mod system;
 

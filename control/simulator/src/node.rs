@@ -16,6 +16,7 @@ use callboard_cluster::{
 use callboard_consensus::{Options, Role};
 use callboard_node::connect::{Authority, AuthorityOptions};
 use callboard_node::datacenters::replication::Replication;
+use callboard_node::health::check::{self, CheckSettings, Checks};
 use callboard_node::health::session::{self, SessionSettings, Sessions};
 use callboard_proto::NodeName;
 use callboard_proto::config_entry::Action;
@@ -29,6 +30,7 @@ use tracing::info;
 use crate::disk::{Disk, Mount};
 use crate::history::{KEYS, value};
 use crate::network::{Interface, Network};
+use crate::scheduler;
 
 /// How long a cluster without faults may take to serve at every server.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
@@ -58,6 +60,7 @@ pub(crate) struct Node {
     pub(crate) outage: Mutex<Outage>,
     /// Whether the operator keeps the server from starting.
     pub(crate) switched_off: watch::Sender<bool>,
+    pub(crate) is_paused: watch::Sender<bool>,
     process: Mutex<Option<Arc<Process>>>,
 }
 
@@ -83,14 +86,20 @@ pub(crate) enum Effect {
 pub(crate) struct Process {
     pub(crate) cluster: Cluster,
     pub(crate) sessions: Sessions,
+    pub(crate) checks: Checks,
     pub(crate) replication: Option<Replication>,
     pub(crate) dead: CancellationToken,
+    is_paused: watch::Receiver<bool>,
     /// The value of the first key as a blocked reader last saw it.
     pub(crate) watched: Mutex<u64>,
 }
 
 fn ip(datacenter: u8, number: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, (datacenter - 1) * 100 + number])
+}
+
+fn no_access_control() -> Arc<Acl> {
+    Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"))
 }
 
 impl Node {
@@ -103,9 +112,13 @@ impl Node {
             disk,
             outage,
             switched_off,
+            is_paused: watch::Sender::default(),
             process,
         });
-        tokio::spawn(node.clone().supervise(setup.clone()));
+        scheduler::add_host(
+            node.is_paused.subscribe(),
+            node.clone().supervise(setup.clone()),
+        );
         node
     }
 
@@ -171,10 +184,17 @@ impl Node {
                 ttl_min: Duration::ZERO,
             },
         );
+        let checks = Checks::new(
+            cluster.clone(),
+            CheckSettings::default(),
+            no_access_control(),
+        );
         rpc.serve(RpcHandlers {
+            checks: Some(Arc::new(checks.clone())),
             sessions: Some(Arc::new(sessions.clone())),
             ..RpcHandlers::default()
         });
+        tokio::spawn(check::watch(checks.clone(), dead.clone()));
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
 
         let others = (1..=setup.size)
@@ -200,6 +220,8 @@ impl Node {
             sessions,
             replication,
             dead: dead.clone(),
+            checks,
+            is_paused: self.is_paused.subscribe(),
             watched: 0.into(),
         });
         *self.process.lock() = Some(process.clone());
@@ -254,7 +276,7 @@ impl Node {
 
         // `Replication` must be given access control and a CA. A run exercises neither, so both are
         // off.
-        let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
+        let acl = no_access_control();
         let datacenter = links.own().into();
         let primary = "dc1".into();
         let first = std::iter::empty().collect();
@@ -348,15 +370,29 @@ impl Node {
 impl Process {
     /// The response to a request, unless it is an error, comes too late, or the process dies
     /// before.
-    pub(crate) async fn answer<T>(
+    pub(crate) async fn answer<T, E>(
         &self,
         within: Duration,
-        request: impl Future<Output = Result<T, cluster::Error>>,
+        request: impl Future<Output = Result<T, E>>,
     ) -> Option<T> {
         tokio::select! {
             biased;
             () = self.dead.cancelled() => None,
-            answer = tokio::time::timeout(within, request) => answer.ok()?.ok(),
+            answer = tokio::time::timeout(within, self.work_on(request)) => answer.ok()?.ok(),
+        }
+    }
+
+    /// A request runs in the task of its client, but is work of this process, and pauses with it.
+    async fn work_on<T>(&self, request: impl Future<Output = T>) -> T {
+        let mut request = std::pin::pin!(request);
+        let mut pauses = self.is_paused.clone();
+        loop {
+            let is_paused = *pauses.borrow_and_update();
+            tokio::select! {
+                biased;
+                Ok(()) = pauses.changed() => {}
+                response = &mut request, if !is_paused => return response,
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use anyhow::Result;
 use callboard_consensus::Options;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tracing::info;
 use tracing_subscriber::fmt::time::uptime;
 
@@ -19,7 +19,7 @@ use crate::history::KEYS;
 use crate::invariants::{Invariants, checkpoint};
 use crate::node::{Node, Process, Setup, until_all};
 use crate::system::{self, elapsed, millis};
-use crate::{datacenters, recovery};
+use crate::{datacenters, heartbeats, recovery, scheduler};
 
 /// The number of faults in a run.
 const FAULTS: usize = 10;
@@ -60,18 +60,8 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
                     .init();
             }
 
-            // The paused runtime parks when all tasks wait. That is a step: the invariants are
-            // checked, and the simulated clocks then follow the runtime's.
             let invariants = Arc::new(Mutex::new(Invariants::default()));
-            let start = Instant::now();
-            let checked = invariants.clone();
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            runtime.enable_time().start_paused(true);
-            runtime.on_thread_park(move || checked.lock().check());
-            runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
-            let runtime = runtime.build().expect("it needs nothing of the system");
-
-            let answers = runtime.block_on(scenario(seed, &invariants));
+            let answers = scheduler::run(scenario(seed, &invariants), || invariants.lock().check());
             println!(
                 "no finding in {} steps, {answers} responses and {:?}",
                 invariants.lock().steps,
@@ -168,6 +158,11 @@ fn start_load(
             .clone()
             .hold_sessions(nodes.to_vec(), invariants.clone()),
     );
+    load.spawn(heartbeats::send(
+        nodes.to_vec(),
+        invariants.clone(),
+        clients.stop.clone(),
+    ));
     load
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn elapsed() -> Duration {
     ELAPSED.get()
 }
 
-/// Lets the clocks follow that of the runtime.
+/// Sets the clocks.
 pub(crate) fn set_elapsed(elapsed: Duration) {
     ELAPSED.set(elapsed);
 }

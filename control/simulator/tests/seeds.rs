@@ -22,18 +22,10 @@ fn the_first_seeds_have_no_finding() {
     simulate(&["--seeds", "12"]);
 }
 
-/// In these runs, Raft's copy reaches a diverged server while the leader compares the registries.
-#[test]
-fn a_server_that_has_just_been_repaired_is_not_stopped_again() {
-    for seed in ["125", "4084"] {
-        simulate(&["--seed", seed]);
-    }
-}
-
 #[test]
 fn a_seed_determines_the_whole_log() {
     let [one, again, other] =
-        ["1", "1", "2"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));
+        ["2", "2", "1"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));
     assert!(one.lines().count() > 100, "{one}");
     assert_eq!(
         one.lines()
@@ -43,7 +35,7 @@ fn a_seed_determines_the_whole_log() {
     );
     assert!(one == again && one != other);
     assert!(
-        one.ends_with(&simulate(&["--seed", "1"])),
+        one.ends_with(&simulate(&["--seed", "2"])),
         "the log changes the run"
     );
 }

@@ -155,12 +155,9 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
         }
         if ![Report::Unknown, Report::Hash(own_hash)].contains(report) {
             differing.push(&member.peer);
-
-            // A member that has stopped serving already may get a correct registry from Raft at any
-            // moment. An order to stop could arrive after that, and would stop it a second time.
-            if *report != Report::Diverged {
-                still_serving.push(&member.peer);
-            }
+        }
+        if report.needs_order_to_stop(own_hash) {
+            still_serving.push(&member.peer);
         }
     }
 

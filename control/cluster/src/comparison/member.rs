@@ -36,6 +36,14 @@ pub(crate) enum Report {
     Diverged,
 }
 
+impl Report {
+    /// A member that has stopped serving already may get a correct registry from Raft at any
+    /// moment. An order to stop could arrive after that, and would stop it a second time.
+    pub(super) fn needs_order_to_stop(self, leaders_hash: u64) -> bool {
+        matches!(self, Report::Hash(hash) if hash != leaders_hash)
+    }
+}
+
 pub(crate) async fn answer(cluster: &Cluster, request: Request) -> Report {
     match request {
         _ if cluster.is_diverged() => Report::Diverged,
@@ -85,5 +93,18 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             .gossip
             .announce(|stated| stated.diverged = false)
             .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_waits_for_its_repair_is_not_stopped_again() {
+        assert!(Report::Hash(2).needs_order_to_stop(1));
+        for report in [Report::Diverged, Report::Unknown, Report::Hash(1)] {
+            assert!(!report.needs_order_to_stop(1), "{report:?}");
+        }
     }
 }
