@@ -24,7 +24,7 @@ impl Application {
             "/v1/agent/service/register",
             &json!({"Name": "web", "Check": check}),
         );
-        wait::until_true("the check", LONG, || !check_of(http).is_null());
+        check_of(http);
 
         let session = json!({"TTL": format!("{:?}", TTL / 2), "Checks": ["service:web"]});
         let id = text(&http.put_json("/v1/session/create", &session).json()["ID"]);
@@ -40,8 +40,12 @@ impl Application {
     }
 }
 
+/// Waits until the catalog has the check, and returns it.
 fn check_of(http: Http) -> Value {
-    http.get("/v1/health/checks/web").ok().json()[0].take()
+    wait::until("the check", LONG, || {
+        let reply = Some(http.get("/v1/health/checks/web")).filter(|reply| reply.status == 200)?;
+        reply.json().get(0).cloned()
+    })
 }
 
 #[test]
