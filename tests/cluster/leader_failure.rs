@@ -32,10 +32,9 @@ fn joined(mut servers: Vec<Member>) -> Vec<Member> {
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     servers.iter().for_each(wait_for_leader);
-    wait::until_true("one of the servers to lead", LONG, || {
-        servers.iter().any(leads)
+    let at = wait::until("one of the servers to lead", LONG, || {
+        servers.iter().position(leads)
     });
-    let at = servers.iter().position(leads).expect("one leads");
     servers.swap(0, at);
     servers
 }
