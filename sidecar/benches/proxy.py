@@ -328,7 +328,8 @@ def start_sidecars(table: str, args: argparse.Namespace, processes: Processes, r
     service = f"front-{free_port()}" if table in ("inbound", "two-hops") else "web"
     pids = []
     for hop in ["inbound", "mixed"] if table == "two-hops" else [table]:
-        settings = processes.write("sidecar.json", sidecar(hop, registry, backend, service))
+        # A sidecar follows changes of its file, so each has its own.
+        settings = processes.write(f"sidecar-{len(processes.started)}.json", sidecar(hop, registry, backend, service))
         process = start_proxy(args, processes, binary, "--config", settings)
         addresses = json.loads(process.stdout.readline())
         address = addresses["inbound"] if hop == "inbound" else addresses["upstreams"][service]
