@@ -14,7 +14,7 @@ jobs:
 
   artifacts:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     env:
       # The version with which the checks run.
       RUSTUP_TOOLCHAIN: "1.95"
@@ -22,12 +22,12 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal --target aarch64-unknown-linux-gnu
-      - name: Install the cross compiler and the emulator
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal --component llvm-tools --target aarch64-unknown-linux-gnu
+      - name: Install the cross compiler, the emulator, and the programs that train the sidecar
         run: |
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
-      - run: SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) cargo artifacts --tag "$GITHUB_REF_NAME"
+          sudo apt-get install --yes --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user nginx-light wrk nghttp2-client
+      - run: SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) cargo artifacts --guided --tag "$GITHUB_REF_NAME"
       - name: Start the arm64 binaries
         run: |
           qemu-aarch64 target/aarch64-unknown-linux-gnu/dist/callboard --version

@@ -11,6 +11,7 @@ use crate::package::{PACKAGES, VERSION};
 use crate::programs::{self, Programs};
 use crate::system::require;
 use crate::target::{architecture_of, host};
+use crate::training::Training;
 use crate::{archive, destination, image};
 
 const TARGETS: [&str; 2] = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"];
@@ -23,6 +24,9 @@ pub(crate) struct Arguments {
     /// Take static binaries from DIR/amd64 and DIR/arm64 instead of building them
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
+    /// Optimize the sidecar for this machine's architecture by a profile of its work
+    #[arg(long, conflicts_with = "programs")]
+    guided: bool,
     /// Fail unless this git tag names the version, as v1.2.3 names 1.2.3
     #[arg(long)]
     tag: Option<String>,
@@ -43,7 +47,7 @@ pub(crate) fn run(arguments: &Arguments, maintainer: &str) -> Result<Vec<PathBuf
 
     let directories = match &arguments.programs {
         Some(directory) => built_before(directory)?,
-        None => build()?,
+        None => build(arguments.guided)?,
     };
     let native = &directories[native_target];
     programs::check_version(native)?;
@@ -93,17 +97,22 @@ fn native_target() -> Result<&'static str> {
 }
 
 /// Builds the binaries, and returns their directory for each target.
-fn build() -> Result<BTreeMap<&'static str, PathBuf>> {
+fn build(is_guided: bool) -> Result<BTreeMap<&'static str, PathBuf>> {
     // The tools for all targets are tried before the first build starts.
+    let training = is_guided.then(Training::find).transpose()?;
     let mut compilers = Vec::new();
     for target in TARGETS {
         compilers.push((target, Compiler::find(target)?));
     }
 
-    compilers
-        .into_iter()
-        .map(|(target, compiler)| Ok((target, compiler.build()?)))
-        .collect()
+    let native = native_target()?;
+    let mut directories = BTreeMap::new();
+    for (target, compiler) in compilers {
+        // Only a binary that runs here can be trained.
+        let training = training.as_ref().filter(|_| target == native);
+        directories.insert(target, compiler.build(training)?);
+    }
+    Ok(directories)
 }
 
 /// Checks the binaries below `parent`, and returns their directory for each target.

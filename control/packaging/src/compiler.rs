@@ -5,9 +5,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::package::PACKAGES;
+use crate::package::{PACKAGES, Package};
 use crate::system::{cargo, output, write};
 use crate::target::{architecture_of, host};
+use crate::training::Training;
 
 /// The manifest of the empty program with which the linker is tried.
 const TRIAL_MANIFEST: &str = "[package]\nname = 'trial'\nedition = '2024'\n[workspace]\n";
@@ -58,23 +59,36 @@ impl<'a> Compiler<'a> {
         Ok(compiler)
     }
 
-    /// Builds both binaries and returns their directory.
-    pub(crate) fn build(&self) -> Result<PathBuf> {
-        // One after the other, so that the sidecar does not get the features of the control node.
-        for package in &PACKAGES {
-            let status = self
-                .cargo_build()
-                .args(["--profile", "dist", "--bins", "--package", package.source])
-                .status()
-                .context("starting cargo")?;
-            ensure!(status.success(), "cargo build ended with {status}");
-        }
-
+    /// Builds both binaries and returns their directory. With a `training`, which must be able to
+    /// run them, the sidecar is optimized for the code that it runs most.
+    pub(crate) fn build(&self, training: Option<&Training>) -> Result<PathBuf> {
         let directory = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-        Ok(path::absolute(directory)
+        let directory = path::absolute(directory)
             .context("finding the directory of the build")?
             .join(self.target)
-            .join("dist"))
+            .join("dist");
+
+        // One after the other, so that the sidecar does not get the features of the control node.
+        let [control, sidecar] = &PACKAGES;
+        self.build_package(control, &[])?;
+        if let Some(training) = training {
+            self.build_package(sidecar, &["-C", "profile-generate"])?;
+            let profile = format!("profile-use={}", training.run(&directory)?.display());
+            self.build_package(sidecar, &["-C", &profile])?;
+        } else {
+            self.build_package(sidecar, &[])?;
+        }
+        Ok(directory)
+    }
+
+    fn build_package(&self, package: &Package, more_flags: &[&str]) -> Result<()> {
+        let status = self
+            .cargo_build(more_flags)
+            .args(["--profile", "dist", "--bins", "--package", package.source])
+            .status()
+            .context("starting cargo")?;
+        ensure!(status.success(), "cargo build ended with {status}");
+        Ok(())
     }
 
     /// Builds an empty program with the settings of the real build.
@@ -85,7 +99,7 @@ impl<'a> Compiler<'a> {
         write(project, "src/main.rs", b"fn main() {}", 0o644)?;
 
         let built = self
-            .cargo_build()
+            .cargo_build(&[])
             .args(["--quiet", "--manifest-path"])
             .arg(project.join("Cargo.toml"))
             .arg("--target-dir")
@@ -100,13 +114,15 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    fn cargo_build(&self) -> Command {
+    fn cargo_build(&self, more_flags: &[&str]) -> Command {
+        let flags = [&flags(self.target), more_flags].concat();
+
         // With an explicit target, the flags do not apply to build scripts and procedural macros,
         // which must be dynamic.
         let mut command = cargo();
         command
             .args(["build", "--target", self.target])
-            .env("CARGO_ENCODED_RUSTFLAGS", flags(self.target).join("\x1f"));
+            .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
         if let Some(gcc) = &self.cross_gcc {
             command.env(linker_variable(self.target), gcc);
         }

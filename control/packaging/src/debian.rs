@@ -9,6 +9,7 @@ use crate::package::PACKAGES;
 use crate::programs::Programs;
 use crate::system::require;
 use crate::target::{architecture_of, host};
+use crate::training::Training;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -24,6 +25,9 @@ pub(crate) struct Arguments {
     /// Target to build for [default: the host's target]
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
+    /// Optimize the sidecar for this machine's architecture by a profile of its work
+    #[arg(long, conflicts_with_all = ["programs", "target"])]
+    guided: bool,
     /// Deprecated; has no effect
     #[arg(long = "no-profile", hide = true)]
     _no_profile: bool,
@@ -38,9 +42,10 @@ pub(crate) fn run(arguments: Arguments, maintainer: &str) -> Result<Vec<PathBuf>
         require("dpkg-deb", "dpkg")?;
     }
 
+    let training = arguments.guided.then(Training::find).transpose()?;
     let packed = match arguments.programs {
         Some(directory) => directory,
-        None => Compiler::find(&target)?.build()?,
+        None => Compiler::find(&target)?.build(training.as_ref())?,
     };
     if arguments.images {
         return PACKAGES
@@ -53,7 +58,7 @@ pub(crate) fn run(arguments: Arguments, maintainer: &str) -> Result<Vec<PathBuf>
     let native = if is_native {
         packed.clone()
     } else {
-        Compiler::find(&host)?.build()?
+        Compiler::find(&host)?.build(None)?
     };
     let programs = Programs { packed, native };
     PACKAGES

@@ -17,6 +17,7 @@ mod package;
 mod programs;
 mod system;
 mod target;
+mod training;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};

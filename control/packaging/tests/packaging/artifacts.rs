@@ -92,7 +92,7 @@ fn programs_of_another_version_or_architecture_are_refused() {
 
 #[test]
 #[ignore = "needs dpkg-deb: cargo verify"]
-fn a_missing_target_or_linker_is_refused_before_any_build() {
+fn a_missing_target_or_tool_is_refused_before_any_build() {
     needs::program("dpkg-deb");
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
@@ -115,6 +115,10 @@ fn a_missing_target_or_linker_is_refused_before_any_build() {
         &mut command,
         "apt install gcc-aarch64-linux-gnu libc6-dev-arm64-cross",
     );
+
+    shell(root, "ln -s $(command -v dpkg-deb) .");
+    command.env("PATH", root).arg("--guided");
+    refuses(&mut command, "--guided needs python3");
 
     let calls = fs::read_to_string(root.join("calls")).unwrap();
     assert!(!calls.contains("--package"), "{calls}");
