@@ -122,6 +122,14 @@ impl Responder {
         if asked.lookup == Lookup::OutsideDomain && !options.recursors.is_empty() {
             return Step::Forward;
         }
+
+        // A registry that differs from the leader's must not be served. This comes before the
+        // slower lookup, for which a server uses its own registry too.
+        let view = (self.source)();
+        if view.diverged {
+            self.fail(request);
+            return Step::Send;
+        }
         if self
             .remote
             .as_ref()
@@ -130,12 +138,6 @@ impl Responder {
             return Step::Ask(from);
         }
 
-        // A registry that differs from the leader's must not be served.
-        let view = (self.source)();
-        if view.diverged {
-            self.fail(request);
-            return Step::Send;
-        }
         self.rows.update(view);
         let healthy = self.rows.healthy(&asked.lookup);
 
