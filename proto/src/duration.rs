@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::text::clip;
+
 /// Why a text is not a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -51,9 +53,7 @@ impl GoDuration {
     pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
         parse_nanos(text)
             .map(GoDuration)
-            .ok_or_else(|| DurationError {
-                text: text.chars().take(64).collect(),
-            })
+            .ok_or_else(|| DurationError { text: clip(text) })
     }
 
     /// The duration; zero if it is negative.

@@ -31,6 +31,7 @@ pub mod check;
 #[doc(hidden)]
 pub mod check_timeout;
 pub mod clock;
+mod config_api;
 pub mod config_entry;
 pub mod coordinate;
 pub mod definition;
@@ -56,11 +57,11 @@ pub mod prepared;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod session;
-pub mod spill;
 pub mod subdomain;
 pub mod text;
 
 pub use check::{Check, CheckStatus};
+pub use config_entry::spill;
 pub use definition::CheckDefinition;
 pub use index::Index;
 pub use instance::Instance;

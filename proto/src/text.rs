@@ -20,6 +20,13 @@ pub(crate) fn non_empty_or<'a>(text: &'a str, default: &'a str) -> &'a str {
     if text.is_empty() { default } else { text }
 }
 
+/// Shortens a client's text that an error or a log line repeats.
+#[doc(hidden)]
+#[must_use]
+pub fn clip(text: &str) -> String {
+    text.chars().take(64).collect()
+}
+
 /// A shared, immutable map with texts as keys; written as an object, never as null.
 #[derive(Clone)]
 pub struct Map<V>(Option<Arc<BTreeMap<Text, V>>>);

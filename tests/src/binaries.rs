@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 use crate::cargo::cargo;
+pub use crate::cargo::workspace;
 use crate::needs;
 use crate::tools::{Source, Tool};
 
@@ -84,14 +85,6 @@ pub fn this_test() -> Command {
     );
     command.args(["--exact", "--include-ignored", "--nocapture", "--quiet"]);
     command
-}
-
-/// The root of the workspace.
-#[must_use]
-pub fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the package is in a directory of the workspace")
 }
 
 /// The command that builds all programs of the workspace.

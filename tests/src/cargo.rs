@@ -4,7 +4,13 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::binaries::workspace;
+/// The root of the workspace.
+#[must_use]
+pub fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the package is in a directory of the workspace")
+}
 
 /// A cargo command.
 #[must_use]

@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::binaries::workspace;
+use crate::cargo::workspace;
 use crate::needs;
 
 /// Consul, in the version that conda-forge has. Its licence is the MPL 2.0.

@@ -25,7 +25,7 @@ fn source_files_have_no_import_cycles() {
 
 /// Describes each cycle: the number of files, and each import as file → file with the imported
 /// names.
-fn cycles(imports: &Imports) -> Vec<String> {
+pub(crate) fn cycles(imports: &Imports) -> Vec<String> {
     let reachable: BTreeMap<&str, BTreeSet<&str>> = imports
         .keys()
         .map(|file| (file.as_str(), reachable(imports, file)))

@@ -65,7 +65,7 @@ const WORDS: [(&str, &[&str], &[&str]); 5] = [
     // never compared as text.
     (
         "control/",
-        &["control/cluster/src/acl/secret.rs"],
+        &["control/cluster/src/tokens/secret.rs"],
         &["SecretHash("],
     ),
     (

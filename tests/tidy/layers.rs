@@ -1,13 +1,16 @@
 //! Checks that the directories of a package are layers: each imports only those before it. A reader
 //! can then take them in this order, and knows that a change in one cannot affect those before it.
 //!
-//! The order is read from the text that explains it, so that the text stays true.
+//! The order is read from the text that explains it, so that the text stays true. In a package
+//! without such a text, some order must exist.
 
 use std::collections::BTreeSet;
 
 use callboard_tests::binaries::workspace;
 
+use crate::cycles::cycles;
 use crate::imports::{Imports, imports};
+use crate::sources::PACKAGES;
 
 #[test]
 fn the_directories_of_the_sdk_are_layers() {
@@ -17,6 +20,48 @@ fn the_directories_of_the_sdk_are_layers() {
 #[test]
 fn the_directories_of_the_sidecar_are_layers() {
     assert_layers("sidecar", "sidecar/src/lib.rs", "# Layers");
+}
+
+#[test]
+fn the_directories_of_the_cluster_are_layers() {
+    assert_layers("control/cluster", "control/cluster/src/lib.rs", "# Layers");
+}
+
+#[test]
+fn the_directories_of_the_api_are_layers() {
+    assert_layers("control/api", "control/api/src/lib.rs", "# Layers");
+}
+
+#[test]
+fn no_package_has_directories_that_import_each_other() {
+    let libraries = PACKAGES.map(|package| format!("{package}/src/lib.rs"));
+    let tools = [
+        "control/packaging/src/main.rs",
+        "control/simulator/src/main.rs",
+        "tests/src/lib.rs",
+    ];
+
+    for root in libraries.iter().map(String::as_str).chain(tools) {
+        let found = cycles(&between_directories(&imports(root, &read)));
+        assert!(found.is_empty(), "{root}:\n{}", found.concat());
+    }
+}
+
+/// Joins the imports of the files of each top module.
+fn between_directories(imports: &Imports) -> Imports {
+    let directory = |file: &str| top_module(file).unwrap_or("lib").to_owned();
+
+    let mut joined = Imports::new();
+    for (importer, sources) in imports {
+        let of_directory = joined.entry(directory(importer)).or_default();
+        for (source, names) in sources {
+            if directory(source) != directory(importer) {
+                let imported = of_directory.entry(directory(source)).or_default();
+                imported.extend(names.iter().cloned());
+            }
+        }
+    }
+    joined
 }
 
 fn assert_layers(package: &str, map: &str, heading: &str) {
@@ -83,8 +128,8 @@ fn top_module(file: &str) -> Option<&str> {
     (module != "lib").then_some(module)
 }
 
-/// The violations in a package whose directory `low` has this `mod.rs`. No files form a cycle.
-fn violations_with(low: &str, order: &[&str]) -> Vec<String> {
+/// The imports of a package whose directory `low` has this `mod.rs`. No files form a cycle.
+fn imports_with(low: &str) -> Imports {
     let files = [
         ("src/lib.rs", "mod low; mod high;"),
         ("src/low/mod.rs", low),
@@ -92,11 +137,21 @@ fn violations_with(low: &str, order: &[&str]) -> Vec<String> {
         ("src/low/b.rs", "use crate::high::High;"),
         ("src/high.rs", "pub struct High(crate::low::a::A);"),
     ];
-    let imports = imports("src/lib.rs", &|path| {
+    imports("src/lib.rs", &|path| {
         let (_, text) = files.iter().find(|(name, _)| *name == path)?;
         Some((*text).to_owned())
-    });
-    violations(&imports, order)
+    })
+}
+
+fn violations_with(low: &str, order: &[&str]) -> Vec<String> {
+    violations(&imports_with(low), order)
+}
+
+#[test]
+fn directories_that_import_each_other_are_found() {
+    let found = |low| cycles(&between_directories(&imports_with(low))).concat();
+    assert_eq!(found("pub mod a;"), "");
+    assert!(found("pub mod a; mod b;").contains("low → high: High"));
 }
 
 #[test]

@@ -35,8 +35,8 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use crate::audit_log::AuditLog;
+use crate::consul_link::ConsulLinks;
 use crate::guard::limits::HttpLimits;
-use crate::placement::consul_link::ConsulLinks;
 use crate::query::feed::ChangeFeeds;
 use crate::response::cache::ResponseCache;
 use crate::response::gzip::GzipCache;

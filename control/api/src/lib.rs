@@ -24,14 +24,19 @@
 //! - A blocked `Query` holds no state of the registry while it waits.
 //! - A forwarded request carries the caller's token, and the receiver checks the permissions.
 //!
-//! # Directories
+//! # Layers
 //!
-//! From the lowest to the highest: `response`, `guard`, `query`, `request`, `read`, `route`,
-//! `placement`, `handlers`, `serve`. All of them share the [`Api`], which holds their caches.
+//! Each module imports only those before it.
+//!
+//! 1. `audit_log`, `console`, `response`, `guard`, `query`, `consul_link`: parts without a request.
+//! 2. `api`: the [`Api`], which holds their caches.
+//! 3. `request`, `read`, `route`, `placement`: what all handlers share.
+//! 4. `handlers`, `serve`: the routes, and the server.
 
 mod api;
 mod audit_log;
 pub mod console;
+mod consul_link;
 mod guard;
 mod handlers;
 mod placement;

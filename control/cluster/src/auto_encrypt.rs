@@ -15,9 +15,9 @@ use rcgen::KeyPair;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::agent::certificate_issuer::{AgentCertificate, CertificateRequest, PATH};
 use crate::handle::Cluster;
 use crate::private_files;
+use crate::rpc::certificate_issuer::{AgentCertificate, CertificateRequest, PATH};
 use crate::rpc::{RpcClient, RpcTls, decode, encode};
 use crate::sockets::TcpDialer;
 use crate::tls::Tls;

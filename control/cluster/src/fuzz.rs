@@ -7,7 +7,7 @@ use callboard_registry::{ChangedTopics, Excerpt, Registry};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::agent::observer::{ExcerptRequest, ExcerptResponse};
+use crate::feed::message::{ExcerptRequest, ExcerptResponse};
 pub use crate::gossip::fuzz::gossip;
 use crate::rpc::{
     CommittedWrite, InitialVoter, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError,

@@ -19,20 +19,26 @@
 //!
 //! [`Cluster::propose`] queues a command, and `write/batch.rs` joins waiting ones into a log entry.
 //! `write/leader_forwarding.rs` hands that to the local log, or to the leader, where it arrives in
-//! `rpc/answer.rs`. Once it is committed, `write/machine.rs` applies it on every node and wakes
-//! readers through [`watch`]. A read passes [`Cluster::query`], which waits in `read/barrier.rs`.
+//! `serve/answer.rs`. Once it is committed, `write/machine.rs` applies it on every node and wakes
+//! readers through [`watch`]. A read passes [`Cluster::query`], which waits in
+//! `handle/read_barrier.rs`.
 //!
-//! | Module | Responsible for |
-//! | --- | --- |
-//! | `start`, `handle` | building the [`Cluster`], and its interface |
-//! | `leader_term`, `pauses` | the handle of the leader's duties; noticing a pause of this process |
-//! | `write`, `read`, [`watch`] | writes, the freshness of reads, and blocked readers |
-//! | `gossip`, `membership` | which nodes are up, and which of them receive the log and vote |
-//! | `rpc`, `agent` | requests between nodes; client agents without a copy of the registry |
-//! | [`links`] | connections to other datacenters |
-//! | `comparison`, `upkeep` | background checks of the registry and of this node |
-//! | [`acl`], [`tls`], [`auto_encrypt`] | what a token may do; the certificates of a node |
-//! | [`tasks`] | the owner of background tasks |
+//! # Layers
+//!
+//! Each module imports only those before it.
+//!
+//! 1. `commit`, `error`, `identity`, `private_files`, `tasks`, `timings`: helpers.
+//! 2. `pauses`, `ttl_timers`, `watch`: pauses of this process, timers, and blocked readers.
+//! 3. `descriptors`, `client_connections`, `refusals`, `sockets`, `http2`: connections.
+//! 4. `tls`, `tokens`: the certificates and the tokens of this node.
+//! 5. `gossip`, `join_command`: which nodes are up.
+//! 6. `rpc`, `feed`: the messages between nodes, their client, and a client agent's servers.
+//! 7. `write`: the way from a proposal through the log to the registry.
+//! 8. `options`, `handle`, `role`, `leader_term`: the handles of the node and of a leader's duties.
+//! 9. `acl`, `auto_encrypt`: what a token may do, and certificates for client agents.
+//! 10. `membership`, `comparison`, `upkeep`: who receives the log and votes; background checks.
+//! 11. `agent`, `links`: client agents, and connections to other datacenters.
+//! 12. `serve`, `start`, `fuzz`: the port between nodes, and what builds all of this.
 //!
 //! # Terms
 //!
@@ -53,6 +59,7 @@ pub mod commit;
 mod comparison;
 pub mod descriptors;
 mod error;
+mod feed;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod gossip;
@@ -66,9 +73,10 @@ mod membership;
 mod options;
 mod pauses;
 pub mod private_files;
-mod read;
+mod refusals;
 mod role;
 mod rpc;
+mod serve;
 pub mod sockets;
 mod start;
 pub mod tasks;
@@ -76,15 +84,12 @@ pub mod tasks;
 mod tests;
 pub mod timings;
 pub mod tls;
+mod tokens;
 pub mod ttl_timers;
 mod upkeep;
 pub mod watch;
 mod write;
 
-pub use agent::access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
-pub use agent::certificate_issuer::{
-    AgentCertificate, CertificateIssuer, CertificateRequest, Issuing,
-};
 pub use callboard_consensus::long_work;
 pub use error::Error;
 pub use gossip::allowed_networks::only_from;
@@ -93,22 +98,27 @@ pub use gossip::{
     KeyOperation, KeyReport, Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole,
     MemberStatus, Statement, TimedBroadcast,
 };
+pub use handle::restore::Restore;
 pub use handle::{Cluster, View};
 pub use leader_term::LeaderTerm;
 pub use membership::former_address::FormerAddress;
 pub use membership::join::retry_join;
 pub use membership::leave::ForceLeaveError;
-pub use membership::server_info::{Health, ServerHealth, ServerInfo};
 pub use options::{BootstrapMode, ClusterOptions, Network};
 pub use pauses::Pause;
 pub use role::Role;
-pub use rpc::{RpcHandlers, RpcServer, RpcTls};
+pub use rpc::RpcTls;
+pub use rpc::access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
+pub use rpc::certificate_issuer::{
+    AgentCertificate, CertificateIssuer, CertificateRequest, Issuing,
+};
+pub use rpc::leader_memory::{
+    CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers,
+};
+pub use rpc::server_info::{Health, ServerHealth, ServerInfo};
+pub use serve::{RpcHandlers, RpcServer};
 pub use upkeep::certificate_expiry::state_expiry;
 pub use upkeep::clock_check::check_clock;
 pub use upkeep::decision_expiry::expire_decisions;
 pub use upkeep::history_trim::trim_history;
-pub use write::leader_memory::{
-    CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers,
-};
 pub use write::quota::{QUOTA_DEFAULT, Quota};
-pub use write::restore::Restore;

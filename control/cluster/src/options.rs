@@ -8,10 +8,10 @@ use callboard_proto::NodeName;
 use callboard_registry::AutopilotSettings;
 use tokio::runtime::Handle;
 
-use crate::acl::SharedTokens;
 use crate::gossip::{GossipOptions, GossipSockets, Keyring};
 use crate::rpc::RpcTls;
 use crate::sockets::Listener;
+use crate::tokens::agent_tokens::SharedTokens;
 
 /// How a node without a Raft log becomes part of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,25 +22,26 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::acl::SharedTokens;
-use crate::agent::observer::{Feed, Stored};
 use crate::comparison;
-use crate::comparison::state_hash::StateHashes;
+use crate::feed::state::Feed;
+use crate::feed::stored::Stored;
 use crate::gossip::{Gossip, MemberInfo, MemberRole, TimedBroadcast};
+use crate::handle::bootstrap_promise::BootstrapPromise;
+use crate::handle::health_history::HealthHistory;
+use crate::handle::read_barrier::ReadBarriers;
 use crate::handle::{Cluster, Shared};
 use crate::identity::node_uuid;
-use crate::membership::bootstrap_promise::BootstrapPromise;
-use crate::membership::health_history::HealthHistory;
 use crate::membership::recovery;
 use crate::membership::{
     bootstrap, cluster_id, coordinates, former_address, join, known_members, reconcile,
 };
 use crate::options::{BootstrapMode, ClusterOptions};
 use crate::pauses::PauseDetector;
-use crate::read::barrier::ReadBarriers;
-use crate::read::cut_off;
-use crate::rpc::{RpcClient, RpcServer};
+use crate::rpc::RpcClient;
+use crate::serve::RpcServer;
 use crate::tasks::Tasks;
 use crate::timings::Timings;
+use crate::upkeep::cut_off;
 use crate::upkeep::hanging_log;
 use crate::upkeep::operator_log;
 use crate::upkeep::outdated;
@@ -55,6 +56,7 @@ use crate::write::machine::RegistryMachine;
 use crate::write::outcomes::WriteOutcomes;
 use crate::write::quota::Quota;
 use crate::write::spool::FileSpool;
+use crate::write::state_hash::StateHashes;
 
 impl Cluster {
     /// Opens the registry and starts to take part in the cluster. The caller builds the handlers

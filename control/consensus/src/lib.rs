@@ -84,6 +84,8 @@ mod recover;
 mod start;
 mod state;
 mod status;
+#[cfg(test)]
+mod storage_tests;
 mod timers;
 pub mod transport;
 mod types;

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use anyhow::anyhow;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{LogIdOptionExt, RaftSnapshotBuilder};
 use tokio::sync::{Mutex, oneshot};
@@ -115,7 +116,7 @@ impl Progress {
 
         match taken {
             Ok(Ok(())) => None,
-            Ok(Err(failure)) => Some(chain(&failure)),
+            Ok(Err(failure)) => Some(format!("{:#}", anyhow!(failure))),
             Err(panicked) => Some(panicked.to_string()),
         }
     }
@@ -161,7 +162,7 @@ impl Maintenance {
             let _no_checkpoint = self.checkpointer.taking.lock().await;
             if let Err(error) = self.engine.discard_history().await {
                 let last = self.published.status.borrow().clone();
-                let fatal = Some(chain(&error));
+                let fatal = Some(format!("{:#}", anyhow!(error)));
                 let status = Status {
                     role: Role::Stopped,
                     ready: false,
@@ -289,16 +290,4 @@ impl Maintenance {
             error!(reason, "consensus stopped; restart this node");
         }
     }
-}
-
-/// An error and its causes, as one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }

@@ -51,6 +51,7 @@ pub mod definitions;
 pub mod dns;
 pub mod event;
 pub mod exec;
+mod gauge_guard;
 pub mod health;
 pub mod host;
 pub mod local_state;

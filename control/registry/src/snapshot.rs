@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 
+use callboard_proto::text::clip;
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
@@ -212,7 +213,7 @@ pub fn read<E: From<SnapshotError>>(
                 // The checksum needs the bytes that the caller has left unread, too.
                 io::copy(&mut summed, &mut io::sink()).map(|_| state = Some(summed.sum.finish()))
             }
-            _ => return Err(SnapshotError::Surplus(path.chars().take(64).collect()).into()),
+            _ => return Err(SnapshotError::Surplus(clip(&path)).into()),
         };
         read.map_err(SnapshotError::Read)?;
     }

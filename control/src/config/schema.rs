@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use callboard_proto::api::loose;
 use callboard_proto::duration::GoDuration;
+use callboard_proto::text::clip;
 use serde_json::{Map, Value};
 
 use super::merge::merge;
@@ -265,7 +266,7 @@ impl Walk<'_> {
         for (name, value) in map {
             let small = name.to_ascii_lowercase();
             let Some(key) = keys.iter().find(|key| key.name == small) else {
-                let shown: String = name.chars().take(64).collect();
+                let shown = clip(&name);
                 let nearest = nearest(self.root, path, &small);
                 return Err(KeyError::Unknown {
                     path: below(path, &shown),

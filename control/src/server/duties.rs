@@ -80,7 +80,7 @@ impl Node {
         let origin = Origin {
             cluster: self.cluster(),
             acl: api.acl.clone(),
-            telemetry: api.telemetry.clone(),
+            waiters: api.telemetry.waiters(),
         };
         let handlers: Vec<Arc<dyn LinkHandler>> = vec![
             api.clone(),

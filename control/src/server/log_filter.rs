@@ -63,6 +63,18 @@ const MOVED_IN_NODE: [(&str, &str); 10] = [
     ("session", "callboard_node::health::session"),
 ];
 
+/// The crate whose modules of release 0.6.0 were sorted into layers.
+const CLUSTER_CRATE: &str = "callboard_cluster::";
+/// Those modules, and further targets that their events have.
+const MOVED_IN_CLUSTER: [(&str, &str); 6] = [
+    ("acl", "callboard_cluster::tokens"),
+    ("agent", "callboard_cluster::feed"),
+    ("read", "callboard_cluster::upkeep::cut_off"),
+    ("rpc", "callboard_cluster::refusals"),
+    ("rpc", "callboard_cluster::serve"),
+    ("write", "callboard_cluster::handle"),
+];
+
 /// The filter for a level of the settings.
 pub(crate) fn of_level(level: &str) -> EnvFilter {
     // The Raft engine logs every step at info, and other libraries below info. `CALLBOARD_LOG`
@@ -102,6 +114,9 @@ fn parse(text: &str) -> Result<EnvFilter, Error> {
 fn aliases(directive: &str) -> Vec<String> {
     if let Some(path) = directive.strip_prefix(NODE_CRATE) {
         return moved_targets(&MOVED_IN_NODE, path);
+    }
+    if let Some(path) = directive.strip_prefix(CLUSTER_CRATE) {
+        return moved_targets(&MOVED_IN_CLUSTER, path);
     }
 
     let Some(rest) = directive.strip_prefix(RELEASED_CRATE) else {
@@ -149,6 +164,10 @@ mod tests {
             (
                 "callboard_node::check::alias=debug",
                 "callboard_node::health::check::alias=debug",
+            ),
+            (
+                "callboard_cluster::rpc=off",
+                "callboard_cluster::refusals=off",
             ),
             ("callboard_control::http", "callboard_api=trace"),
             (

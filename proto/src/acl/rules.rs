@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::foreign;
 use super::resource::Resource;
 use crate::hcl;
+use crate::text::clip;
 
 /// The maximum number of rules in a policy.
 pub const RULES_MAX: usize = 4096;
@@ -328,13 +329,8 @@ fn parse_grant(
     };
     Err(InvalidRules(format!(
         "Invalid {kind} policy: {:?}{on_name}; accepted: {accepted}",
-        clip(&value.to_string())
+        clip(value.to_string().trim_matches('"'))
     )))
-}
-
-/// Shortens a client's text for an error message, which puts its own quotes around it.
-fn clip(text: &str) -> String {
-    text.trim_matches('"').chars().take(64).collect()
 }
 
 #[cfg(test)]

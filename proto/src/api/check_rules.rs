@@ -12,7 +12,7 @@ use crate::definition::{
 };
 use crate::duration::GoDuration;
 use crate::name::{CheckId, InstanceId, NodeName};
-use crate::text::{Text, non_empty_or};
+use crate::text::{Text, clip, non_empty_or};
 
 const DEFAULT_LATENCY_PERCENTILE: f64 = 99.0;
 const DEFAULT_LATENCY_WINDOW_RUNS: u32 = 20;
@@ -467,11 +467,6 @@ fn latency_limit(request: LatencyRequest) -> Result<LatencyLimit, InvalidRequest
         window,
         limit: Limit { warning, critical },
     })
-}
-
-/// Shortens a client's text for an error message.
-fn clip(text: &str) -> String {
-    text.chars().take(64).collect()
 }
 
 #[cfg(test)]

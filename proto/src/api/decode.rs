@@ -18,6 +18,7 @@ use serde_json::{Map, Value};
 pub(crate) use super::newer_fields::{FieldError, check_tenancy, is_same_field};
 use super::{loose, newer_fields, synonyms, unused_fields};
 use crate::json;
+use crate::text::clip;
 
 /// A value that is parsed and dropped, so that it can neither be stored nor logged.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -78,7 +79,7 @@ impl DecodeError {
 
     /// Adds the name of the enclosing field, or the index in the enclosing list, to the path.
     fn below(mut self, part: &str) -> DecodeError {
-        self.path.push(part.chars().take(64).collect());
+        self.path.push(clip(part));
         self
     }
 }
@@ -157,7 +158,7 @@ impl UnknownFields {
 
     /// Refuses, records or skips a field that the struct named `structure` does not have.
     fn handle(&self, structure: &str, name: &str) -> Result<(), DecodeError> {
-        let name: String = name.chars().take(64).collect();
+        let name = clip(name);
         if self.handling == Unknown::Refuse {
             return Err(DecodeError::new(format!("json: unknown field {name:?}")));
         }

@@ -9,18 +9,12 @@ pub mod agent;
 pub mod catalog;
 pub mod check;
 mod check_rules;
-pub mod config;
 pub mod connect;
 pub mod coordinate;
 pub mod decode;
-#[cfg(feature = "server")]
-pub mod discovery_chain;
 pub mod event;
-#[cfg(feature = "server")]
-pub mod gateway;
 pub mod health;
 mod instance;
-pub mod intention;
 pub mod kv;
 pub mod limits;
 pub mod loose;
@@ -43,3 +37,9 @@ pub mod traffic;
 pub mod txn;
 mod unused_fields;
 pub mod valid;
+
+// Config entries build on this module, so their bodies are defined above it. Only their paths are
+// here.
+pub use crate::config_api::{config, intention};
+#[cfg(feature = "server")]
+pub use crate::{config_api::gateway, config_entry::discovery_chain};

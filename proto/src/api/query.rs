@@ -8,6 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use crate::duration::GoDuration;
 use crate::index::Index;
+use crate::text::clip;
 
 /// The characters that need no escape in a path segment or a query value.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
@@ -212,7 +213,7 @@ impl ReadOptions {
         let mut max_stale = None;
         if let Some(text) = params.filled("max_stale") {
             let parsed = GoDuration::parse(text)
-                .map_err(|_not_a_duration| QueryError::MaxStale(text.chars().take(64).collect()))?;
+                .map_err(|_not_a_duration| QueryError::MaxStale(clip(text)))?;
             max_stale = Some(parsed.to_std());
         }
         let consistency = consistency(params)?;

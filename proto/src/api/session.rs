@@ -11,6 +11,7 @@ use crate::index::Index;
 use crate::name::NAME_MAX;
 use crate::name::{CheckId, NodeName};
 use crate::session::{SessionBehavior, SessionRow};
+use crate::text::clip;
 
 /// The minimum accepted TTL, unless the server is configured otherwise.
 pub const TTL_MIN: Duration = Duration::from_secs(10);
@@ -205,10 +206,6 @@ fn valid_check_ids(field: &str, ids: Vec<String>) -> Result<Vec<CheckId>, Invali
         }
     }
     Ok(checks)
-}
-
-fn clip(text: &str) -> String {
-    text.chars().take(64).collect()
 }
 
 /// A session in a response.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::limits::{META_KEY_MAX, META_PAIRS_MAX, META_VALUE_MAX};
-use crate::text::{Meta, Text};
+use crate::text::{Meta, Text, clip};
 
 /// A request that was parsed but is invalid. The text names the field and is the body of the 400
 /// response.
@@ -76,7 +76,7 @@ fn validate_meta_pair(field: &str, key: &str, value: &str) -> Result<(), Invalid
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
     if key.is_empty() || key.len() > META_KEY_MAX || !has_valid_characters {
-        let key: String = key.chars().take(64).collect();
+        let key = clip(key);
         return Err(InvalidRequest(format!(
             "Invalid {field}: key {key:?} must be 1 to 128 characters of A-Z, a-z, 0-9, _ and -"
         )));

@@ -10,16 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::chain::{self, Entries};
+use super::discovery_chain::{
+    Chain, ChainRequest, FailoverNode, Node, NodeType, ResolverNode, RouteNode, SplitNode, Target,
+};
 use super::rules::InvalidEntry;
 use super::{
     ConfigEntry, EntryKind, FailoverTarget, HttpMatch, Route, RouteMatch, ServiceDefaults,
     ServiceResolver, ServiceRouter, ServiceSplitter,
 };
-use crate::api::discovery_chain::{
-    Chain, ChainRequest, FailoverNode, Node, NodeType, ResolverNode, RouteNode, SplitNode, Target,
-};
+use crate::config_entry::spill;
 use crate::duration::GoDuration;
-use crate::spill;
 use crate::text::non_empty_or;
 
 /// The default connect timeout: 5 s.

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::chain::{self, Entries};
 use super::compile::{CompileRequest, compile};
+use super::discovery_chain::{Chain, ChainRequest, NodeType};
 use super::{ConfigEntry, EntryKind, InvalidEntry};
-use crate::api::discovery_chain::{Chain, ChainRequest, NodeType};
 
 #[derive(Default)]
 struct Table(BTreeMap<(EntryKind, String), ConfigEntry>);

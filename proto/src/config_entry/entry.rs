@@ -213,7 +213,7 @@ impl ConfigEntry {
             ConfigEntry::Resolver(entry) => {
                 entry.validate()?;
                 // Callboard's own failover settings are keys in `Meta`, named `callboard-…`.
-                crate::spill::validate(entry)
+                crate::config_entry::spill::validate(entry)
             }
             ConfigEntry::Splitter(entry) => entry.validate(),
             ConfigEntry::Router(entry) => entry.validate(),

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::text::clip;
+
 /// A kind of entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EntryKind {
@@ -124,6 +126,6 @@ impl FromStr for EntryKind {
         let found = EntryKind::ALL
             .into_iter()
             .find(|kind| kind.as_str() == text);
-        found.ok_or_else(|| UnknownKind(text.chars().take(64).collect()))
+        found.ok_or_else(|| UnknownKind(clip(text)))
     }
 }

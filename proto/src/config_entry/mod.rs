@@ -12,6 +12,8 @@ pub mod chain;
 #[cfg(feature = "server")]
 pub mod compile;
 mod defaults;
+#[cfg(feature = "server")]
+pub mod discovery_chain;
 mod entry;
 pub(crate) mod intentions;
 mod kind;
@@ -21,6 +23,7 @@ mod pattern;
 mod resolver;
 mod router;
 mod rules;
+pub mod spill;
 mod splitter;
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::valid::is_header_name;
 use crate::duration::GoDuration;
 use crate::json::null_as_empty;
+use crate::text::clip;
 
 /// The maximum size of a compiled pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 512 * 1024;
@@ -111,7 +112,7 @@ impl<'a> Validator<'a> {
             return Ok(());
         }
 
-        let name: String = name.chars().take(64).collect();
+        let name = clip(name);
         self.fail(format!(
             "Subset name {name:?} must be 1 to 63 lower-case letters, digits and inner hyphens"
         ))
@@ -150,7 +151,7 @@ impl HeaderModifiers {
         let mut seen = BTreeSet::new();
         for name in self.add.keys().chain(self.set.keys()).chain(&self.remove) {
             if !is_header_name(name) {
-                let name: String = name.chars().take(64).collect();
+                let name = clip(name);
                 return validator.fail(format!("{name:?} is not a header name"));
             }
             if !seen.insert(name.to_ascii_lowercase()) {

@@ -17,7 +17,7 @@ mod lexer;
 mod limits;
 mod parser;
 mod predicate;
-mod rows;
+pub(crate) mod rows;
 mod schema;
 pub mod shapes;
 

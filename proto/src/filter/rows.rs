@@ -8,11 +8,10 @@ use crate::api::agent::AgentService;
 use crate::api::catalog::{CatalogService, NodeService, NodeShown};
 use crate::api::coordinate::CoordinateShown;
 use crate::api::health::{HealthCheck, ServiceEntry};
-use crate::api::intention::IntentionShown;
 use crate::instance::{ServiceAddress, Weights};
 
-const TEXT: Kind = Kind::Leaf(Leaf::Text);
-const NUMBER: Kind = Kind::Leaf(Leaf::Number);
+pub(crate) const TEXT: Kind = Kind::Leaf(Leaf::Text);
+pub(crate) const NUMBER: Kind = Kind::Leaf(Leaf::Number);
 const BOOL: Kind = Kind::Leaf(Leaf::Bool);
 const LIST: Kind = Kind::Leaf(Leaf::List);
 const ADDRESSES: Kind = Kind::ObjectMap(ServiceAddress::schema);
@@ -39,6 +38,7 @@ macro_rules! fields {
         }
     };
 }
+pub(crate) use fields;
 
 fields!(row: NodeShown {
     "ID" TEXT => Value::Text(&row.id),
@@ -53,19 +53,6 @@ fields!(row: NodeShown {
 fields!(row: CoordinateShown {
     "Node" TEXT => Value::Text(row.node.as_str()),
     "Segment" TEXT => Value::Text(&row.segment),
-});
-
-fields!(row: IntentionShown {
-    "ID" TEXT => Value::Text(&row.id),
-    "Description" TEXT => Value::Text(&row.description),
-    "SourceNS" TEXT => Value::Text(&row.source_ns),
-    "SourceName" TEXT => Value::Text(&row.source_name),
-    "DestinationNS" TEXT => Value::Text(&row.destination_ns),
-    "DestinationName" TEXT => Value::Text(&row.destination_name),
-    "SourceType" TEXT => Value::Text(&row.source_type),
-    "Action" TEXT => Value::Text(&row.action),
-    "Meta" Kind::Map => Value::Keyed(&row.meta),
-    "Precedence" NUMBER => Value::Number(row.precedence.into()),
 });
 
 fields!(row: ServiceAddress {

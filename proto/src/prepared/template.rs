@@ -8,6 +8,7 @@ use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 use super::definition::{InvalidQuery, QueryDefinition, QueryService, QueryTemplate};
+use crate::text::clip;
 
 /// The maximum length of an expression, in bytes.
 const REGEXP_MAX: usize = 1024;
@@ -163,10 +164,6 @@ fn fill_text(text: &str, names: &Names<'_>) -> Result<String, InvalidQuery> {
 
     filled.push_str(rest);
     Ok(filled)
-}
-
-fn clip(text: &str) -> String {
-    text.chars().take(64).collect()
 }
 
 impl<'a> Names<'a> {

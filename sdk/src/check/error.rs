@@ -2,6 +2,8 @@
 
 use std::{fmt, io};
 
+use crate::error::chain_with;
+
 /// Why a probe received no response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProbeError(pub(crate) String);
@@ -31,20 +33,10 @@ pub(crate) fn describe_io(error: &io::Error) -> String {
         .collect()
 }
 
-/// Formats an error with its causes, outermost first. Many libraries omit the cause from their own
-/// text.
-pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let cause_text = match error.downcast_ref::<io::Error>() {
-            Some(error) => describe_io(error),
-            None => error.to_string(),
-        };
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        cause = error.source();
-    }
-    text
+/// Formats an error with its causes, which many libraries omit from their own text.
+pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
+    chain_with(error, |cause| match cause.downcast_ref() {
+        Some(io_error) => describe_io(io_error),
+        None => cause.to_string(),
+    })
 }

@@ -13,7 +13,7 @@ use http::{HeaderMap, Request, Uri};
 use tokio::time::Instant;
 
 use super::dial::{Io, Network, open};
-use super::error::{ProbeError, chain};
+use super::error::{ProbeError, describe};
 use super::http2::{drive, handshake};
 use super::response::{ProbeResponse, USER_AGENT};
 use super::tls::Alpn;
@@ -135,7 +135,7 @@ async fn exchange(
 }
 
 fn h2_failure(error: h2::Error) -> ProbeError {
-    ProbeError(chain(&error))
+    ProbeError(describe(&error))
 }
 
 /// Fails unless `grpc-status` is OK. The error includes `grpc-message`.

@@ -6,7 +6,7 @@ use h2::Ping;
 use tokio::time::Instant;
 
 use super::dial::{Network, open};
-use super::error::{ProbeError, chain};
+use super::error::{ProbeError, describe};
 use super::http2::{drive, handshake};
 use super::response::ProbeResponse;
 use super::tls::Alpn;
@@ -24,7 +24,7 @@ pub(crate) async fn run(
     // Without the sender the connection would close before the ping is acknowledged.
     let (_sender, mut connection) = handshake(stream)
         .await
-        .map_err(|error| failed(&chain(&error)))?;
+        .map_err(|error| failed(&describe(&error)))?;
     let Some(mut pinger) = connection.ping_pong() else {
         return Err(failed("no ping on this connection"));
     };
@@ -34,7 +34,7 @@ pub(crate) async fn run(
             CheckStatus::Passing,
             "HTTP2 ping was successful".into(),
         )),
-        Err(error) => Err(failed(&chain(&error))),
+        Err(error) => Err(failed(&describe(&error))),
     }
 }
 

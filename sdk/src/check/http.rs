@@ -20,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout_at};
 
 use super::dial::{Io, Network, open};
-use super::error::{ProbeError, chain};
+use super::error::{ProbeError, describe};
 use super::http2::drive;
 use super::redirect;
 use super::redirect::REDIRECTS_MAX;
@@ -165,7 +165,7 @@ impl Hop {
             let response = sender
                 .send_request(request)
                 .await
-                .map_err(|error| ProbeError(chain(&error)))?;
+                .map_err(|error| ProbeError(describe(&error)))?;
             let status = response.status();
 
             if probe.follow_redirects
@@ -251,7 +251,7 @@ async fn handshake(
         .ignore_invalid_headers_in_responses(true)
         .handshake(TokioIo::new(stream))
         .await
-        .map_err(|error| ProbeError(chain(&error)))
+        .map_err(|error| ProbeError(describe(&error)))
 }
 
 /// Returns the credentials of a URL as an `Authorization` header (RFC 7617).

@@ -13,6 +13,8 @@ pub use cause::Cause;
 #[doc(hidden)]
 pub use cause::chain;
 #[doc(hidden)]
+#[cfg(feature = "check")]
+pub(crate) use cause::chain_with;
 pub use rejection::Rejection;
 #[cfg(feature = "tls")]
 pub(crate) use rejection::explain_tls;

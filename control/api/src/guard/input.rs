@@ -1,13 +1,9 @@
 //! Checks of client input that several handlers share.
 
 use callboard_proto::Index;
+use callboard_proto::text::clip;
 
 use crate::response::reply::Failure;
-
-/// Shortens client input that an error or a log line repeats.
-pub(crate) fn clip(text: &str) -> String {
-    text.chars().take(64).collect()
-}
 
 /// Parses an index in a query parameter.
 pub(crate) fn index(name: &str, text: &str) -> Result<Index, Failure> {

@@ -8,12 +8,12 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::kv::KEY_MAX;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_registry::{Command, KvCondition, Outcome, Registry, Topic};
 use http::HeaderValue;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 
-use crate::guard::input::{clip, index};
+use crate::guard::input::index;
 use crate::query::{Answer, Query, SeeRow};
 use crate::request::call::Call;
 use crate::response::body::ResponseBody;

@@ -8,8 +8,8 @@ use callboard_cluster::MemberStatus;
 use callboard_cluster::acl::Access;
 use callboard_proto::Instance;
 use callboard_proto::acl::{Level, Resource};
+use callboard_proto::text::clip;
 
-use crate::guard::input::clip;
 use crate::read::row_filter::can_read_instance;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};

@@ -10,11 +10,11 @@ use callboard_node::catalog::service_entry;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::text::clip;
 use callboard_proto::{ServiceName, spill};
 use callboard_registry::Registry;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
-use crate::guard::input::clip;
 use crate::read::row_filter::{can_read_instance, service_name};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};

@@ -17,7 +17,7 @@ use callboard_proto::api::txn::{
 };
 use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::kv::KEY_MAX;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_proto::{CheckId, Index, InstanceId, NodeName};
 use callboard_registry::{KvCondition, KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -451,10 +451,7 @@ fn node_name(text: &str) -> Result<NodeName, Failure> {
 }
 
 fn unknown(kind: &str, verb: &str) -> Failure {
-    Failure::BadRequest(format!(
-        "unknown {kind} verb {:?}",
-        verb.chars().take(64).collect::<String>()
-    ))
+    Failure::BadRequest(format!("unknown {kind} verb {:?}", clip(verb)))
 }
 
 /// Parses the verb of an operation on a catalog row.

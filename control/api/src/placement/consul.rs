@@ -12,7 +12,7 @@ use callboard_proto::check::SERF_HEALTH;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::placement::consul_link::{ConsulLink, RESPONSE_TIMEOUT, unreachable};
+use crate::consul_link::{ConsulLink, RESPONSE_TIMEOUT, unreachable};
 use crate::placement::forward::{
     BODY_MAX, with_index_of_home, without, without_connection_headers,
 };

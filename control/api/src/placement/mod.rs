@@ -3,7 +3,6 @@
 pub(crate) mod bridge;
 pub(crate) mod catch_up;
 pub(crate) mod consul;
-pub(crate) mod consul_link;
 pub(crate) mod copy_read;
 pub(crate) mod destination;
 pub(crate) mod forward;

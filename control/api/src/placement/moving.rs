@@ -18,7 +18,7 @@ use http::StatusCode;
 use tokio::time::timeout;
 
 use crate::api::Api;
-use crate::placement::consul_link::{ConsulLink, RESPONSE_TIMEOUT};
+use crate::consul_link::{ConsulLink, RESPONSE_TIMEOUT};
 use crate::placement::{consul, move_in_keys};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response};

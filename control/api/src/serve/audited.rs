@@ -8,7 +8,7 @@ use callboard_proto::api::decode;
 use callboard_proto::api::query::Params;
 use callboard_proto::api::txn::{OPS_MAX, TxnOpRequest};
 use callboard_proto::kv::KEY_MAX;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use http::StatusCode;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
@@ -16,7 +16,6 @@ use serde_json::{Map, Value};
 
 use crate::api::Api;
 use crate::audit_log::{AuditLine, AuditLog, AuditResult};
-use crate::guard::input::clip;
 use crate::placement::catch_up::learn_token;
 use crate::request::call::FromAgent;
 use crate::response::body::ResponseBody;

@@ -6,12 +6,12 @@
 use std::sync::LazyLock;
 
 use callboard_proto::api::{decode, loose};
+use callboard_proto::text::clip;
 use http::{HeaderName, HeaderValue};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use quick_cache::sync::Cache;
 use tracing::warn;
 
-use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::Response;
 use crate::route::schema::Body;

@@ -7,6 +7,7 @@
 use std::sync::LazyLock;
 
 use callboard_proto::api::decode::{self, DecodeError};
+use callboard_proto::text::clip;
 use http::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quick_cache::sync::Cache;
@@ -14,7 +15,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tracing::warn;
 
-use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response};
 use crate::route::Route;

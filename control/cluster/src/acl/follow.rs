@@ -7,9 +7,9 @@ use callboard_proto::api::query::Consistency;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::cluster_rules::LeaderRules;
 use super::resolver::Acl;
 use crate::Cluster;
+use crate::tokens::cluster_rules::LeaderRules;
 
 /// How often the settings are read again. A server changes them only by a restart.
 const INTERVAL: Duration = Duration::from_secs(10);

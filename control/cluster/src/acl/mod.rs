@@ -5,26 +5,21 @@
 //! from, because a token can lose permissions while its read waits. With access control off,
 //! nothing is looked up and nothing is allocated.
 //!
-//! `secret` hashes tokens, `seed` creates the built-in rows, `login` exchanges JWTs for tokens,
-//! `expiry` deletes expired tokens, `agent_tokens` holds the tokens of this node,
-//! `readable_secrets` decides who sees secrets. `cluster_rules` combines the settings of this node
-//! with those of the leader, which `follow` reads.
+//! `seed` creates the built-in rows, `login` exchanges JWTs for tokens, `expiry` deletes expired
+//! tokens, `readable_secrets` decides who sees secrets, and `follow` reads the leader's settings.
 
 mod access;
-mod agent_tokens;
-mod cluster_rules;
 mod expiry;
 mod follow;
 pub mod login;
 mod readable_secrets;
 mod resolver;
-mod secret;
 pub mod seed;
 
+pub use crate::tokens::agent_tokens::{AgentTokens, SharedTokens, TokenUse, UnwritableTokens};
+pub use crate::tokens::cluster_rules::{AccessRules, LeaderRules};
+pub use crate::tokens::secret::{Secret, digest, sha256};
 pub use access::{Access, Denial, MissingPermission, of_check};
-pub use agent_tokens::{AgentTokens, SharedTokens, TokenUse, UnwritableTokens};
-pub use cluster_rules::{AccessRules, LeaderRules};
 pub use expiry::{delete_expired_tokens, now};
 pub use follow::follow_leader;
 pub use resolver::{Acl, AclSettings, UnknownToken};
-pub use secret::{Secret, digest, sha256};

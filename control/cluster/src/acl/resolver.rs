@@ -23,10 +23,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::access::{Access, Rights};
-use super::cluster_rules::{AccessRules, LeaderRules};
-use super::secret::{same, sha256};
 use super::{AgentTokens, Secret, SharedTokens, TokenUse, UnwritableTokens, expiry};
 use crate::Cluster;
+use crate::tokens::cluster_rules::{AccessRules, LeaderRules};
+use crate::tokens::secret::{same, sha256};
 
 /// The maximum number of tokens in the cache.
 const CACHED_MAX: usize = 8192;

@@ -1,6 +1,5 @@
-//! What nodes that are not servers ask of servers, and what servers check first.
+//! What nodes that are not servers ask of servers.
 
-pub(crate) mod access_control;
-pub(crate) mod certificate_issuer;
 pub(crate) mod forwarding;
 pub(crate) mod observer;
+mod streamed;

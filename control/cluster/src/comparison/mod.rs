@@ -7,4 +7,3 @@
 pub(crate) mod leader;
 mod majority;
 pub(crate) mod member;
-pub(crate) mod state_hash;

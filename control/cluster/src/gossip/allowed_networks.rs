@@ -7,7 +7,7 @@ use std::sync::Arc;
 use callboard_consensus::transport::BoxFuture;
 
 use crate::gossip::GossipSockets;
-use crate::rpc::Refusals;
+use crate::refusals::Refusals;
 use crate::sockets::{Datagrams, Listener, Stream};
 
 /// Sockets that drop the connections and datagrams of other addresses, and log them.

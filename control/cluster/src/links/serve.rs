@@ -22,11 +22,11 @@ use tracing::{debug, warn};
 use super::connection::SETTINGS;
 use super::greeting::{self, GREETING_MAX, Greeting};
 use super::handle::{Links, REQUESTS_MAX};
-use crate::agent::access_control::AgentResponse;
 use crate::client_connections::ClientConnections;
 use crate::descriptors::{Descriptor, Purpose};
 use crate::http2::{Body, Cause, Until, whole_body};
-use crate::rpc::refusals::Refusals;
+use crate::refusals::Refusals;
+use crate::rpc::access_control::AgentResponse;
 use crate::sockets::{Listener, Stream};
 
 /// How long a connection stays open before its first accepted greeting.

@@ -7,7 +7,7 @@ use std::path::Path;
 use callboard_consensus::Raft;
 use tracing::warn;
 
-use crate::agent::observer::Stored;
+use crate::feed::stored::Stored;
 use crate::private_files;
 
 /// The file in the data directory: one address.

@@ -9,10 +9,10 @@ use callboard_consensus::{Follower, Status};
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{AutopilotRow, AutopilotSettings, Topic};
 
-use super::server_info::{Health, ServerHealth, ServerInfo};
 use crate::error::Error;
 use crate::gossip::{MemberList, MemberStatus};
 use crate::handle::Cluster;
+use crate::rpc::server_info::{Health, ServerHealth, ServerInfo};
 use crate::rpc::{LeaderRequest, LeaderResult, RequestError};
 
 /// Determines the health of a server, on the leader.

@@ -6,17 +6,14 @@
 
 pub(crate) mod autopilot;
 pub(crate) mod bootstrap;
-pub(crate) mod bootstrap_promise;
 pub(crate) mod cluster_id;
 pub(crate) mod coordinates;
 pub(crate) mod deregister_member;
 pub(crate) mod former_address;
 pub(crate) mod health;
-pub(crate) mod health_history;
 pub(crate) mod join;
 pub(crate) mod known_members;
 pub(crate) mod leave;
 pub(crate) mod reconcile;
 pub(crate) mod recovery;
-pub(crate) mod server_info;
 pub(crate) mod servers;

@@ -2,11 +2,11 @@
 
 use callboard_consensus::{Peer, Status};
 
-use super::server_info::ServerInfo;
 use crate::error::Error;
 use crate::gossip::MemberList;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
+use crate::rpc::server_info::ServerInfo;
 use crate::rpc::{LeaderRequest, LeaderResult};
 
 impl Cluster {

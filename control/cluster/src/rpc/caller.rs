@@ -16,9 +16,9 @@ pub(crate) enum Role {
 
 /// The caller of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Caller {
-    pub(super) address: IpAddr,
-    pub(super) role: Role,
+pub(crate) struct Caller {
+    pub(crate) address: IpAddr,
+    pub(crate) role: Role,
 }
 
 impl Role {

@@ -27,13 +27,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::pooled::PooledConnection;
-use super::refusals::Refusals;
 use super::tls::{RpcTls, connect};
 use super::wire::{AGENT, NO_QUORUM, PARTIES, Parties, TOKEN};
-use crate::acl::Secret;
 use crate::gossip::Gossip;
 use crate::http2::{Body, Sender, whole_body};
+use crate::refusals::Refusals;
 use crate::sockets::{Dialer, Stream};
+use crate::tokens::secret::Secret;
 
 /// How long connecting may take, TLS included.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -177,7 +177,7 @@ impl RpcClient {
         let _ = self.identity.set((status, gossip));
     }
 
-    pub(super) fn name_agent<B>(&self, request: &mut Request<B>) {
+    pub(crate) fn name_agent<B>(&self, request: &mut Request<B>) {
         if let Some(agent) = &self.agent {
             request.headers_mut().insert(AGENT, agent.clone());
         }

@@ -26,26 +26,21 @@
 //! what it is. With access control, the writes of client agents are checked by the token that comes
 //! with them.
 
-mod answer;
-mod applicant;
+pub(crate) mod access_control;
 pub(crate) mod caller;
+pub(crate) mod certificate_issuer;
 mod client;
 mod convert;
-mod handlers;
+pub(crate) mod leader_memory;
 mod multiplexed;
 mod pooled;
-pub(crate) mod refusals;
-mod serve;
-mod streamed;
-mod tls;
+pub(crate) mod server_info;
+pub(crate) mod tls;
 mod wire;
 
 pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError};
-pub use handlers::RpcHandlers;
-pub(crate) use refusals::Refusals;
-pub use serve::RpcServer;
 pub use tls::RpcTls;
 pub(crate) use wire::{
-    CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult, Parties,
-    ReadGuarantee, RequestError, TOKEN, decode, encode,
+    AGENT, CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult,
+    NO_QUORUM, PARTIES, Parties, ReadGuarantee, RequestError, TOKEN, decode, encode,
 };

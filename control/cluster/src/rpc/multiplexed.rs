@@ -58,7 +58,7 @@ impl RpcClient {
     }
 
     /// Opens a connection that no other request shares.
-    pub(super) async fn open_http2(
+    pub(crate) async fn open_http2(
         &self,
         to: SocketAddr,
         ping: Option<Duration>,

@@ -18,7 +18,7 @@ use rustls::server::Acceptor;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::caller::Role;
-use crate::agent::certificate_issuer::CertificateIssuer;
+use crate::rpc::certificate_issuer::CertificateIssuer;
 use crate::sockets::Stream;
 use crate::tls::Tls;
 
@@ -30,7 +30,7 @@ const APPLICANT: &[u8] = b"callboard-applicant";
 const ISSUED: &[u8] = b"callboard-agent";
 
 /// What the handshake shows about a caller.
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// It meets the settings of `tls.internal_rpc`.
     As(Role),
     /// It has the issued certificate of the client agent with this name.
@@ -43,7 +43,7 @@ pub(super) enum Admission {
 #[derive(Clone)]
 pub struct RpcTls {
     tls: Arc<Tls>,
-    pub(super) name: ServerName<'static>,
+    pub(crate) name: ServerName<'static>,
     /// The protocol of outgoing connections, if it is not the usual one.
     protocol: Option<&'static [u8]>,
 }
@@ -82,7 +82,7 @@ impl RpcTls {
 }
 
 /// The server side of a handshake, if TLS is enabled, and what the caller may ask for.
-pub(super) async fn accept(
+pub(crate) async fn accept(
     tls: Option<&RpcTls>,
     issuer: Option<&dyn CertificateIssuer>,
     stream: Box<dyn Stream>,

@@ -12,25 +12,25 @@ use http::{HeaderName, HeaderValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::membership::server_info::Health;
-use crate::write::leader_memory::{HeartbeatOutcome, PresenceId, SessionHolder};
+use crate::rpc::leader_memory::{HeartbeatOutcome, PresenceId, SessionHolder};
+use crate::rpc::server_info::Health;
 
 /// The first byte of every body: the format version.
 const FORMAT: u8 = 1;
 
 /// The header by which a client agent gives its node name. Servers do not send it.
-pub(super) const AGENT: HeaderName = HeaderName::from_static("x-callboard-agent");
+pub(crate) const AGENT: HeaderName = HeaderName::from_static("x-callboard-agent");
 /// The header with the token that a request of a client agent acts with.
 pub(crate) const TOKEN: HeaderName = HeaderName::from_static("x-callboard-token");
 /// The header of a Raft message whose sender leads without contact to a quorum.
-pub(super) const NO_QUORUM: HeaderName = HeaderName::from_static("x-callboard-no-quorum");
+pub(crate) const NO_QUORUM: HeaderName = HeaderName::from_static("x-callboard-no-quorum");
 /// The response header with the log index up to which the agent must apply entries to show the
 /// effect of a request.
 pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("x-callboard-log-index");
 
 /// The header of Raft messages that describes the sender, the receiver and the cluster. Release
 /// 0.3.0 does not send it.
-pub(super) const PARTIES: HeaderName = HeaderName::from_static("x-callboard-parties");
+pub(crate) const PARTIES: HeaderName = HeaderName::from_static("x-callboard-parties");
 
 /// The sender, the receiver and the cluster of a Raft message. An address may belong to another
 /// server by now.
@@ -50,7 +50,7 @@ pub(crate) struct Parties {
 
 impl Parties {
     /// The value of the header.
-    pub(super) fn header(&self) -> Option<HeaderValue> {
+    pub(crate) fn header(&self) -> Option<HeaderValue> {
         let Parties {
             from,
             to,
@@ -65,7 +65,7 @@ impl Parties {
     }
 
     /// Reads the value of the header.
-    pub(super) fn read(header: &HeaderValue) -> Option<Parties> {
+    pub(crate) fn read(header: &HeaderValue) -> Option<Parties> {
         let mut parts = header.to_str().ok()?.split('/');
         let mut id = || u64::from_str_radix(parts.next()?, 16).ok();
         let from = id()?;

@@ -26,7 +26,7 @@ use crate::Network;
 use crate::RpcHandlers;
 use crate::RpcTls;
 use crate::acl::AccessRules;
-use crate::agent::observer::ExcerptRequest;
+use crate::feed::message::ExcerptRequest;
 use crate::rpc::{InitialVoter, LeaderRequest, ReadGuarantee, encode};
 use crate::tls::issue::{
     AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,

@@ -9,8 +9,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::acl::Secret;
 use crate::error::Error;
+use crate::tokens::secret::Secret;
 use crate::write::leader_forwarding::Forwarder;
 use crate::write::log_entry;
 use crate::write::machine;

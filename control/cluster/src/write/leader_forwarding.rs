@@ -18,13 +18,13 @@ use callboard_registry::Command;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::acl::Secret;
-use crate::agent::observer::Feed;
 use crate::error::Error;
+use crate::feed::state::Feed;
 use crate::rpc::{
     CommittedWrite, Lane, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, RpcClient,
     RpcError, decode, encode,
 };
+use crate::tokens::secret::Secret;
 use crate::write::outcomes::{AppliedWrite, Effect, PendingWrite, WriteOutcomes};
 
 /// The pause between two attempts.

@@ -14,12 +14,12 @@ use callboard_consensus::{Committed, Machine, long_work};
 use callboard_registry::{ChangedTopics, Command, MeshWrite, Outcome, Refusal, Registry};
 use tracing::error;
 
-use crate::comparison::state_hash::StateHashes;
 use crate::watch::Hub;
 use crate::write::lock_delay::LockDelays;
 use crate::write::log_entry::{self, Unreadable};
 use crate::write::outcomes::WriteOutcomes;
 use crate::write::spool::FileSpool;
+use crate::write::state_hash::StateHashes;
 
 /// The state machine of the Raft log.
 pub(crate) struct RegistryMachine {

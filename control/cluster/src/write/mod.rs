@@ -3,13 +3,10 @@
 pub(crate) mod batch;
 pub(crate) mod forwarded;
 pub(crate) mod leader_forwarding;
-pub(crate) mod leader_memory;
-pub(crate) mod leader_request;
 pub(crate) mod lock_delay;
 pub(crate) mod log_entry;
 pub(crate) mod machine;
 pub(crate) mod outcomes;
 pub(crate) mod quota;
-pub(crate) mod readers;
-pub(crate) mod restore;
 pub(crate) mod spool;
+pub(crate) mod state_hash;

@@ -25,8 +25,6 @@ mod record;
 mod scan;
 mod store;
 #[cfg(test)]
-mod suite;
-#[cfg(test)]
 mod tests;
 
 pub(crate) use open::{Loss, ScannedLog};

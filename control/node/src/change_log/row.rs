@@ -2,7 +2,7 @@
 
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_proto::{CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -60,7 +60,7 @@ impl RowKind {
             .find(|kind| kind.as_str() == text)
             .ok_or_else(|| {
                 let known = RowKind::ALL.map(RowKind::as_str).join(", ");
-                let text: String = text.chars().take(64).collect();
+                let text = clip(text);
                 format!("Invalid kind {text:?}: it must be one of {known}")
             })
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use callboard_proto::api::decode::{Ignored, Unknown, from_slice};
 use callboard_proto::duration::GoDuration;
+use callboard_proto::text::clip;
 use callboard_registry::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -222,7 +223,7 @@ pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
         ..
     } = decoded.map_err(|error| SettingsError::Decode(error.detail()))?;
     if !matches!(provider.as_str(), "" | "consul") {
-        let provider: String = provider.chars().take(64).collect();
+        let provider = clip(&provider);
         return invalid(format!(
             "Provider {provider:?} is not supported; accepted: \"consul\""
         ));
@@ -283,7 +284,7 @@ fn duration(field: &str, value: Value, default: &str) -> Result<String, Settings
 /// Parses a duration, which must be at least `min` and at most [`TTL_MAX`].
 fn lifetime(field: &str, text: &str, min: Duration) -> Result<Duration, SettingsError> {
     let Ok(duration) = GoDuration::parse(text) else {
-        let text: String = text.chars().take(64).collect();
+        let text = clip(text);
         return invalid(format!(
             "{field}: {text:?} is not a duration; expected for example \"72h\""
         ));
@@ -331,7 +332,7 @@ fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
             return invalid(format!("PrivateKeyBits is {bits}; accepted: 256, 384"));
         }
         (other, _) => {
-            let other: String = other.chars().take(64).collect();
+            let other = clip(other);
             return invalid(format!("PrivateKeyType is {other:?}; accepted: \"ec\""));
         }
     };

@@ -24,6 +24,7 @@ use super::server_metrics::ServerMetrics;
 use super::xds::XdsMetrics;
 use crate::datacenters::report::DatacenterReport;
 use crate::dns::DnsCounters;
+use crate::gauge_guard::GaugeGuard;
 
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
@@ -181,6 +182,12 @@ impl Telemetry {
     #[must_use]
     pub fn waiter(&self) -> GaugeGuard {
         GaugeGuard::in_gauge(&self.state.waiters)
+    }
+
+    /// The gauge of blocked reads.
+    #[must_use]
+    pub fn waiters(&self) -> Gauge {
+        self.state.waiters.clone()
     }
 
     /// Sets the number of presences.
@@ -395,21 +402,5 @@ impl StateGauges {
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         self.open_files_max
             .set(limit.map_or(0, |limit| i64::try_from(limit).unwrap_or(i64::MAX)));
-    }
-}
-
-/// Adds one to a gauge until it is dropped.
-pub struct GaugeGuard(Gauge);
-
-impl GaugeGuard {
-    fn in_gauge(gauge: &Gauge) -> GaugeGuard {
-        gauge.inc();
-        GaugeGuard(gauge.clone())
-    }
-}
-
-impl Drop for GaugeGuard {
-    fn drop(&mut self) {
-        self.0.dec();
     }
 }

@@ -15,8 +15,8 @@ mod server_metrics;
 mod statsd;
 mod xds;
 
+pub use crate::gauge_guard::GaugeGuard;
 pub use follow::follow;
-pub use metrics::GaugeGuard;
 pub use metrics::Telemetry;
 pub use naming::Naming;
 pub use push::{Receiver, push};

@@ -7,6 +7,7 @@ use super::super::kind::EntryKind;
 use super::fields::{COMMON, Field, Shape, fields};
 use crate::api::decode::{FieldError, Unknown, check_tenancy, is_same_field};
 use crate::duration::GoDuration;
+use crate::text::clip;
 
 /// Why a field does not fit the kind of its entry. The texts in the variants are paths of fields.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +73,7 @@ fn convert_object(
                 output.insert(spelling, value);
             }
             None => {
-                let spelling: String = spelling.chars().take(64).collect();
+                let spelling = clip(&spelling);
                 return Err(ShapeError::UnknownField(join(field_path, &spelling)));
             }
         }

@@ -14,13 +14,12 @@ use callboard_proto::api::acl::{AuthMethod, BindVars, BindingRule};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::filter::shapes::{AuthMethods, BindingRules};
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
 use http::StatusCode;
 
 use super::input::{description, name, uuid};
 use super::read::{row, rows};
-use crate::guard::input::clip;
 use crate::query::Query;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};

@@ -6,10 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::Authorization;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use serde_json::json;
 
-use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::response::timestamp::rfc3339;

@@ -7,12 +7,12 @@ use callboard_proto::acl::Level;
 use callboard_proto::acl::rows::MANAGEMENT;
 use callboard_proto::api::acl::{AgentTokenRequest, BootstrapRequest, Token};
 use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::text::clip;
 use callboard_registry::{AclCommand, Command};
 use tracing::warn;
 
 use super::input::uuid;
 use super::show::shown;
-use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::*;

@@ -10,11 +10,10 @@ use callboard_proto::api::acl::{
     Link, NodeIdentity, PolicySources, ServiceIdentity, TemplateVariables, TemplatedPolicy,
 };
 use callboard_proto::api::decode::{Unknown, from_slice};
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_registry::Registry;
 use serde::de::DeserializeOwned;
 
-use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::Failure;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use callboard_cluster::acl::{Secret, login, now};
 use callboard_node::login::kubernetes::Kubernetes;
 use callboard_proto::api::acl::{LoginRequest, Token};
+use callboard_proto::text::clip;
 use callboard_registry::{AclCommand, Command};
 use tokio::sync::Semaphore;
 
 use super::token_write::store_new;
-use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;

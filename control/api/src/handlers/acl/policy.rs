@@ -12,14 +12,13 @@ use callboard_proto::acl::{Level, RuleSet};
 use callboard_proto::api::acl::{Policy, PolicyRequest, TemplateShown, TemplateVariables};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::shapes::Policies;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
 use http::StatusCode;
 
 use super::input::{datacenters, description, name, template_name, uuid};
 use super::read::{Missing, row, rows};
 use super::show::{shown_policy, synthetic_policy, texts};
-use crate::guard::input::clip;
 use crate::query::Query;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
@@ -184,11 +183,8 @@ async fn put_policy(
     if !ignored.is_empty() && !call.is_upgraded().await {
         return Err(Failure::NeedsUpgrade);
     }
-    call.unknown.extend(
-        ignored
-            .iter()
-            .map(|name| format!("Rules.{}", crate::guard::input::clip(name))),
-    );
+    call.unknown
+        .extend(ignored.iter().map(|name| format!("Rules.{}", clip(name))));
 
     let registry = call.api.cluster.registry();
     let policy = PolicyRow {

@@ -6,14 +6,13 @@ use callboard_cluster::acl::{Secret, now, seed};
 use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
 use callboard_proto::api::acl::{HIDDEN, Link, PolicySources, TokenRequest, parse_timestamp};
 use callboard_proto::duration::GoDuration;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_registry::{AclCommand, Command, Registry, Write};
 use serde::Deserialize;
 
 use super::input::{description, ids, sources, uuid};
 use super::management::{check_token_deletion, check_token_update};
 use super::show::shown;
-use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 

@@ -13,7 +13,7 @@ use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::check::{CALLERS_VERDICT, SERF_HEALTH};
 use callboard_proto::definition::Figures;
-use callboard_proto::text::Text;
+use callboard_proto::text::{Text, clip};
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId};
 use callboard_registry::{Command, Missing, Registration};
 
@@ -180,7 +180,7 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let update: CheckUpdate = from_slice(&body, Unknown::Refuse)?;
     let status = update.status.parse().map_err(|_unknown_status| {
-        let status: String = update.status.chars().take(64).collect();
+        let status = clip(&update.status);
         Failure::BadRequest(format!(
             "Invalid check status: '{status}'; Status must be passing, warning or critical"
         ))

@@ -3,8 +3,8 @@
 
 use callboard_node::dns::probe::{Reply, ask};
 use callboard_proto::acl::{Level, Resource};
+use callboard_proto::text::clip;
 
-use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::schema_of;

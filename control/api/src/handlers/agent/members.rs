@@ -7,10 +7,10 @@ use callboard_cluster::{MemberInfo, MemberRole, MemberStatus};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::Members;
+use callboard_proto::text::clip;
 use serde_json::{Value, json};
 
 use crate::Api;
-use crate::guard::input::clip;
 use crate::read::row_filter::filter;
 use crate::request::call::Call;
 use crate::response::reply;

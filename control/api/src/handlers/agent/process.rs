@@ -8,6 +8,7 @@ use callboard_cluster::identity::VERSION;
 use callboard_node::host;
 use callboard_node::telemetry::log_stream::{Received, SUBSCRIBERS_MAX};
 use callboard_proto::acl::{Level, Resource};
+use callboard_proto::text::clip;
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
@@ -209,7 +210,7 @@ fn log_level(text: &str) -> Option<LogLevel> {
 fn monitor(call: &Call<'_>) -> Result<Response, Failure> {
     let text = call.params.get("loglevel").unwrap_or("");
     let level = log_level(text).ok_or_else(|| {
-        let text: String = text.chars().take(64).collect();
+        let text = clip(text);
         Failure::BadRequest(format!("Unknown log level: {text}"))
     })?;
     let as_json = call.params.has("logjson");

@@ -12,13 +12,12 @@ use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::api::valid::{InvalidRequest, text, validate_meta};
 use callboard_proto::check::CheckOwner;
 use callboard_proto::name::NAME_MAX;
-use callboard_proto::text::{Meta, Text};
+use callboard_proto::text::{Meta, Text, clip};
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName,
 };
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 
-use crate::guard::input::clip;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;

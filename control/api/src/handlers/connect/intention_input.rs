@@ -2,6 +2,7 @@
 
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceIntentions};
 use callboard_proto::intention::ANY;
+use callboard_proto::text::clip;
 use callboard_registry::{ConfigRow, Registry};
 
 use crate::request::call::Call;
@@ -12,7 +13,7 @@ pub(crate) fn service_in(field: &str, text: &str) -> Result<String, Failure> {
     let name = match text.split('/').collect::<Vec<_>>()[..] {
         [name] | ["default", name] | ["default", "default", name] => name,
         _ => {
-            let text: String = text.chars().take(64).collect();
+            let text = clip(text);
             let reason = "accepted: SERVICE or default/SERVICE";
             return Err(Failure::BadRequest(format!(
                 "error decoding '{field}' {text:?}: {reason}"

@@ -12,6 +12,7 @@ use callboard_proto::api::meta::DEFAULT_INTENTION_POLICY;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::intention::{End, Intention, sorted};
+use callboard_proto::text::clip;
 use callboard_registry::{Registry, Topic};
 use http::{HeaderValue, StatusCode};
 
@@ -243,7 +244,7 @@ fn exact(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
 fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id = call.argument("Missing intention ID")?.to_owned();
     if uuid::Uuid::try_parse(&id).is_err() {
-        let id: String = id.chars().take(64).collect();
+        let id = clip(&id);
         return Err(Failure::BadRequest(format!(
             "Invalid intention ID: {id:?} is not a UUID"
         )));

@@ -8,7 +8,7 @@ use callboard_proto::NodeName;
 use callboard_registry::{AclTopic, Topic};
 use tokio::time::Instant;
 
-use super::message::{ExcerptRequest, ExcerptResponse, KnownState};
+use crate::feed::message::{ExcerptRequest, ExcerptResponse, KnownState};
 use crate::handle::Cluster;
 use crate::rpc::{InitialVoter, RequestError};
 

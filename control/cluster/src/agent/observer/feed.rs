@@ -13,14 +13,14 @@ use callboard_registry::{Excerpt, Registry};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::message::{ExcerptRequest, ExcerptResponse, KnownState};
 use super::reach::Reach;
-use super::state::{Feed, Latest, TOKENS_MAX};
-use super::stored::Stored;
 use crate::acl::Secret;
+use crate::feed::message::{ExcerptRequest, ExcerptResponse, KnownState};
+use crate::feed::state::{Feed, Latest, TOKENS_MAX};
+use crate::feed::stored::Stored;
 use crate::handle::Cluster;
-use crate::read::cut_off::CUT_OFF_AFTER;
 use crate::rpc::{RequestError, decode, encode};
+use crate::upkeep::cut_off::CUT_OFF_AFTER;
 
 /// How long a server may wait for a change. A server that hangs is noticed [`ANSWER_MAX`] later.
 const WAIT: Duration = Duration::from_millis(1500);

@@ -15,10 +15,11 @@ use callboard_registry::{Registry, Topic};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
 
 use super::update::{HEARTBEAT, Head, PATH, PROOF, Update};
-use crate::telemetry::{GaugeGuard, Telemetry};
+use crate::gauge_guard::GaugeGuard;
 
 /// How long changes are collected for one update.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
@@ -31,7 +32,7 @@ pub struct Origin {
     /// Access control, whose settings go with each copy.
     pub acl: Arc<Acl>,
     /// Counts each stream as a blocked read.
-    pub telemetry: Arc<Telemetry>,
+    pub waiters: Gauge,
 }
 
 impl LinkHandler for Origin {
@@ -95,7 +96,7 @@ impl Origin {
 
         let origin = self.clone();
         // The stream counts as a blocked read in the metrics for as long as the feed lives.
-        let _waiter = self.telemetry.waiter();
+        let _waiter = GaugeGuard::in_gauge(&self.waiters);
         Ok(Feed {
             origin,
             service,

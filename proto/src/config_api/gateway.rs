@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::decode::{Unknown, from_value};
+use crate::api::decode::{Unknown, from_value};
 use crate::config_entry::{ConfigEntry, EntryKind};
 use crate::index::Index;
 use crate::json::null_as_empty;

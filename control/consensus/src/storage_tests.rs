@@ -6,10 +6,10 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::cache::Limit;
-use super::{LogStore, Loss, ScannedLog};
 use crate::checkpoint::CheckpointStore;
 use crate::folder::SystemFolder;
+use crate::log::cache::Limit;
+use crate::log::{LogStore, Loss, ScannedLog};
 use crate::machine::Nothing;
 use crate::state::{Applied, State};
 use crate::types::{Meta, Types};

@@ -33,7 +33,7 @@ pub enum LeaderRules {
 
 impl AccessRules {
     /// Access control that denies by default.
-    pub(super) const CLOSED: AccessRules = AccessRules {
+    pub(crate) const CLOSED: AccessRules = AccessRules {
         enabled: true,
         denies_by_default: true,
         key_list_policy: false,
@@ -41,7 +41,7 @@ impl AccessRules {
 
     /// The rules that allow only what both allow.
     #[must_use]
-    pub(super) fn and(self, other: AccessRules) -> AccessRules {
+    pub(crate) fn and(self, other: AccessRules) -> AccessRules {
         match (self.enabled, other.enabled) {
             (false, _) => other,
             (_, false) => self,
@@ -55,7 +55,7 @@ impl AccessRules {
 
     /// The default policy, for requests that no rule matches.
     #[must_use]
-    pub(super) fn fallback(self) -> Fallback {
+    pub(crate) fn fallback(self) -> Fallback {
         if self.enabled && self.denies_by_default {
             Fallback::Deny
         } else {

@@ -13,10 +13,10 @@ use callboard_registry::{Author, Command, KvCondition, Outcome, TxnFault, TxnOp,
 
 use crate::error::Error;
 use crate::handle::Cluster;
-use crate::rpc::{LeaderRequest, LeaderResponse, LeaderResult, ReadGuarantee, RequestError};
-use crate::write::leader_memory::{
+use crate::rpc::leader_memory::{
     CheckTimers, HeartbeatOutcome, LeaderMemory, PresenceId, SessionHolder, SessionTimers,
 };
+use crate::rpc::{LeaderRequest, LeaderResponse, LeaderResult, ReadGuarantee, RequestError};
 
 /// How often acquiring a lock is attempted while other clients write the key.
 const ACQUIRE_ATTEMPTS: usize = 32;

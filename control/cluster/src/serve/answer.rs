@@ -12,20 +12,20 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
-use super::caller::{Caller, Role};
 use super::handlers::{NOT_SERVED, RpcHandlers};
-use super::refusals::Refusals;
-use super::wire::{
-    AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties,
-    ReadGuarantee, RequestError, TOKEN, decode, encode,
-};
 use crate::acl::Secret;
-use crate::agent::access_control::Agent;
 use crate::agent::observer;
 use crate::comparison::member;
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
+use crate::refusals::Refusals;
+use crate::rpc::access_control::Agent;
+use crate::rpc::caller::{Caller, Role};
+use crate::rpc::{
+    AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties,
+    ReadGuarantee, RequestError, TOKEN, decode, encode,
+};
 use crate::write::leader_forwarding::Leader;
 use crate::write::log_entry;
 

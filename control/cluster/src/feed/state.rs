@@ -16,39 +16,39 @@ use super::stored::Stored;
 
 /// The maximum number of tokens of clients that are remembered; beyond it the oldest one is asked
 /// for again when it is used.
-pub(super) const TOKENS_MAX: usize = 1024;
+pub(crate) const TOKENS_MAX: usize = 1024;
 
 /// The excerpt's state.
 pub(crate) struct Feed {
-    pub(super) servers: Servers,
-    pub(super) tokens: Mutex<Tokens>,
-    pub(super) latest: Mutex<Latest>,
+    pub(crate) servers: Servers,
+    pub(crate) tokens: Mutex<Tokens>,
+    pub(crate) latest: Mutex<Latest>,
     /// The log index that the agent has to show.
-    pub(super) wanted: watch::Sender<u64>,
+    pub(crate) wanted: watch::Sender<u64>,
     /// The state to store for the next start.
-    pub(super) stored: watch::Sender<Stored>,
-    pub(super) data_dir: Option<PathBuf>,
+    pub(crate) stored: watch::Sender<Stored>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// Whether the cluster has access control, as far as is known.
-    pub(super) guarded: AtomicBool,
+    pub(crate) guarded: AtomicBool,
 }
 
 /// The tokens that clients used.
 #[derive(Default)]
-pub(super) struct Tokens {
-    pub(super) used: VecDeque<SecretHash>,
+pub(crate) struct Tokens {
+    pub(crate) used: VecDeque<SecretHash>,
     /// Increases with each new token.
-    pub(super) version: u64,
+    pub(crate) version: u64,
 }
 
 #[derive(Default)]
-pub(super) struct Latest {
-    pub(super) seen: KnownState,
+pub(crate) struct Latest {
+    pub(crate) seen: KnownState,
     /// The version of the tokens that the excerpt includes.
-    pub(super) tokens: u64,
-    pub(super) voters: Vec<Peer>,
+    pub(crate) tokens: u64,
+    pub(crate) voters: Vec<Peer>,
     /// The highest log index that the agent had seen when it lost all servers; `None` once it
     /// follows one again.
-    pub(super) lost_at: Option<u64>,
+    pub(crate) lost_at: Option<u64>,
 }
 
 impl Feed {

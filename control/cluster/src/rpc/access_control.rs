@@ -12,7 +12,8 @@ use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 
-use crate::acl::{AccessRules, Secret};
+use crate::tokens::cluster_rules::AccessRules;
+use crate::tokens::secret::Secret;
 
 /// A client agent that sent a request.
 #[derive(Debug, Clone, Default)]

@@ -17,12 +17,12 @@ use rustls::pki_types::pem::PemObject as _;
 use tracing::debug;
 
 use super::answer::agent_of;
-use super::caller::{Caller, Role};
-use super::refusals::Refusals;
-use super::tls::RpcTls;
-use super::wire::{decode, encode};
-use crate::agent::certificate_issuer::{CertificateIssuer, PATH};
 use crate::gossip::Keyring;
+use crate::refusals::Refusals;
+use crate::rpc::caller::{Caller, Role};
+use crate::rpc::certificate_issuer::{CertificateIssuer, PATH};
+use crate::rpc::tls::RpcTls;
+use crate::rpc::{decode, encode};
 use crate::sockets::Stream;
 
 /// The longest request, in bytes.

@@ -16,34 +16,34 @@ use crate::rpc::InitialVoter;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ExcerptRequest {
     /// The tokens that the agent and its clients use.
-    pub(super) tokens: Vec<SecretHash>,
-    pub(super) seen: KnownState,
-    pub(super) wait: Duration,
+    pub(crate) tokens: Vec<SecretHash>,
+    pub(crate) seen: KnownState,
+    pub(crate) wait: Duration,
     /// The rows that the response may leave out.
-    pub(super) version: Option<ExcerptVersion>,
+    pub(crate) version: Option<ExcerptVersion>,
 }
 
 /// The state that a client agent already has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KnownState {
+pub(crate) struct KnownState {
     /// The log index of its state. A server that is behind catches up before it responds.
-    pub(super) log_index: u64,
+    pub(crate) log_index: u64,
     /// The digest of its excerpt; 0 if it has none.
-    pub(super) digest: u64,
-    pub(super) term: u64,
+    pub(crate) digest: u64,
+    pub(crate) term: u64,
     /// The leader's identity in the Raft log; 0 if it knows none.
-    pub(super) leader: u64,
+    pub(crate) leader: u64,
 }
 
 /// The response of a server.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ExcerptResponse {
-    pub(super) seen: KnownState,
-    pub(super) voters: Vec<InitialVoter>,
+    pub(crate) seen: KnownState,
+    pub(crate) voters: Vec<InitialVoter>,
     /// The time since the server's last contact with the leader.
-    pub(super) silence: Duration,
+    pub(crate) silence: Duration,
     /// The encoded rows; `None` if the agent has them.
-    pub(super) rows: Option<Vec<u8>>,
+    pub(crate) rows: Option<Vec<u8>>,
     /// In place of `rows`, if the request named a version.
-    pub(super) changes: Option<ExcerptChanges>,
+    pub(crate) changes: Option<ExcerptChanges>,
 }

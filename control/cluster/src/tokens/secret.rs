@@ -62,7 +62,7 @@ impl Secret {
 
 /// Compares two hashes in constant time.
 #[must_use]
-pub(super) fn same(one: &SecretHash, other: &SecretHash) -> bool {
+pub(crate) fn same(one: &SecretHash, other: &SecretHash) -> bool {
     one.0.ct_eq(&other.0).into()
 }
 

@@ -32,7 +32,7 @@ impl Refusals {
     }
 
     /// Logs that another node refused a Raft message of this one, once a minute per address.
-    pub(super) fn log_by(&self, to: IpAddr, reason: &str) {
+    pub(crate) fn log_by(&self, to: IpAddr, reason: &str) {
         if self.is_due(to, "refused", Instant::now()) {
             warn!(
                 %to,

@@ -18,7 +18,7 @@ use crate::response::reply::Failure;
 const WAITS: usize = 100;
 /// How long Consul may take to respond, apart from the wait of a blocking query. It holds requests
 /// for 7 s in an election.
-pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The link for the latest version of the state.
 #[derive(Default)]
@@ -26,8 +26,8 @@ pub(crate) struct ConsulLinks(Mutex<Option<(Index, Option<Arc<ConsulLink>>)>>);
 
 /// A move that is under way.
 pub(crate) struct ConsulLink {
-    pub(super) state: Arc<Move>,
-    pub(super) waits: Semaphore,
+    pub(crate) state: Arc<Move>,
+    pub(crate) waits: Semaphore,
     client: OnceCell<Client>,
 }
 
@@ -55,7 +55,7 @@ impl ConsulLink {
     }
 
     /// The client, once it is certain that its addresses lead from here to the Consul of this move.
-    pub(super) async fn client(&self) -> Result<&Client, Failure> {
+    pub(crate) async fn client(&self) -> Result<&Client, Failure> {
         self.client.get_or_try_init(|| self.connect()).await
     }
 
@@ -91,7 +91,7 @@ fn other_cluster() -> Failure {
     )
 }
 
-pub(super) fn unreachable(error: &callboard::Error) -> Failure {
+pub(crate) fn unreachable(error: &callboard::Error) -> Failure {
     Failure::Refused(format!(
         "this request belongs to Consul during the move: {}",
         callboard::error::chain(error)

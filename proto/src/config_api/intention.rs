@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::decode::Ignored;
+use crate::api::decode::Ignored;
 use crate::config_entry::{Action, Permission, SourceIntention};
 use crate::index::Index;
 use crate::intention::Intention;

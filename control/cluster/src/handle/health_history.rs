@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::server_info::ServerHealth;
+use crate::rpc::server_info::ServerHealth;
 
 /// The last status of each server and its start, by identity in the Raft log.
 #[derive(Debug, Default)]
@@ -37,8 +37,8 @@ impl HealthHistory {
 
 #[cfg(test)]
 mod tests {
-    use super::super::server_info::ServerInfo;
     use super::*;
+    use crate::rpc::server_info::ServerInfo;
 
     #[test]
     fn since_changes_with_the_status_only() {

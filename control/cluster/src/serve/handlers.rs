@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use callboard_registry::{Command, KvCondition};
 
-use super::wire::{LeaderRequest, RequestError};
-use crate::agent::access_control::{AccessControl, Agent, NameLookup, StreamHandler};
-use crate::agent::certificate_issuer::CertificateIssuer;
-use crate::write::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
+use crate::rpc::access_control::{AccessControl, Agent, NameLookup, StreamHandler};
+use crate::rpc::certificate_issuer::CertificateIssuer;
+use crate::rpc::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
+use crate::rpc::{LeaderRequest, RequestError};
 
 /// The reason for refusing a request without a handler.
 pub(super) const NOT_SERVED: &str = "this node does not serve client agents";

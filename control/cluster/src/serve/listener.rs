@@ -21,14 +21,14 @@ use tracing::{debug, warn};
 
 use super::answer::handle;
 use super::applicant::Applicant;
-use super::caller::{Caller, Role};
 use super::handlers::RpcHandlers;
-use super::refusals::Refusals;
-use super::tls::{Admission, RpcTls, accept};
-use super::wire::AGENT;
 use crate::client_connections::{ClientConnections, ConnectionPermit};
 use crate::descriptors::{Descriptor, Purpose};
 use crate::handle::Cluster;
+use crate::refusals::Refusals;
+use crate::rpc::AGENT;
+use crate::rpc::caller::{Caller, Role};
+use crate::rpc::tls::{Admission, RpcTls, accept};
 use crate::sockets::{Listener, Stream};
 
 /// The maximum number of connections at a time; further ones wait.

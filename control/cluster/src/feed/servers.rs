@@ -13,7 +13,7 @@ const AVOIDED: Duration = Duration::from_secs(10);
 
 /// The chosen server and recent failures.
 #[derive(Default)]
-pub(super) struct Servers(Mutex<Choice>);
+pub(crate) struct Servers(Mutex<Choice>);
 
 #[derive(Default)]
 struct Choice {
@@ -24,7 +24,7 @@ struct Choice {
 
 impl Servers {
     /// One of the servers that are known to be up; `None` if there are none.
-    pub(super) fn choose(&self, up: &[SocketAddr], now: Instant) -> Option<SocketAddr> {
+    pub(crate) fn choose(&self, up: &[SocketAddr], now: Instant) -> Option<SocketAddr> {
         let mut choice = self.0.lock();
         if let Some((present, until)) = choice.present
             && up.contains(&present)
@@ -50,7 +50,7 @@ impl Servers {
     }
 
     /// Records that a server did not respond, lags or is cut off.
-    pub(super) fn failed(&self, server: SocketAddr, now: Instant) {
+    pub(crate) fn failed(&self, server: SocketAddr, now: Instant) {
         let mut choice = self.0.lock();
         if choice.present.is_some_and(|(present, _)| present == server) {
             choice.present = None;

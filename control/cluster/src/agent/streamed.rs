@@ -9,10 +9,10 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tracing::debug;
 
-use super::wire::LOG_INDEX;
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::http2::{Body, Sender};
+use crate::rpc::LOG_INDEX;
 
 /// Ends a relayed stream whose server hangs.
 const PING: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
-use crate::agent::access_control::Agent;
+use crate::rpc::access_control::Agent;
 
 /// The path of a [`CertificateRequest`].
 pub(crate) const PATH: &str = "/internal/certificate";

@@ -13,7 +13,7 @@ use callboard_proto::acl::rows::{ANONYMOUS_SECRET, SecretHash};
 use parking_lot::RwLock;
 use serde_json::{Map, Value};
 
-use super::Secret;
+use super::secret::Secret;
 use crate::private_files;
 
 static ANONYMOUS: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
@@ -82,7 +82,7 @@ pub struct AgentTokens {
 /// The current tokens of this node. Clones share them: access control replaces tokens, and the
 /// cluster sends them.
 #[derive(Debug, Clone, Default)]
-pub struct SharedTokens(pub(super) Arc<RwLock<AgentTokens>>);
+pub struct SharedTokens(pub(crate) Arc<RwLock<AgentTokens>>);
 
 impl SharedTokens {
     /// The token for a use; if none is set, the default token or the anonymous token.

@@ -15,23 +15,24 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::acl::{Secret, SharedTokens};
-use crate::comparison::state_hash::StateHashes;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
-use crate::membership::bootstrap_promise::BootstrapPromise;
-use crate::membership::health_history::HealthHistory;
+use crate::handle::bootstrap_promise::BootstrapPromise;
+use crate::handle::health_history::HealthHistory;
+use crate::handle::read_barrier::ReadBarriers;
 use crate::pauses::PauseDetector;
-use crate::read::barrier::ReadBarriers;
 use crate::rpc::ReadGuarantee;
 use crate::tasks::Tasks;
 use crate::timings::Timings;
+use crate::tokens::agent_tokens::SharedTokens;
+use crate::tokens::secret::Secret;
 use crate::watch::Hub;
 use crate::write::batch::Proposal;
 use crate::write::forwarded::ForwardedWrites;
 use crate::write::leader_forwarding::Forwarder;
 use crate::write::lock_delay::LockDelays;
 use crate::write::quota::Quota;
+use crate::write::state_hash::StateHashes;
 
 /// The handle; clones are cheap and share one registry.
 #[derive(Clone)]

@@ -1,0 +1,9 @@
+//! The server of the port between nodes. `rpc` lists its paths.
+
+mod answer;
+mod applicant;
+mod handlers;
+mod listener;
+
+pub use handlers::RpcHandlers;
+pub use listener::RpcServer;
