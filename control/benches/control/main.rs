@@ -17,6 +17,7 @@ mod churn;
 mod client;
 mod consul;
 mod etcd;
+mod full_history;
 mod growth;
 mod idle;
 mod memory;
@@ -49,10 +50,10 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 21] = [
+const PARTS: [&str; 22] = [
     "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
     "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul", "outage",
-    "traffic",
+    "traffic", "full",
 ];
 
 fn main() -> Result<()> {
@@ -94,6 +95,9 @@ fn main() -> Result<()> {
     }
     if wants("history") {
         runtime.block_on(puts::measure_history(&mut table, effort))?;
+    }
+    if wants("full") {
+        runtime.block_on(full_history::measure(&mut table, effort))?;
     }
     if wants("idle") {
         runtime.block_on(idle::measure(&mut table))?;

@@ -251,6 +251,8 @@ impl Node {
             let follow = self.reloader.clone().follow_files(self.stop());
             tasks.duty("configuration files", follow);
         }
+        #[cfg(feature = "mimalloc")]
+        tasks.duty("freeing memory", super::free_memory::run(self.stop()));
         tasks.duty("clock", check_clock(self.cluster(), self.stop()));
         if !api.certificates.is_empty() {
             let expiry = state_expiry(api.certificates.clone(), self.cluster(), self.stop());

@@ -10,6 +10,8 @@
 pub(crate) mod certificates;
 mod consensus_runtime;
 mod duties;
+#[cfg(feature = "mimalloc")]
+mod free_memory;
 mod hooks;
 mod initial_token;
 pub mod listen;
