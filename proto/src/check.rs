@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::CheckDefinition;
 use crate::index::Index;
-use crate::instance::OF_APPLICATION;
 use crate::name::{CheckId, InstanceId, NodeName, ServiceName};
 use crate::text::{Tags, Text};
 
@@ -94,7 +93,7 @@ pub enum CheckOwner {
     Catalog,
 }
 
-/// A check row.
+/// The fields of a check that every release stores.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Check {
     /// The node it belongs to.
@@ -136,42 +135,6 @@ pub struct Check {
 impl Eq for Check {}
 
 impl Check {
-    /// The accessor id of the token that an alias check of an agent reads with; empty if none was
-    /// recorded.
-    #[must_use]
-    pub fn reader(&self) -> &str {
-        match self.owner {
-            CheckOwner::Agent => self.shown_definition.trim_end_matches(OF_APPLICATION),
-            CheckOwner::Catalog => "",
-        }
-    }
-
-    /// Whether an application registered it on a node named with `?node=`. The application then
-    /// keeps it registered, not the node's agent.
-    #[must_use]
-    pub fn is_of_application(&self) -> bool {
-        self.owner == CheckOwner::Agent && self.shown_definition.ends_with(OF_APPLICATION)
-    }
-
-    /// Records that an application keeps it registered. Does not apply to a check with a
-    /// [reader](Self::reader), because nodes of earlier releases treat the whole text as the
-    /// token's accessor id.
-    pub fn set_of_application(&mut self) {
-        if self.owner == CheckOwner::Agent && self.shown_definition.is_empty() {
-            self.shown_definition = OF_APPLICATION.into();
-        }
-    }
-
-    /// Records the token that an alias check of an agent reads with, by its accessor id.
-    pub fn set_reader(&mut self, accessor: Text) {
-        debug_assert_eq!(
-            self.owner,
-            CheckOwner::Agent,
-            "a check of the catalog is not run with a token"
-        );
-        self.shown_definition = accessor;
-    }
-
     /// Whether it is the check by which a release holds its instance back.
     #[must_use]
     pub fn is_hold(&self) -> bool {

@@ -10,11 +10,6 @@ use crate::text::{Map, Meta, Tags, Text};
 /// since 1970. Set by the SDK; callers use it for a slow start.
 pub const STARTED_META: &str = "callboard-started";
 
-/// Marks a row that an application registered on a node named with `?node=`. The mark is a suffix
-/// of [`Instance::proxy`] or `Check::shown_definition`. Nodes of every release accept white space
-/// at the end of these texts, and no client sees it.
-pub(crate) const OF_APPLICATION: &str = " ";
-
 /// How often an instance is selected, relative to the other instances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -48,7 +43,7 @@ pub struct ServiceAddress {
     pub port: u16,
 }
 
-/// An instance row.
+/// The fields of an instance that every release stores.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// The id, unique on its node.
@@ -86,20 +81,6 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Whether an application registered it on a node named with `?node=`. The application then
-    /// keeps it registered, not the node's agent.
-    #[must_use]
-    pub fn is_of_application(&self) -> bool {
-        self.proxy.ends_with(OF_APPLICATION)
-    }
-
-    /// Records that an application keeps it registered.
-    pub fn set_of_application(&mut self) {
-        if !self.is_of_application() {
-            self.proxy = format!("{}{OF_APPLICATION}", self.proxy).into();
-        }
-    }
-
     /// The port with a name, if the instance has it; without a name, the default port.
     #[must_use]
     pub fn port_of(&self, name: Option<&str>) -> Option<u16> {
@@ -131,34 +112,5 @@ impl Instance {
             ..other.clone()
         };
         *self == stamped
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::agent::AgentService;
-    use crate::api::catalog::NodeService;
-
-    #[test]
-    fn no_client_sees_who_keeps_an_instance_registered() {
-        for proxy in ["", r#"{"DestinationServiceName":"web"}"#] {
-            let plain = Instance {
-                kind: "connect-proxy".into(),
-                proxy: proxy.into(),
-                ..Instance::default()
-            };
-            let mut marked = plain.clone();
-            marked.set_of_application();
-            let once = marked.clone();
-            marked.set_of_application();
-            assert!(marked == once && marked.is_of_application() && !plain.is_of_application());
-            assert_eq!(
-                AgentService::of(&marked, &"".into()),
-                AgentService::of(&plain, &"".into())
-            );
-            assert_eq!(NodeService::of(&marked), NodeService::of(&plain));
-            assert_eq!(marked.mesh_service(), plain.mesh_service());
-        }
     }
 }

@@ -28,9 +28,9 @@ pub mod backoff;
 #[cfg(feature = "server")]
 pub mod bridge;
 pub mod check;
-#[doc(hidden)]
-pub mod check_timeout;
 pub mod clock;
+#[doc(hidden)]
+pub mod condition;
 mod config_api;
 pub mod config_entry;
 pub mod coordinate;
@@ -47,7 +47,11 @@ pub mod index;
 pub mod instance;
 pub mod intention;
 pub mod json;
+#[doc(hidden)]
+pub mod keeper;
 pub mod kv;
+#[doc(hidden)]
+pub mod legacy_text;
 pub mod name;
 pub mod node;
 pub mod ports;

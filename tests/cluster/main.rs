@@ -51,6 +51,7 @@ mod node_tls;
 mod open_files;
 mod owners;
 mod pauses;
+mod phases;
 mod planned_changes;
 mod readable_secrets;
 mod readiness;

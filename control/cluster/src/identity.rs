@@ -3,13 +3,12 @@
 use std::net::{IpAddr, SocketAddr};
 
 use arc_swap::ArcSwap;
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::text::{Meta, Tags, Text};
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
 };
-use callboard_registry::{NodeUpdate, Registration};
+use callboard_registry::{CheckRow, NewCheckRow, NodeUpdate, Registration};
 
 /// The Consul API version that clients see.
 pub const VERSION: &str = "1.22.0";
@@ -80,7 +79,7 @@ impl Identity {
         Registration {
             node: self.node(),
             node_update: NodeUpdate::Put,
-            instance: Some(server_instance(self.server_port)),
+            instance: Some(server_instance(self.server_port).into()),
             checks: vec![alive_check(&self.node_name)],
             checks_replace: false,
         }
@@ -157,7 +156,7 @@ pub fn server_instance(port: u16) -> Instance {
 
 /// The passing `serfHealth` check of a member.
 #[must_use]
-pub fn alive_check(node: &NodeName) -> NewCheck {
+pub fn alive_check(node: &NodeName) -> NewCheckRow {
     let check = Check {
         node: node.clone(),
         id: serf_health(),
@@ -175,10 +174,7 @@ pub fn alive_check(node: &NodeName) -> NewCheck {
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    NewCheck {
-        check,
-        status_given: true,
-    }
+    CheckRow::from(check).into_new(true)
 }
 
 /// The id of the check that shows whether a member responds.

@@ -108,7 +108,9 @@ pub use options::{BootstrapMode, ClusterOptions, Network};
 pub use pauses::Pause;
 pub use role::Role;
 pub use rpc::RpcTls;
-pub use rpc::access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
+pub use rpc::access_control::{
+    AccessControl, Agent, AgentResponse, NameLookup, NotPermitted, StreamHandler,
+};
 pub use rpc::certificate_issuer::{
     AgentCertificate, CertificateIssuer, CertificateRequest, Issuing,
 };

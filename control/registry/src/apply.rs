@@ -37,7 +37,8 @@ impl Registry {
                 id,
                 status,
                 output,
-            } => self.update_check(&node, &id, status, output, &mut change),
+                condition,
+            } => self.update_check(&node, &id, status, output, condition, &mut change),
             Command::KvSet {
                 key,
                 value,

@@ -6,14 +6,16 @@
 
 use std::sync::Arc;
 
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::CheckOwner;
+use callboard_proto::condition::Condition;
+use callboard_proto::legacy_text::condition_of_check;
 use callboard_proto::text::Text;
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
 };
 
 use crate::command::{Missing, NodeUpdate, Outcome, Prune, Refusal, Registration};
+use crate::row::{CheckRow, InstanceRow, NewCheckRow};
 use crate::state::{Change, Registry};
 use crate::table::ServiceRow;
 use crate::topic::Topic;
@@ -35,7 +37,7 @@ impl Registry {
         let key = node.name.folded();
         // Nothing below can fail, so a refusal leaves no part of the registration behind.
         if let Err(refusal) =
-            self.check_registration(&key, &node, node_update, instance.as_ref(), &checks)
+            self.check_registration(&key, &node, node_update, instance.as_deref(), &checks)
         {
             return Outcome::Refused(refusal);
         }
@@ -78,7 +80,7 @@ impl Registry {
         node: &Node,
         update: NodeUpdate,
         instance: Option<&Instance>,
-        checks: &[NewCheck],
+        checks: &[NewCheckRow],
     ) -> Result<(), Refusal> {
         self.check_node_name(key, node, update)?;
 
@@ -97,7 +99,7 @@ impl Registry {
         Ok(())
     }
 
-    fn put_instance(&mut self, key: &NodeName, mut instance: Instance, change: &mut Change<'_>) {
+    fn put_instance(&mut self, key: &NodeName, mut instance: InstanceRow, change: &mut Change<'_>) {
         let known = self.registration_at(&(key.clone(), instance.id.clone()));
         if known.is_some_and(|known| known.same_as(&instance)) {
             return;
@@ -112,7 +114,7 @@ impl Registry {
     pub(crate) fn publish_instance(
         &mut self,
         key: &NodeName,
-        registered: Arc<Instance>,
+        registered: Arc<InstanceRow>,
         change: &mut Change<'_>,
     ) {
         let place = (key.clone(), registered.id.clone());
@@ -175,7 +177,7 @@ impl Registry {
         }
     }
 
-    pub(crate) fn put_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
+    pub(crate) fn put_check(&mut self, key: &NodeName, new: NewCheckRow, change: &mut Change<'_>) {
         // No release would lift a hold that a client has copied from another cluster.
         if !new.check.is_hold() {
             self.write_check(key, new, change);
@@ -184,11 +186,14 @@ impl Registry {
 
     /// Writes a check, unless it is unchanged or would undo an operator's maintenance. A critical
     /// one ends the sessions that depend on it.
-    pub(crate) fn write_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
-        let NewCheck {
-            mut check,
-            status_given,
-        } = new;
+    pub(crate) fn write_check(
+        &mut self,
+        key: &NodeName,
+        new: NewCheckRow,
+        change: &mut Change<'_>,
+    ) {
+        let status_given = new.status_given;
+        let mut check = new.into_check();
         if self.contradicts_decision(key, &check) {
             return;
         }
@@ -205,6 +210,7 @@ impl Registry {
                 // A repeated registration must not reset a healthy instance to critical.
                 check.status = known.status;
                 check.output = known.output.clone();
+                check.details.condition = known.details.condition;
             }
             if known.same_as(&check) {
                 return;
@@ -236,7 +242,7 @@ impl Registry {
         &mut self,
         key: &NodeName,
         id: &InstanceId,
-        listed: &[NewCheck],
+        listed: &[NewCheckRow],
         change: &mut Change<'_>,
     ) {
         // An owner does not list the checks that an operator or a release has added.
@@ -260,6 +266,7 @@ impl Registry {
         id: &CheckId,
         status: CheckStatus,
         output: Text,
+        condition: Option<Condition>,
         change: &mut Change<'_>,
     ) -> Outcome {
         let key = node.folded();
@@ -276,6 +283,8 @@ impl Registry {
 
         let mut check = (**known).clone();
         check.status = status;
+        check.details.condition =
+            condition.unwrap_or_else(|| condition_of_check(id.as_str(), &known.notes, &output));
         check.output = output;
         check.modified = change.touch_on(&key, Topic::Checks);
         self.table_indexes.checks = change.at;
@@ -451,7 +460,7 @@ impl Registry {
     pub fn service<'a>(
         &'a self,
         name: &ServiceName,
-    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)> + use<'a> {
         self.service_row(name)
             .into_iter()
             .flat_map(|row| self.members(row))
@@ -461,7 +470,7 @@ impl Registry {
     pub fn members<'a>(
         &'a self,
         row: &'a ServiceRow,
-    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)> {
         row.members
             .iter()
             .filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
@@ -469,7 +478,7 @@ impl Registry {
 
     /// One instance.
     #[must_use]
-    pub fn instance(&self, node: &NodeName, id: &str) -> Option<&Arc<Instance>> {
+    pub fn instance(&self, node: &NodeName, id: &str) -> Option<&Arc<InstanceRow>> {
         self.instances
             .get(&(node.folded(), InstanceId::parse(id).ok()?))
     }
@@ -478,7 +487,7 @@ impl Registry {
     pub fn instances_on<'a>(
         &'a self,
         node: &NodeName,
-    ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
+    ) -> impl Iterator<Item = &'a Arc<InstanceRow>> + use<'a> {
         let key = node.folded();
         self.instances
             .range((key.clone(), InstanceId::none())..)
@@ -488,7 +497,7 @@ impl Registry {
 
     /// One check of a node.
     #[must_use]
-    pub fn check(&self, node: &NodeName, id: &str) -> Option<&Arc<Check>> {
+    pub fn check(&self, node: &NodeName, id: &str) -> Option<&Arc<CheckRow>> {
         let place = (node.folded(), CheckId::parse(id).ok()?);
         let instance = self.check_owners.get(&place)?;
         self.checks.get(&(place.0, instance.clone(), place.1))
@@ -499,7 +508,7 @@ impl Registry {
         &'a self,
         node: &NodeName,
         instance: &InstanceId,
-    ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+    ) -> impl Iterator<Item = &'a Arc<CheckRow>> + use<'a> {
         let place = (node.folded(), instance.clone());
         self.checks
             .range((place.0.clone(), place.1.clone(), CheckId::none())..)
@@ -511,7 +520,7 @@ impl Registry {
     pub fn checks_on<'a>(
         &'a self,
         node: &NodeName,
-    ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+    ) -> impl Iterator<Item = &'a Arc<CheckRow>> + use<'a> {
         let key = node.folded();
         let end = key.clone();
         self.check_owners
@@ -528,7 +537,7 @@ impl Registry {
     pub fn checks_by_instance<'a>(
         &'a self,
         node: &NodeName,
-    ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+    ) -> impl Iterator<Item = &'a Arc<CheckRow>> + use<'a> {
         let key = node.folded();
         self.checks
             .range((key.clone(), InstanceId::none(), CheckId::none())..)
@@ -537,7 +546,7 @@ impl Registry {
     }
 
     /// All checks, by node and id.
-    pub fn checks(&self) -> impl Iterator<Item = &Arc<Check>> {
+    pub fn checks(&self) -> impl Iterator<Item = &Arc<CheckRow>> {
         self.check_owners
             .iter()
             .filter_map(|((node, id), instance)| {

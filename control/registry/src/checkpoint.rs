@@ -1,8 +1,8 @@
 //! A whole registry as bytes, and back.
 //!
 //! The bytes depend on the state only: two replicas at the same index write the same bytes. Only
-//! rows are written; indexes over them are rebuilt. The history follows the rows of any format,
-//! where earlier releases ignore it.
+//! rows are written; indexes over them are rebuilt. The history and the details of rows follow in
+//! any format, where earlier releases ignore them.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -12,16 +12,17 @@ use callboard_proto::config_entry::EntryKind;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, Index, Instance, Node, NodeName, ServiceName};
+use callboard_proto::{Index, Node, NodeName, ServiceName};
 use imbl::OrdMap;
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{
-    BRIDGE_COMMANDS, DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, RELEASE_COMMANDS,
-    REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
+    BRIDGE_COMMANDS, DECISION_COMMANDS, Hidden, QueryBody, RELEASE_COMMANDS, REPLICATION_COMMANDS,
+    RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
 };
 use crate::decoder::Decoder;
+use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 use crate::size::key_size;
 use crate::state::Registry;
 use crate::table::{
@@ -49,6 +50,9 @@ const FORMAT_WITH_RELEASES: u8 = 11;
 const FORMAT_WITH_BRIDGE: u8 = 12;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
+/// In place of the index after which short-lived keys are forgotten. Something must stand there,
+/// or earlier releases would read the appendix as that index.
+const FORGETS_NOTHING: Index = Index(u64::MAX);
 
 type Keys = OrdMap<KvKey, Arc<KvEntry>>;
 
@@ -80,9 +84,9 @@ struct CheckpointV1 {
     table_indexes: TableIndexes,
     nodes: Vec<Arc<Node>>,
     /// With the folded name of the node, which the row does not contain.
-    instances: Vec<(NodeName, Arc<Instance>)>,
+    instances: Vec<(NodeName, Arc<InstanceRow>)>,
     services: Vec<(ServiceName, Index)>,
-    checks: Vec<Arc<Check>>,
+    checks: Vec<Arc<CheckRow>>,
     #[serde(serialize_with = "serialize_keys")]
     kv: Keys,
     tombstones: Vec<(Text, Index)>,
@@ -356,6 +360,20 @@ impl CheckpointV1 {
     }
 }
 
+impl HasRows for Registry {
+    fn list_details(&self, list: &mut DetailList) {
+        self.instances.list_details(list);
+        self.checks.list_details(list);
+        self.decisions.list_details(list);
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.instances.take_details(list);
+        self.checks.take_details(list);
+        self.decisions.take_details(list);
+    }
+}
+
 impl Registry {
     /// The oldest format that has room for this state, so that earlier releases can read it.
     fn oldest_sufficient_format(&self) -> u8 {
@@ -380,7 +398,21 @@ impl Registry {
     ///
     /// # Errors
     /// When writing fails.
-    pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
+    pub fn write_to(&self, to: &mut dyn Write) -> Result<(), CheckpointError> {
+        self.write_agreed_state(to)?;
+        self.write_history(to)?;
+
+        let mut details = Vec::new();
+        self.append_details(&mut details);
+        Ok(to.write_all(&details)?)
+    }
+
+    /// Writes the state that all servers agree on. Their histories and the details of their rows
+    /// differ in what was written while one ran an earlier release.
+    ///
+    /// # Errors
+    /// When writing fails.
+    pub fn write_agreed_state(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
         let format = self.oldest_sufficient_format();
         to.write_all(&[format])?;
@@ -406,24 +438,19 @@ impl Registry {
         if format >= FORMAT_WITH_BRIDGE {
             postcard::to_io(&self.bridge, &mut to)?;
         }
-
-        self.write_history(to)
+        Ok(())
     }
 
-    /// Writes the history, unless it is empty and has the default limits.
     fn write_history(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
-        let limits = self.history.limits;
         let rows = self.history.rows();
-        let forgets_after = self.history.forgets_after;
-        if !rows.is_empty() || limits != HistoryLimits::default() || forgets_after.is_some() {
-            postcard::to_io(&(HISTORY_FORMAT, limits, rows.len()), &mut to)?;
-            rows.iter()
-                .try_for_each(|row| postcard::to_io(&row, &mut to).map(drop))?;
-            // Earlier releases stop reading after the rows.
-            if let Some(index) = forgets_after {
-                postcard::to_io(&index, &mut to)?;
-            }
+        postcard::to_io(&(HISTORY_FORMAT, self.history.limits, rows.len()), &mut to)?;
+        for row in rows {
+            postcard::to_io(&row, &mut to)?;
         }
+
+        // Release 0.3.1 stops reading before this.
+        let forgets_after = self.history.forgets_after.unwrap_or(FORGETS_NOTHING);
+        postcard::to_io(&forgets_after, &mut to)?;
         Ok(())
     }
 
@@ -528,8 +555,10 @@ impl Registry {
                 registry.restore_versions(&subject, row);
             }
             if !from.is_at_end()? {
-                registry.history.forgets_after = Some(from.value()??);
+                let index = from.value()??;
+                registry.history.forgets_after = (index != FORGETS_NOTHING).then_some(index);
             }
+            registry.read_details(&from.rest()?);
         }
 
         registry.verify().map_err(CheckpointError::Inconsistent)?;
@@ -541,8 +570,8 @@ impl Registry {
         &mut self,
         nodes: Vec<Arc<Node>>,
         services: Vec<(ServiceName, Index)>,
-        instances: Vec<(NodeName, Arc<Instance>)>,
-        checks: Vec<Arc<Check>>,
+        instances: Vec<(NodeName, Arc<InstanceRow>)>,
+        checks: Vec<Arc<CheckRow>>,
     ) {
         let ids = nodes.iter().filter(|node| !node.id.is_empty());
         self.node_ids = ids

@@ -9,11 +9,12 @@
 
 use std::sync::Arc;
 
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CheckOwner, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
-use callboard_proto::{Check, CheckId, CheckStatus, Instance, InstanceId, NodeName, ServiceName};
+use callboard_proto::instance::Weights;
+use callboard_proto::{Check, CheckId, CheckStatus, InstanceId, NodeName, ServiceName};
 
 use crate::command::{DecisionCommand, DecisionVerb, Outcome, Refusal};
+use crate::row::{CheckRow, InstanceRow};
 use crate::state::{Change, Registry};
 use crate::table::DecisionRow;
 use crate::topic::Topic;
@@ -46,7 +47,7 @@ impl Registry {
 
         Ok(match verb {
             DecisionVerb::Maintain { check, .. } if !is_maintenance_of(&check, place) => {
-                return Err(Refusal::UnknownCheck(check.id));
+                return Err(Refusal::UnknownCheck(check.fields.id));
             }
             DecisionVerb::Maintain {
                 check,
@@ -178,15 +179,8 @@ impl Registry {
         }
     }
 
-    fn put_maintenance(&mut self, key: &NodeName, check: &Check, change: &mut Change<'_>) {
-        self.put_check(
-            key,
-            NewCheck {
-                check: check.clone(),
-                status_given: true,
-            },
-            change,
-        );
+    fn put_maintenance(&mut self, key: &NodeName, check: &CheckRow, change: &mut Change<'_>) {
+        self.put_check(key, check.clone().into_new(true), change);
     }
 
     /// Returns the row that the catalog shows for a registered instance: with the weights that an
@@ -195,9 +189,9 @@ impl Registry {
     pub(crate) fn with_decided_weights(
         &mut self,
         place: &(NodeName, InstanceId),
-        registered: Arc<Instance>,
+        registered: Arc<InstanceRow>,
         change: &mut Change<'_>,
-    ) -> Arc<Instance> {
+    ) -> Arc<InstanceRow> {
         let mut weights = registered.weights;
         match self.decisions.get(place).cloned() {
             // The decisions are in effect, even if the instance was gone. If they set weights,
@@ -229,11 +223,9 @@ impl Registry {
         if (weights, change.at) == (registered.weights, registered.modified) {
             return registered;
         }
-        Arc::new(Instance {
-            weights,
-            modified: change.at,
-            ..Instance::clone(&registered)
-        })
+        let mut shown = with_weights(&registered, weights);
+        shown.modified = change.at;
+        Arc::new(shown)
     }
 
     /// Records that a node was registered that the catalog did not have.
@@ -311,14 +303,17 @@ impl Registry {
         self.is_decided(key, &check.id) && !is_maintenance(check)
     }
 
-    pub(crate) fn registration_at(&self, place: &(NodeName, InstanceId)) -> Option<&Arc<Instance>> {
+    pub(crate) fn registration_at(
+        &self,
+        place: &(NodeName, InstanceId),
+    ) -> Option<&Arc<InstanceRow>> {
         self.decisions
             .get(place)
             .and_then(|row| row.registered.as_ref())
             .or_else(|| self.instances.get(place))
     }
 
-    fn decided_check(&self, place: &(NodeName, InstanceId)) -> Option<&Arc<Check>> {
+    fn decided_check(&self, place: &(NodeName, InstanceId)) -> Option<&Arc<CheckRow>> {
         self.decisions
             .get(place)
             .filter(|row| row.gone.is_none())?
@@ -357,10 +352,9 @@ impl Registry {
 
             // The row keeps the registered instance exactly while the catalog shows other weights.
             let is_weighed = match (&row.registered, shown.filter(|_| row.passing.is_some())) {
-                (Some(registered), Some(shown)) => shown.same_as(&Instance {
-                    weights: row.weights(registered.weights),
-                    ..Instance::clone(registered)
-                }),
+                (Some(registered), Some(shown)) => {
+                    shown.same_as(&with_weights(registered, row.weights(registered.weights)))
+                }
                 (registered, shown) => registered.is_none() && shown.is_none(),
             };
 
@@ -404,7 +398,7 @@ impl Registry {
 
     /// An instance as its owner registered it, whatever an operator decided.
     #[must_use]
-    pub fn registration(&self, node: &NodeName, id: &InstanceId) -> Option<&Arc<Instance>> {
+    pub fn registration(&self, node: &NodeName, id: &InstanceId) -> Option<&Arc<InstanceRow>> {
         self.registration_at(&(node.folded(), id.clone()))
     }
 
@@ -436,4 +430,10 @@ fn is_maintenance(check: &Check) -> bool {
 /// Whether a check is the maintenance check of the instance or node at a place.
 fn is_maintenance_of(check: &Check, place: &(NodeName, InstanceId)) -> bool {
     is_maintenance(check) && check.instance == place.1 && check.node.folded() == place.0
+}
+
+fn with_weights(registered: &InstanceRow, weights: Weights) -> InstanceRow {
+    let mut shown = registered.clone();
+    shown.weights = weights;
+    shown
 }

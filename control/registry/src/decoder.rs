@@ -34,6 +34,13 @@ impl<'r> Decoder<'r> {
         Ok(self.from.fill_buf()?.is_empty())
     }
 
+    /// Reads all bytes that are left.
+    pub(crate) fn rest(&mut self) -> io::Result<Vec<u8>> {
+        let mut rest = Vec::new();
+        self.from.read_to_end(&mut rest)?;
+        Ok(rest)
+    }
+
     fn failed(&mut self, error: io::Error) -> postcard::Error {
         self.failure = Some(error).filter(|error| error.kind() != io::ErrorKind::UnexpectedEof);
         postcard::Error::DeserializeUnexpectedEnd

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use callboard_proto::acl::rows::{MANAGEMENT, PolicyRow, RoleRow, SecretHash, Sources, TokenRow};
 use callboard_proto::definition::Probe;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, Index, Instance, Node, NodeName};
+use callboard_proto::{Check, Index, Node, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::command::NodeCoordinate;
+use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 use crate::state::Registry;
 use crate::table::{
     AclChanged, AclRows, AclTables, CoordinateRows, CoordinateTable, DecisionRow, MeshRows,
@@ -25,17 +26,25 @@ pub struct Excerpt {
     /// With the folded name of the node, which the row does not contain. As they were registered:
     /// an agent that does not know `decisions` would register an instance with other weights
     /// again and again.
-    instances: Vec<(NodeName, Arc<Instance>)>,
-    checks: Vec<Arc<Check>>,
+    instances: Vec<(NodeName, Arc<InstanceRow>)>,
+    checks: Vec<Arc<CheckRow>>,
     coordinates: Vec<Arc<NodeCoordinate>>,
     tokens: Vec<Arc<TokenRow>>,
     policies: Vec<Arc<PolicyRow>>,
     roles: Vec<Arc<RoleRow>>,
     /// Each with the row that callers see, if it sets weights.
-    decisions: Vec<(Arc<DecisionRow>, Option<Arc<Instance>>)>,
+    decisions: Vec<(Arc<DecisionRow>, Option<Arc<InstanceRow>>)>,
 }
 
 impl Excerpt {
+    /// Encodes the excerpt for a client agent of any release.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = postcard::to_allocvec(self).expect("rows are plain data and always encode");
+        self.append_details(&mut bytes);
+        bytes
+    }
+
     /// Decodes the excerpt of a server of any release.
     ///
     /// # Errors
@@ -44,7 +53,29 @@ impl Excerpt {
         // Appends an empty list of decisions for servers that send none; it is ignored if the
         // server sent one.
         bytes.push(0);
-        postcard::from_bytes(&bytes)
+        let (mut excerpt, rest) = postcard::take_from_bytes::<Excerpt>(&bytes)?;
+        excerpt.read_details(rest);
+        Ok(excerpt)
+    }
+}
+
+impl HasRows for Excerpt {
+    fn list_details(&self, list: &mut DetailList) {
+        self.instances.list_details(list);
+        self.checks.list_details(list);
+        for (decision, shown) in &self.decisions {
+            decision.list_details(list);
+            shown.list_details(list);
+        }
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.instances.take_details(list);
+        self.checks.take_details(list);
+        for (decision, shown) in &mut self.decisions {
+            decision.take_details(list);
+            shown.take_details(list);
+        }
     }
 }
 
@@ -87,7 +118,7 @@ impl Registry {
         &self,
         own: &NodeName,
         nodes: &BTreeSet<NodeName>,
-        readers: impl Iterator<Item = &'a Arc<Check>>,
+        readers: impl Iterator<Item = &'a Arc<CheckRow>>,
         secrets: &[SecretHash],
     ) -> Excerpt {
         let mut excerpt = Excerpt::default();
@@ -110,7 +141,7 @@ impl Registry {
             .extend(self.coordinates.rows.get(&own.folded()).cloned());
 
         // An agent gets only the tokens that it already knows or that its checks read with.
-        let readers = readers.filter_map(|check| self.acl_token(check.reader()));
+        let readers = readers.filter_map(|check| self.acl_token(check.details.reader.as_ref()?));
         let tokens: BTreeMap<&Text, &Arc<TokenRow>> = secrets
             .iter()
             .filter_map(|secret| self.acl_token_of(secret))
@@ -160,17 +191,17 @@ impl Registry {
 
 /// A check as an agent may see it. The probes of other nodes are left out, because they may contain
 /// credentials.
-pub(crate) fn check_for_agent(check: &Arc<Check>, own: &NodeName) -> Arc<Check> {
+pub(crate) fn check_for_agent(check: &Arc<CheckRow>, own: &NodeName) -> Arc<CheckRow> {
     let probes = check
         .definition
         .as_ref()
         .is_some_and(|definition| !matches!(definition.probe, Probe::Alias { .. }));
     if probes && check.node.folded() != own.folded() {
-        return Arc::new(Check {
-            definition: None,
-            shown_definition: Text::default(),
-            ..Check::clone(check)
-        });
+        let mut shown = CheckRow::clone(check);
+        shown.definition = None;
+        shown.shown_definition = Text::default();
+        shown.details.reader = None;
+        return Arc::new(shown);
     }
     check.clone()
 }

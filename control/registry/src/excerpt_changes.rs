@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use crate::excerpt::{Excerpt, check_for_agent, followed_node};
+use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 use crate::state::Registry;
 use crate::table::ServiceRow;
 
@@ -28,8 +29,8 @@ pub struct ExcerptVersion {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ExcerptChanges {
     /// As callers see them, with the folded name of the node.
-    instances: Vec<(NodeName, Arc<Instance>)>,
-    checks: Vec<Arc<Check>>,
+    instances: Vec<(NodeName, Arc<InstanceRow>)>,
+    checks: Vec<Arc<CheckRow>>,
     /// The hashes of all instances and checks, sorted; only if one was removed.
     kept: Option<Vec<u64>>,
     /// The sum of those hashes.
@@ -45,6 +46,20 @@ impl ExcerptChanges {
         let frame =
             postcard::to_allocvec(&self.frame).expect("rows are plain data and always encode");
         XxHash3_64::oneshot(&frame).wrapping_add(self.checksum)
+    }
+}
+
+impl HasRows for ExcerptChanges {
+    fn list_details(&self, list: &mut DetailList) {
+        self.instances.list_details(list);
+        self.checks.list_details(list);
+        self.frame.list_details(list);
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.instances.take_details(list);
+        self.checks.take_details(list);
+        self.frame.take_details(list);
     }
 }
 
@@ -112,7 +127,7 @@ impl Registry {
                 }
                 if is_own {
                     unvisited.extend(followed_node(row).filter(|node| nodes.insert(node.clone())));
-                    readers.extend(Some(row).filter(|row| !row.reader().is_empty()));
+                    readers.extend(Some(row).filter(|row| row.details.reader.is_some()));
                 }
             }
         }
@@ -218,7 +233,7 @@ impl Registry {
         (checksum == changes.checksum).then_some(next)
     }
 
-    fn put_instance_row(&mut self, place: (NodeName, InstanceId), row: Arc<Instance>) {
+    fn put_instance_row(&mut self, place: (NodeName, InstanceId), row: Arc<InstanceRow>) {
         self.drop_instance_row(&place);
         let service = self.services.entry(row.service.folded());
         service

@@ -16,7 +16,7 @@ use crate::command::{
     Author, Command, GlobalKey, GlobalRow, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp,
 };
 use crate::state::Registry;
-use crate::table::{ConfigRow, Content, HistoryRow, HistoryTable, ROW_OVERHEAD, Version};
+use crate::table::{ConfigRow, Content, HistoryRow, ROW_OVERHEAD, Version};
 use crate::topic::{ChangedTopics, Topic};
 
 /// How long the deletion of a short-lived key can be undone.
@@ -90,16 +90,6 @@ impl Registry {
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
         self.history.bytes()
-    }
-
-    /// The state that all servers agree on. Their histories differ in what was written while one
-    /// ran an earlier release.
-    #[must_use]
-    pub fn without_history(&self) -> Registry {
-        Registry {
-            history: HistoryTable::default(),
-            ..self.clone()
-        }
     }
 
     /// Captures the keys and config entries that a command may change, with their present content.

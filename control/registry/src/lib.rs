@@ -22,6 +22,7 @@
 //!
 //! | Files | Responsible for |
 //! | --- | --- |
+//! | `row`, [`appendix`] | instances and checks in memory; the fields that rows and messages gain |
 //! | `node`, `catalog`, `decision`, `mesh`, `slot`, `coordinate` | the catalog |
 //! | `kv`, `session`, `txn`, `history` | keys, locks, transactions and earlier versions |
 //! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
@@ -42,6 +43,7 @@
 //! | fact | a statement that linked datacenters share, such as the deletion of a token |
 
 mod acl;
+pub mod appendix;
 mod apply;
 mod autopilot;
 mod bridge;
@@ -67,6 +69,7 @@ pub mod prepared_query;
 mod query;
 mod release;
 mod restore;
+mod row;
 mod row_change;
 pub mod service_copy;
 mod session;
@@ -100,6 +103,10 @@ pub use excerpt::Excerpt;
 pub use excerpt_changes::{ExcerptChanges, ExcerptVersion};
 pub use query::Resolved;
 pub use release::{ReleaseMember, Side};
+pub use row::{
+    CheckDetails, CheckRow, DetailList, Fields, HasRows, InstanceDetails, InstanceRow, NewCheckRow,
+    Row,
+};
 pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use size::SizeMeter;

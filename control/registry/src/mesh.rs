@@ -10,8 +10,9 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use callboard_proto::{Index, Instance, Node, ServiceName};
+use callboard_proto::{Index, Node, ServiceName};
 
+use crate::row::InstanceRow;
 use crate::state::Registry;
 use crate::table::{IdAllocator, MeshMembers};
 
@@ -25,7 +26,7 @@ impl Registry {
     pub fn mesh_service<'a>(
         &'a self,
         name: &ServiceName,
-    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)> + use<'a> {
         let members = self
             .mesh
             .services

@@ -12,6 +12,7 @@ use callboard_proto::text::Meta;
 use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName};
 
 use crate::Registry;
+use crate::row::InstanceRow;
 
 /// An instance that matches a query.
 #[derive(Debug, Clone)]
@@ -19,7 +20,7 @@ pub struct Fit<'a> {
     /// Its node.
     pub node: &'a Arc<Node>,
     /// The instance.
-    pub instance: &'a Arc<Instance>,
+    pub instance: &'a Arc<InstanceRow>,
     /// Its weight, which depends on its health.
     pub weight: u16,
 }
@@ -30,7 +31,7 @@ pub fn matching_instances<'a>(registry: &'a Registry, wanted: &QueryService) -> 
     let Ok(name) = ServiceName::parse(&wanted.service) else {
         return Vec::new();
     };
-    let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = if wanted.connect {
+    let rows: Vec<(&Arc<Node>, &Arc<InstanceRow>)> = if wanted.connect {
         registry.mesh_service(&name).collect()
     } else {
         registry.service(&name).collect()

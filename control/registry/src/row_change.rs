@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use callboard_proto::kv::KvEntry;
-use callboard_proto::{Check, Instance, Node, NodeName};
+use callboard_proto::{Node, NodeName};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
+use crate::row::{CheckRow, InstanceRow};
 use crate::state::Registry;
 
 /// A row that differs between two states.
@@ -26,7 +27,7 @@ pub enum RowChange<'a, T> {
 }
 
 /// A difference between the checks of two states.
-pub type CheckChange<'a> = RowChange<'a, Check>;
+pub type CheckChange<'a> = RowChange<'a, CheckRow>;
 
 fn since<'a, K: Ord, T: PartialEq>(
     earlier: &'a OrdMap<K, Arc<T>>,
@@ -56,7 +57,7 @@ impl Registry {
     pub fn instances_since<'a>(
         &'a self,
         earlier: &'a Registry,
-    ) -> impl Iterator<Item = (&'a NodeName, RowChange<'a, Instance>)> {
+    ) -> impl Iterator<Item = (&'a NodeName, RowChange<'a, InstanceRow>)> {
         since(&earlier.instances, &self.instances).map(|((node, _), change)| (node, change))
     }
 

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use callboard_proto::check::CheckOwner;
 use callboard_proto::definition::Probe;
-use callboard_proto::text::Text;
-use callboard_proto::{Check, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{Index, InstanceId, Node, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
 
+use crate::row::{CheckDetails, CheckRow, InstanceRow};
 use crate::state::Registry;
 use crate::table::{MeshRows, MeshTable, TableIndexes};
 
@@ -20,8 +19,8 @@ pub type RowKey = (NodeName, InstanceId);
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CopiedRow {
     node: Arc<Node>,
-    instance: Arc<Instance>,
-    checks: Vec<Arc<Check>>,
+    instance: Arc<InstanceRow>,
+    checks: Vec<Arc<CheckRow>>,
 }
 
 impl CopiedRow {
@@ -48,16 +47,15 @@ impl CopiedRow {
     }
 }
 
-fn without_probe(check: &Arc<Check>) -> Arc<Check> {
-    let mut check = Check::clone(check);
+fn without_probe(check: &Arc<CheckRow>) -> Arc<CheckRow> {
+    let mut check = CheckRow::clone(check);
     if let Some(definition) = &mut check.definition {
         definition.probe = Probe::Ttl {
             ttl: std::time::Duration::ZERO,
         };
     }
-    if check.owner == CheckOwner::Agent {
-        check.shown_definition = Text::default();
-    }
+    // Nor does a response show the details.
+    check.details = CheckDetails::default();
     Arc::new(check)
 }
 

@@ -1,8 +1,6 @@
 //! The size of the registry, and which commands add to it. The leader's quota uses both; applying a
 //! command does not.
 
-use std::sync::Arc;
-
 use callboard_proto::check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use callboard_proto::kv::KvEntry;
 use callboard_proto::{Check, Index, Instance, NodeName};
@@ -81,10 +79,6 @@ fn encoded<T: Serialize>(row: &T) -> u64 {
 
 pub(crate) fn key_size(entry: &KvEntry) -> u64 {
     ROW_OVERHEAD + (entry.key.len() + entry.value.len()) as u64
-}
-
-fn exceeds<T: Serialize>(row: &T, known: Option<&Arc<T>>) -> bool {
-    known.is_none_or(|known| encoded(row) > encoded(known))
 }
 
 impl Registry {
@@ -221,10 +215,8 @@ impl Registry {
     }
 
     fn grows_by_instance(&self, node: &NodeName, instance: &Instance) -> bool {
-        exceeds(
-            instance,
-            self.instances.get(&(node.folded(), instance.id.clone())),
-        )
+        let known = self.instances.get(&(node.folded(), instance.id.clone()));
+        known.is_none_or(|known| encoded(instance) > encoded(&known.fields))
     }
 
     /// Maintenance must be possible at the quota too, so its checks do not count.

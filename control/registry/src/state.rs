@@ -5,10 +5,11 @@ use std::sync::Arc;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{CheckId, Index, InstanceId, Node, NodeName, ServiceName};
 use imbl::{OrdMap, OrdSet};
 
 use crate::command::PrimaryRow;
+use crate::row::{CheckRow, InstanceRow};
 use crate::table::{
     AclTables, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow,
     Federation, HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable, ServiceRow,
@@ -23,10 +24,10 @@ pub struct Registry {
     pub(crate) nodes: OrdMap<NodeName, Arc<Node>>,
     /// The ids of nodes, each with its node.
     pub(crate) node_ids: OrdSet<(Text, NodeName)>,
-    pub(crate) instances: OrdMap<(NodeName, InstanceId), Arc<Instance>>,
+    pub(crate) instances: OrdMap<(NodeName, InstanceId), Arc<InstanceRow>>,
     pub(crate) services: OrdMap<ServiceName, ServiceRow>,
     /// By node, instance (none for a check of the node) and id.
-    pub(crate) checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<Check>>,
+    pub(crate) checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<CheckRow>>,
     /// The instance of each check; check ids are unique on a node.
     pub(crate) check_owners: OrdMap<(NodeName, CheckId), InstanceId>,
     /// By node and instance (none for the node itself).

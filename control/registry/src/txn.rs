@@ -240,7 +240,7 @@ impl Registry {
         match verb {
             RowVerb::Get => {}
             RowVerb::Set(instance, _) => {
-                let instance = Some(Instance::clone(instance));
+                let instance = Some(Instance::clone(instance).into());
                 condition_met(self.register(
                     Registration {
                         instance,
@@ -279,7 +279,7 @@ impl Registry {
         match verb {
             RowVerb::Get => {}
             RowVerb::Set(check, _) => {
-                let checks = vec![NewCheck::clone(check)];
+                let checks = vec![NewCheck::clone(check).into()];
                 condition_met(self.register(
                     Registration {
                         checks,

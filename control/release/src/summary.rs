@@ -1,6 +1,7 @@
 //! Reads the rows of a traffic summary as evidence.
 
 use callboard_proto::api::traffic::{BOUNDS_US, EndpointCalls, FailureCount, RouteCalls};
+use callboard_proto::legacy_text::CallStatus;
 
 use crate::evidence::{BadCalls, Calls, RouteSample, Side, Times};
 
@@ -18,20 +19,15 @@ enum CallEnd {
 }
 
 impl CallEnd {
-    /// Only the text tells the cause: SDKs and sidecars of every release report it in that form.
     fn of(row: &FailureCount) -> Self {
-        let cause = row.cause.as_str();
-        let number = |prefix| cause.strip_prefix(prefix)?.parse().ok();
-        if let Some(status) = number("status ") {
-            Self::HttpStatus(status)
-        } else if let Some(status) = number("gRPC status ") {
-            Self::GrpcStatus(status)
-        } else if [FailureCount::NO_CONNECTION, FailureCount::UNREACHABLE].contains(&cause) {
-            Self::Refused
-        } else if cause == FailureCount::OTHER {
-            Self::Unlisted
-        } else {
-            Self::OtherFailure
+        match row.cause.as_str() {
+            FailureCount::NO_CONNECTION | FailureCount::UNREACHABLE => Self::Refused,
+            FailureCount::OTHER => Self::Unlisted,
+            cause => match CallStatus::of_cause(cause) {
+                Some(CallStatus::Http(status)) => Self::HttpStatus(status),
+                Some(CallStatus::Grpc(status)) => Self::GrpcStatus(status),
+                None => Self::OtherFailure,
+            },
         }
     }
 

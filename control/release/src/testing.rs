@@ -71,11 +71,14 @@ pub(crate) fn registration(node: &str, version: &str, status: CheckStatus) -> Co
             ..Node::default()
         },
         node_update: NodeUpdate::Put,
-        instance: Some(instance),
-        checks: vec![NewCheck {
-            check,
-            status_given: true,
-        }],
+        instance: Some(instance.into()),
+        checks: vec![
+            NewCheck {
+                check,
+                status_given: true,
+            }
+            .into(),
+        ],
         checks_replace: true,
     }))
 }

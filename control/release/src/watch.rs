@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use callboard_node::traffic::RefusedReporter;
 use callboard_proto::api::traffic::{ServiceCalls, TrafficSummary};
-use callboard_proto::check::{DRAINING, SERVICE_MAINTENANCE};
+use callboard_proto::check::SERVICE_MAINTENANCE;
+use callboard_proto::condition::Phase;
 use callboard_proto::{CheckStatus, Instance, InstanceId, NodeName, ports};
 use callboard_registry::Registry;
 use parking_lot::Mutex;
@@ -283,8 +284,8 @@ fn health(registry: &Registry, node: &NodeName, instance: &Instance) -> Health {
             return Health::Excused;
         }
         // A sidecar also drains when its application has crashed. Only what follows tells that from
-        // a planned stop. A heartbeat has no field for draining, so its output says it.
-        if !check.output.starts_with(DRAINING) {
+        // a planned stop.
+        if check.details.condition.phase != Phase::Draining {
             health = Health::Failing;
         }
     }

@@ -61,7 +61,7 @@ fn registration(new: &NewCheck) -> Command {
         node: node_row(&new.check.node, "", address, address),
         node_update: NodeUpdate::Put,
         instance: None,
-        checks: vec![new.clone()],
+        checks: vec![new.clone().into()],
         checks_replace: false,
     }))
 }
@@ -79,6 +79,7 @@ async fn confirmed_heartbeat(at: &Process, new: &NewCheck) -> Option<Index> {
         id: new.check.id.clone(),
         status: CheckStatus::Passing,
         output: String::new(),
+        condition: None,
         figures: None,
         presence: None,
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
-use callboard_proto::check::TTL_EXPIRED;
+use callboard_proto::condition::Cause;
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 
@@ -125,7 +125,7 @@ impl Invariants {
             if let Some((accepted, until)) = self.heartbeat {
                 let mut failed = registry
                     .checks()
-                    .filter(|it| it.output.starts_with(TTL_EXPIRED));
+                    .filter(|it| it.details.condition.cause == Cause::Expired);
                 assert!(
                     elapsed() >= until || failed.all(|check| check.modified <= accepted),
                     "a check expired before its TTL, at {until:?}"

@@ -25,7 +25,7 @@ use callboard_proto::filter::Filter;
 use callboard_proto::spill::{self, Capacity};
 use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName, ports};
-use callboard_registry::{CHAIN_KINDS, ChangedTopics, Registry, Topic};
+use callboard_registry::{CHAIN_KINDS, ChangedTopics, InstanceRow, Registry, Topic};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tracing::warn;
@@ -427,7 +427,7 @@ impl Feed {
             .map_err(|error| error.to_string())?;
 
         // Envoy calls the proxies of a service, and a gRPC client the service itself.
-        let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match self.key.client {
+        let rows: Vec<(&Arc<Node>, &Arc<InstanceRow>)> = match self.key.client {
             ClientKind::Envoy => registry.mesh_service(&name).collect(),
             _ => registry.service(&name).collect(),
         };

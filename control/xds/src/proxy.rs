@@ -14,8 +14,8 @@ use callboard_proto::api::discovery_chain::{Chain, Target};
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::config_entry::{EntryKind, UpstreamConfig};
 use callboard_proto::enforce::decisions;
-use callboard_proto::{Instance, Node, NodeName, spill};
-use callboard_registry::{Registry, Topic};
+use callboard_proto::{Node, NodeName, spill};
+use callboard_registry::{InstanceRow, Registry, Topic};
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -42,7 +42,7 @@ const KINDS: [EntryKind; 4] = [
 /// The registration of a proxy.
 struct Registration {
     node: Arc<Node>,
-    instance: Arc<Instance>,
+    instance: Arc<InstanceRow>,
     proxy: ProxyRequest,
 }
 

@@ -6,9 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{NodeService, NodeShown};
 use crate::check::{AggregatedStatus, Check, CheckOwner, CheckStatus, RELEASE_HOLD};
+use crate::condition::Condition;
 use crate::duration::GoDuration;
 use crate::index::Index;
 use crate::json::null_as_empty;
+use crate::legacy_text;
 use crate::name::{CheckId, InstanceId, NodeName, ServiceName};
 use crate::text::{Tags, Text};
 
@@ -106,6 +108,13 @@ impl HealthCheck {
     #[must_use]
     pub fn is_hold(&self) -> bool {
         self.id.as_str().starts_with(RELEASE_HOLD)
+    }
+
+    /// Its condition. Consul's responses have no field for that, so the texts tell it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn condition(&self) -> Condition {
+        legacy_text::condition_of_check(self.id.as_str(), &self.notes, &self.output)
     }
 
     /// Converts a row to its response format.

@@ -13,7 +13,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::{AgentService, OWNER_META, SLOT_META, ServiceRequest};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::query::{ReadOptions, escape};
-use callboard_proto::check::TTL_EXPIRED;
+use callboard_proto::condition::Cause;
 use tracing::{debug, warn};
 
 use super::own_instance::own_rows;
@@ -242,7 +242,7 @@ impl Identity {
         });
         let mut checks = same_instance.flat_map(|entry| &entry.checks);
         checks.any(|check| {
-            check.status == CheckStatus::Critical && check.output.starts_with(TTL_EXPIRED)
+            check.status == CheckStatus::Critical && check.condition().cause == Cause::Expired
         })
     }
 

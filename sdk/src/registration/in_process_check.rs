@@ -10,17 +10,19 @@ use callboard_proto::CheckDefinition;
 use callboard_proto::CheckStatus;
 #[cfg(feature = "check")]
 use callboard_proto::api::check::CheckRequest;
+use callboard_proto::condition::Cause;
 use tokio::task::JoinSet;
 #[cfg(feature = "check")]
 use tokio_util::sync::CancellationToken;
 
+use super::finding::Finding;
 #[cfg(feature = "check")]
 use crate::check::{CheckResult, Context, Runner};
 #[cfg(feature = "check")]
 use crate::error::Error;
 
-/// Runs a check once, and returns its status and output.
-type Run = dyn Fn() -> Pin<Box<dyn Future<Output = (CheckStatus, String)> + Send>> + Send + Sync;
+/// Runs a check once.
+type Run = dyn Fn() -> Pin<Box<dyn Future<Output = Finding> + Send>> + Send + Sync;
 
 /// The default timeout of one run.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -85,6 +87,25 @@ impl InProcessCheck {
     ) -> Self
     where
         R: Future<Output = (CheckStatus, String)> + Send + 'static,
+    {
+        Self::with_cause(name, interval, move || {
+            let run = run();
+            async move {
+                let (status, output) = run.await;
+                Finding::of_output(status, output)
+            }
+        })
+    }
+
+    /// Builds a check of an async function that knows the cause of its failure.
+    #[doc(hidden)]
+    pub fn with_cause<R>(
+        name: impl Into<String>,
+        interval: Duration,
+        run: impl Fn() -> R + Send + Sync + 'static,
+    ) -> Self
+    where
+        R: Future<Output = Finding> + Send + 'static,
     {
         Self {
             name: name.into(),
@@ -154,7 +175,7 @@ impl InProcessCheck {
     }
 
     /// Runs the check periodically and passes each result to `report`, until the future is dropped.
-    pub(super) async fn run(self, report: impl Fn(CheckStatus, String)) {
+    pub(super) async fn run(self, report: impl Fn(Finding)) {
         match self.kind {
             Kind::Function(run) => repeat(&run, self.interval, self.timeout, report).await,
             #[cfg(feature = "check")]
@@ -163,7 +184,9 @@ impl InProcessCheck {
                 let Ok(runner) = Runner::new(*definition, context, self.initial_status) else {
                     return;
                 };
-                let sink = |result: CheckResult| report(result.status, result.output.to_string());
+                let sink = |result: CheckResult| {
+                    report(Finding::of_output(result.status, result.output.to_string()));
+                };
                 runner.run(sink, CancellationToken::new()).await;
             }
         }
@@ -179,28 +202,25 @@ fn invalid_check(reason: impl fmt::Display) -> Error {
 }
 
 /// Runs a function again and again, with a pause of `interval` after each result.
-async fn repeat(
-    run: &Arc<Run>,
-    interval: Duration,
-    timeout: Duration,
-    report: impl Fn(CheckStatus, String),
-) {
+async fn repeat(run: &Arc<Run>, interval: Duration, timeout: Duration, report: impl Fn(Finding)) {
     loop {
         let run = Arc::clone(run);
         // A separate task converts a panic into a result. It ends with the set.
         let mut task = JoinSet::new();
         task.spawn(async move { run().await });
-        let (status, mut output) = match tokio::time::timeout(timeout, task.join_next()).await {
+        let mut finding = match tokio::time::timeout(timeout, task.join_next()).await {
             Ok(Some(Ok(result))) => result,
-            Ok(Some(Err(_)) | None) => (CheckStatus::Critical, "the check panicked".to_owned()),
-            Err(_elapsed) => (
-                CheckStatus::Critical,
-                format!("no result within {timeout:?}"),
-            ),
+            Ok(Some(Err(_)) | None) => {
+                Finding::critical(Cause::Other, "the check panicked".to_owned())
+            }
+            Err(_elapsed) => {
+                Finding::critical(Cause::TimedOut, format!("no result within {timeout:?}"))
+            }
         };
 
+        let output = &mut finding.output;
         output.truncate(output.floor_char_boundary(OUTPUT_MAX));
-        report(status, output);
+        report(finding);
         tokio::time::sleep(interval).await;
     }
 }

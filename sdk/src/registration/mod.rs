@@ -8,6 +8,7 @@
 
 mod attributes;
 mod environment;
+mod finding;
 mod grpc_messages;
 mod identity;
 mod in_flight;
@@ -25,6 +26,8 @@ mod service;
 mod service_quality;
 mod state;
 
+#[doc(hidden)]
+pub use finding::Finding;
 pub use in_flight::{InFlight, InFlightRequest};
 pub use in_process_check::InProcessCheck;
 pub(crate) use own_instance::OwnInstance;

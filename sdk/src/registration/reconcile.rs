@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use super::finding::Finding;
 use super::identity::Identity;
 use super::observed_state::ObservedState;
 use super::reconcile_plan::{Act, ActResult, ReconcilePlan};
@@ -161,13 +162,14 @@ impl Reconciler {
         self.plan.begin();
         // Read before the status, which is certain to be that of the drain then.
         let is_draining = self.state.is_draining();
-        let (status, output) = self.state.status();
+        let finding = self.state.status();
+        let status = finding.status;
 
         let mut used_new_connection = false;
         let result = match act {
             Act::Register => self.register(status).await,
             Act::Beat => {
-                let response = self.send_heartbeat(status, output).await;
+                let response = self.send_heartbeat(finding).await;
                 used_new_connection = response.as_ref().is_ok_and(|response| response.fresh);
                 instance_state(response)
             }
@@ -230,7 +232,7 @@ impl Reconciler {
     /// Returns whether a heartbeat must follow a registration at once. A registration carries the
     /// status without its output, metrics and presence; a heartbeat carries all of them.
     fn needs_first_heartbeat(&self) -> bool {
-        let (_, output) = self.state.status();
+        let output = self.state.status().output;
         !output.is_empty() || self.state.has_reported_figures() || self.presence_id().is_some()
     }
 
@@ -378,7 +380,7 @@ impl Reconciler {
             // Register without `replace-existing-checks`, so that checks that others have added
             // stay, such as maintenance mode.
             Ok(_) => {
-                let (status, _) = self.state.status();
+                let status = self.state.status().status;
                 self.send_definition("/v1/agent/service/register", status)
                     .await
             }
@@ -462,8 +464,7 @@ impl Reconciler {
             return;
         };
 
-        let (status, output) = self.state.status();
-        if let Err(error) = self.send_heartbeat(status, output).await {
+        if let Err(error) = self.send_heartbeat(self.state.status()).await {
             warn!(
                 instance = self.state.instance(),
                 error = chain(&error),
@@ -472,23 +473,23 @@ impl Reconciler {
         }
     }
 
-    async fn send_heartbeat(
-        &self,
-        status: CheckStatus,
-        output: String,
-    ) -> Result<ApiResponse, Error> {
+    async fn send_heartbeat(&self, finding: Finding) -> Result<ApiResponse, Error> {
         // With the presence, the registry notices the end of this process before the TTL expires.
+        let presence = self.presence_id().map(|id| format!("presence={id}"));
+        let is_critical = finding.status == CheckStatus::Critical;
+        let condition = is_critical.then(|| finding.condition.to_query());
+        let parameters: Vec<String> = presence.into_iter().chain(condition).collect();
+
         let check = self.service.check_id();
-        let query = match self.presence_id() {
-            Some(id) => format!("?presence={id}"),
-            None => String::new(),
-        };
-        let path = format!("/v1/agent/check/update/{}{query}", escape(&check));
+        let mut path = format!("/v1/agent/check/update/{}", escape(&check));
+        if !parameters.is_empty() {
+            path = format!("{path}?{}", parameters.join("&"));
+        }
         let target = self.api.agent_target(&path);
 
         let mut update = CheckUpdate {
-            status: status.as_str().to_owned(),
-            output,
+            status: finding.status.as_str().to_owned(),
+            output: finding.output,
             figures: self.state.figures(),
         };
         // A Consul agent refuses fields that it does not know.

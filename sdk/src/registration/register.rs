@@ -129,6 +129,6 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
 
 async fn run_check(check: InProcessCheck, position: usize, state: Arc<SharedState>) {
     check
-        .run(|status, output| state.set_check(position, status, output))
+        .run(|finding| state.set_check(position, finding))
         .await;
 }

@@ -6,15 +6,17 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard_proto::CheckStatus;
-use callboard_proto::check::{DRAINING, STARTING};
-use callboard_proto::check_timeout::only_timed_out;
+use callboard_proto::check::STARTING;
+use callboard_proto::condition::{self, Cause, Condition};
 use callboard_proto::definition::Figures;
+use callboard_proto::legacy_text::DRAINING_OUTPUT;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::attributes::DesiredAttributes;
+use super::finding::Finding;
 use super::in_flight::InFlight;
 use super::in_process_check::InProcessCheck;
 use super::service::Service;
@@ -87,7 +89,7 @@ pub(crate) struct SharedState {
 /// Everything from which the status of the instance is derived.
 struct Health {
     // The status and output that the application reports.
-    reported: (CheckStatus, String),
+    reported: Finding,
     checks: Vec<CheckState>,
     draining: bool,
     // Whether the status has been critical from the beginning.
@@ -104,6 +106,7 @@ struct CheckState {
     // There is no output before the first run: the registry writes the first one at once, and
     // delays later ones with the same status by minutes.
     output: Option<String>,
+    cause: Cause,
 }
 
 impl CheckState {
@@ -112,6 +115,7 @@ impl CheckState {
             name: check.name().to_owned(),
             status: check.initial_status(),
             output: None,
+            cause: Cause::Other,
         }
     }
 }
@@ -122,7 +126,7 @@ impl SharedState {
             instance: service.instance_id().to_owned(),
             renamed: Default::default(),
             health: Mutex::new(Health {
-                reported: (service.status, service.output.clone()),
+                reported: Finding::of_output(service.status, service.output.clone()),
                 checks: checks.iter().map(CheckState::before_first_run).collect(),
                 draining: false,
                 is_starting: true,
@@ -165,32 +169,32 @@ impl SharedState {
     }
 
     /// Changes the health, and wakes the reconciler if the status changes, a failure gets its first
-    /// output, or a mere timeout begins or ends.
+    /// output, or its phase or cause changes.
     fn update(&self, change: impl FnOnce(&mut Health)) {
         let mut health = self.health.lock();
-        let (old_status, old_output) = health.status();
-        health.is_starting &= old_status == CheckStatus::Critical;
+        let old = health.status();
+        health.is_starting &= old.status == CheckStatus::Critical;
         change(&mut health);
-        let (status, output) = health.status();
+        let new = health.status();
         drop(health);
 
         let explains_failure =
-            status != CheckStatus::Passing && old_output.is_empty() && !output.is_empty();
-        let timeout_changed = only_timed_out(&output) != only_timed_out(&old_output);
-        if status != old_status || explains_failure || timeout_changed {
+            new.status != CheckStatus::Passing && old.output.is_empty() && !new.output.is_empty();
+        if new.status != old.status || explains_failure || new.condition != old.condition {
             self.wake.notify_one();
         }
     }
 
     pub(super) fn set_reported(&self, status: CheckStatus, output: String) {
-        self.update(|health| health.reported = (status, output));
+        self.update(|health| health.reported = Finding::of_output(status, output));
     }
 
-    pub(super) fn set_check(&self, position: usize, status: CheckStatus, output: String) {
+    pub(super) fn set_check(&self, position: usize, finding: Finding) {
         self.update(|health| {
             if let Some(check) = health.checks.get_mut(position) {
-                check.status = status;
-                check.output = Some(output);
+                check.status = finding.status;
+                check.output = Some(finding.output);
+                check.cause = finding.condition.cause;
             }
         });
     }
@@ -232,8 +236,8 @@ impl SharedState {
         self.health.lock().figures = Some(figures);
     }
 
-    /// Returns the status and output of the next heartbeat.
-    pub(super) fn status(&self) -> (CheckStatus, String) {
+    /// Returns what the next heartbeat reports.
+    pub(super) fn status(&self) -> Finding {
         self.health.lock().status()
     }
 
@@ -264,16 +268,18 @@ impl std::fmt::Debug for SharedState {
 
 impl Health {
     /// Returns the worst status, and an output that names its sources.
-    fn status(&self) -> (CheckStatus, String) {
+    fn status(&self) -> Finding {
         if self.draining {
-            return (
-                CheckStatus::Critical,
-                format!("{DRAINING}: finishing requests before leaving"),
-            );
+            return Finding {
+                status: CheckStatus::Critical,
+                output: DRAINING_OUTPUT.to_owned(),
+                condition: Condition::DRAINING,
+            };
         }
 
         // A stuck application cannot update what it has reported, so that is replaced.
-        let (mut worst, mut output) = self.reported.clone();
+        let mut worst = self.reported.status;
+        let mut output = self.reported.output.clone();
         if let Some(since) = self.stuck {
             worst = CheckStatus::Critical;
             output = format!(
@@ -302,13 +308,52 @@ impl Health {
             // An empty output would look like that of a check which has not run yet.
             output.push_str("the application reports itself as critical");
         }
-        (worst, output)
+
+        let mut condition = Condition::caused_by(self.cause());
+        if self.is_starting && is_waiting {
+            condition.phase = condition::Phase::Starting;
+        }
+        Finding {
+            status: worst,
+            output,
+            condition,
+        }
+    }
+
+    /// Returns the cause that all failures have. A wrong address counts in any case, because no
+    /// other remedy makes the instance usable.
+    fn cause(&self) -> Cause {
+        let of_checks = self.checks.iter().map(|check| (check.status, check.cause));
+        let causes: Vec<Cause> = of_checks
+            .chain([(self.reported.status, self.reported.condition.cause)])
+            .filter_map(|(status, cause)| (status != CheckStatus::Passing).then_some(cause))
+            .chain(self.stuck.map(|_since| Cause::Other))
+            .collect();
+
+        match causes.first() {
+            _ if causes.contains(&Cause::ListensElsewhere) => Cause::ListensElsewhere,
+            Some(first) if causes.iter().all(|cause| cause == first) => *first,
+            _ => Cause::Other,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_words_of_an_application_do_not_change_its_phase() {
+        let state = SharedState::new(&Service::new("web"), &[]);
+        state.set_reported(CheckStatus::Passing, String::new());
+        for output in ["starting: the second worker failed", DRAINING_OUTPUT] {
+            state.set_reported(CheckStatus::Critical, output.into());
+            assert_eq!(state.status().condition, Condition::default(), "{output}");
+        }
+
+        state.set_draining();
+        assert_eq!(state.status().condition, Condition::DRAINING);
+    }
 
     #[test]
     fn the_worst_status_counts_and_the_output_names_its_source() {
@@ -320,32 +365,38 @@ mod tests {
         };
         let state = SharedState::new(&service, &[check("db"), check("disk")]);
         assert_eq!(
-            state.status().0,
+            state.status().status,
             CheckStatus::Critical,
             "no check has run yet"
         );
-        state.set_check(0, CheckStatus::Critical, "refused".into());
-        assert_eq!(state.status().1, "starting: db: refused");
-        state.set_check(0, CheckStatus::Passing, "fine".into());
-        state.set_check(1, CheckStatus::Warning, "90 % full".into());
-        assert_eq!(state.status().1, "disk: 90 % full");
+        state.set_check(
+            0,
+            Finding::of_output(CheckStatus::Critical, "refused".into()),
+        );
+        assert_eq!(state.status().output, "starting: db: refused");
+        state.set_check(0, Finding::of_output(CheckStatus::Passing, "fine".into()));
+        state.set_check(
+            1,
+            Finding::of_output(CheckStatus::Warning, "90 % full".into()),
+        );
+        assert_eq!(state.status().output, "disk: 90 % full");
         state.set_reported(CheckStatus::Critical, "no licence".into());
-        let (status, output) = state.status();
+        let Finding { status, output, .. } = state.status();
         assert_eq!(
             (status, output.as_str()),
             (CheckStatus::Critical, "no licence; disk: 90 % full")
         );
         state.set_reported(CheckStatus::Passing, String::new());
-        state.set_check(1, CheckStatus::Passing, String::new());
+        state.set_check(1, Finding::of_output(CheckStatus::Passing, String::new()));
         state.set_stuck(Some(Instant::now()));
-        let (status, output) = state.status();
+        let Finding { status, output, .. } = state.status();
         assert!(
             status == CheckStatus::Critical && output.contains("runtime has been stuck"),
             "{output}"
         );
         state.set_stuck(None);
-        assert_eq!(state.status().0, CheckStatus::Passing);
+        assert_eq!(state.status().status, CheckStatus::Passing);
         state.set_draining();
-        assert_eq!(state.status().0, CheckStatus::Critical);
+        assert_eq!(state.status().status, CheckStatus::Critical);
     }
 }

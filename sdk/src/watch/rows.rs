@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::SLOT_META;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH, TTL_EXPIRED};
-use callboard_proto::check_timeout::only_timed_out;
+use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
+use callboard_proto::condition::Cause;
 use callboard_proto::instance::STARTED_META;
+use callboard_proto::legacy_text::only_timed_out;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::load::PROBE_META;
@@ -34,8 +35,9 @@ pub(super) fn only_misses_heartbeats(entry: &ServiceEntry) -> bool {
         .filter(|check| check.status == CheckStatus::Critical)
         .peekable();
     critical.peek().is_some()
-        && critical
-            .all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with(TTL_EXPIRED))
+        && critical.all(|check| {
+            check.id.as_str() == SERF_HEALTH || check.condition().cause == Cause::Expired
+        })
 }
 
 /// Converts one row of `GET /v1/health/service/:name` into an endpoint.

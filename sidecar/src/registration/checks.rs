@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::check::{Context, probe};
-use callboard::registration::InProcessCheck;
+use callboard::registration::{Finding, InProcessCheck};
 use callboard_proto::CheckStatus;
-use callboard_proto::check_timeout::only_timed_out;
+use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -147,21 +147,21 @@ impl Check {
     fn schedule(self, config: &ServiceConfig, leaving: CancellationToken) -> InProcessCheck {
         let name = self.name.clone();
         let check = Arc::new(self);
-        InProcessCheck::graded(name, config.check_interval, move || {
+        InProcessCheck::with_cause(name, config.check_interval, move || {
             let check = Arc::clone(&check);
             let leaving = leaving.clone();
             async move {
-                let (status, output) = check.run().await;
+                let finding = check.run().await;
                 if !leaving.is_cancelled() {
-                    check.log_change(status, &output);
+                    check.log_change(&finding);
                 }
-                (status, output)
+                finding
             }
         })
         .timeout(config.check_timeout + SPARE_TIME)
     }
 
-    async fn run(&self) -> (CheckStatus, String) {
+    async fn run(&self) -> Finding {
         let (status, output) = match &self.probe {
             Some((definition, context)) => {
                 let report = probe(definition, context).await;
@@ -175,21 +175,23 @@ impl Check {
                 // The application may come back on another address.
                 reach.doubt();
             } else if let Err(unreachable) = reach.verify().await {
-                return (CheckStatus::Critical, unreachable.to_string());
+                return Finding::critical(Cause::ListensElsewhere, unreachable.to_string());
             }
         }
-        (status, output)
+        Finding::of_output(status, output)
     }
 
     /// Logs the result of a run, unless the log has said the same last.
-    fn log_change(&self, status: CheckStatus, output: &str) {
+    fn log_change(&self, finding: &Finding) {
+        let status = finding.status;
+        let cause = finding.condition.cause;
         // The body of a response may differ in every run, and would fill the log.
-        let reason = reason(output);
+        let reason = reason(&finding.output);
         let check = &self.name;
         let mut logged = self.logged.lock();
 
         // Every application needs a moment to start, so that is no failure at first.
-        let is_refused = reason.ends_with("connection refused");
+        let is_refused = cause == Cause::NotListening;
         match *logged {
             Logged::Nothing if is_refused => {
                 tracing::info!(check, reason, "waiting for the application to listen");
@@ -218,7 +220,7 @@ impl Check {
                     "the application does not listen on its port; the instance gets no calls"
                 );
             }
-            CheckStatus::Critical if *logged == Logged::Passing && only_timed_out(output) => {
+            CheckStatus::Critical if *logged == Logged::Passing && cause == Cause::TimedOut => {
                 tracing::warn!(
                     check,
                     reason,

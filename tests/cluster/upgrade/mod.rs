@@ -6,6 +6,7 @@
 mod cache;
 mod data;
 mod datacenters;
+mod details;
 mod logins;
 mod mixed;
 mod problems;
@@ -26,6 +27,7 @@ macro_rules! release {
             release!(@tests $commit,
                 cache::cached_instances_are_called,
                 data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
+                details::released_nodes_cope_with_the_details_of_rows,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
                 mixed::rollback_and_restore_work_beside_a_released_server,
                 problems::the_manual_has_the_version_of_the_release,

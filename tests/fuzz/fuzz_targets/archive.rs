@@ -143,7 +143,7 @@ fn commands() -> Vec<Command> {
         proxy: r#"{"DestinationServiceName":"web"}"#.into(),
         ..Instance::default()
     };
-    let registered = |instance| {
+    let registered = |instance: Instance| {
         Command::Register(Box::new(Registration {
             node: Node {
                 name: node.clone(),
@@ -152,7 +152,7 @@ fn commands() -> Vec<Command> {
                 ..Node::default()
             },
             node_update: NodeUpdate::Put,
-            instance: Some(instance),
+            instance: Some(instance.into()),
             checks: Vec::new(),
             checks_replace: false,
         }))

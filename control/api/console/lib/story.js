@@ -55,7 +55,7 @@ function turnOf({ Action, Before, Output }, last, isCritical) {
   if (Action === "deregistered")
     return { turn: last === "failed" ? "gone" : "stopped", replaces: last === "failed" || last === "stopping" };
   if (last === "stopping" && isCritical) return undefined;
-  if (Action === "critical" && Output?.startsWith("draining")) return { turn: "stopping", replaces: last === "starting" };
+  if (Action === "critical" && Output?.split(":")[0] === "draining") return { turn: "stopping", replaces: last === "starting" };
   if (last === "starting") return isCritical ? undefined : { turn: "started", replaces: true };
   // A new check is critical until its first result.
   const turn = !Output || Output.startsWith("starting: ") ? "starting" : "failed";

@@ -5,7 +5,7 @@ import { url } from "../lib/api.js";
 import { useData } from "../lib/live.js";
 import { useMemo } from "../lib/ui.js";
 
-const ON_PURPOSE = url`/v1/health/state/critical?stale&filter=${'CheckID matches "^_service_maintenance:" or Output matches "^(starting: |draining)"'}`;
+const ON_PURPOSE = url`/v1/health/state/critical?stale&filter=${'CheckID matches "^_service_maintenance:" or Output matches "^(starting: |draining(:|$))"'}`;
 
 /** Their checks, and how many of them a service has. */
 export function useExcused() {

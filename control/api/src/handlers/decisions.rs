@@ -9,7 +9,7 @@ use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName, ServiceName};
 use callboard_registry::{
-    Command, DECISION_COMMANDS, DecisionCommand, DecisionRow, DecisionVerb, Outcome,
+    CheckRow, Command, DECISION_COMMANDS, DecisionCommand, DecisionRow, DecisionVerb, Outcome,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -161,9 +161,9 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 
 async fn maintain(call: &Call<'_>) -> Result<Response, Failure> {
     let (node, instance) = registered_subject(call)?;
-    let mut check = Box::new(maintenance_check(call, node.clone(), instance.clone())?);
+    let check = maintenance_check(call, node.clone(), instance.clone())?;
     // Agents of every release leave such a check alone.
-    check.set_of_application();
+    let check = Box::new(CheckRow::of_application(check));
     let verb = DecisionVerb::Maintain {
         check,
         forget_after: forget_after(call)?,

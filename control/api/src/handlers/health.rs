@@ -8,7 +8,7 @@ use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, passing};
 use callboard_proto::filter::Filter;
 use callboard_proto::{Check, CheckStatus, Index, Instance, Node, NodeName, ServiceName};
-use callboard_registry::{Registry, Topic};
+use callboard_registry::{CheckRow, InstanceRow, Registry, Topic};
 
 use crate::query::{Query, SeeRow};
 use crate::read::central_config::CentralConfig;
@@ -75,7 +75,7 @@ impl ServiceHealth {
         &self,
         registry: &Registry,
         node: &Arc<Node>,
-        instance: &Arc<Instance>,
+        instance: &Arc<InstanceRow>,
         see: &mut SeeRow<'_>,
     ) {
         let checks = instance_checks(registry, node, instance).map(|check| check.modified.0);
@@ -110,7 +110,7 @@ impl ServiceHealth {
         &self,
         registry: &Registry,
         node: &Arc<Node>,
-        instance: &Arc<Instance>,
+        instance: &Arc<InstanceRow>,
         merge: impl FnOnce(&mut ServiceEntry),
     ) -> Option<ServiceEntry> {
         let mut entry = service_entry(registry, node, instance, &self.selection.datacenter);
@@ -229,7 +229,7 @@ impl CheckList {
         &'a self,
         registry: &'a Registry,
         access: &'a Access,
-    ) -> impl Iterator<Item = &'a Arc<Check>> {
+    ) -> impl Iterator<Item = &'a Arc<CheckRow>> {
         let meta = &self.options.node_meta;
         let on_wanted_node = move |check: &Check| {
             meta.is_empty()
@@ -238,7 +238,7 @@ impl CheckList {
                     .is_some_and(|node| has_meta(node, meta))
         };
 
-        let rows: Box<dyn Iterator<Item = &'a Arc<Check>> + 'a> = match &self.which {
+        let rows: Box<dyn Iterator<Item = &'a Arc<CheckRow>> + 'a> = match &self.which {
             Which::Node(name) => Box::new(registry.checks_on(name)),
             Which::Service(name) => Box::new(
                 registry

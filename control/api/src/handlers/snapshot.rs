@@ -291,6 +291,7 @@ async fn register_again(api: &Api) -> Result<(), Failure> {
                 id,
                 status,
                 output,
+                condition: None,
             })
             .await?;
     }

@@ -10,8 +10,8 @@ use callboard_proto::api::catalog::NodeService;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckStatus, Instance, InstanceId, Node, ServiceName};
-use callboard_registry::{Registry, Topic};
+use callboard_proto::{CheckStatus, Instance, InstanceId, Node, ServiceName};
+use callboard_registry::{CheckRow, InstanceRow, Registry, Topic};
 use serde_json::{Value, json};
 
 use crate::query::{Answer, Query};
@@ -200,7 +200,7 @@ fn checks_of<'a>(
     registry: &'a Registry,
     node: &Node,
     instance: &Instance,
-) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+) -> impl Iterator<Item = &'a Arc<CheckRow>> + use<'a> {
     registry
         .checks_of(&node.name, &InstanceId::none())
         .chain(registry.checks_of(&node.name, &instance.id))
@@ -227,10 +227,11 @@ fn service_summary<'a>(
     access: &Access,
     datacenter: &Text,
     name: &ServiceName,
-    members: impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)>,
+    members: impl Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)>,
 ) -> Option<Value> {
-    let is_readable =
-        |(node, instance): &(&Arc<Node>, &Arc<Instance>)| can_read_instance(access, node, instance);
+    let is_readable = |(node, instance): &(&Arc<Node>, &Arc<InstanceRow>)| {
+        can_read_instance(access, node, instance)
+    };
 
     let mut counts = Counts::default();
     let mut instances = 0;

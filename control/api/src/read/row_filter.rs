@@ -10,7 +10,7 @@ use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::{Fields, Filter};
 use callboard_proto::text::Text;
 use callboard_proto::{Instance, Node, NodeName, ServiceName};
-use callboard_registry::{Registry, Topic, is_many};
+use callboard_registry::{InstanceRow, Registry, Topic, is_many};
 use serde::Serialize;
 
 use crate::query::{Query, Storable};
@@ -119,7 +119,7 @@ impl ServiceSelection {
         &'a self,
         registry: &'a Registry,
         access: &'a Access,
-    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)> {
         self.instances(registry)
             .filter(|(node, instance)| self.selects(access, node, instance))
     }
@@ -128,7 +128,7 @@ impl ServiceSelection {
     fn instances<'a>(
         &'a self,
         registry: &'a Registry,
-    ) -> Box<dyn Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + 'a> {
+    ) -> Box<dyn Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)> + 'a> {
         if self.connect {
             Box::new(registry.mesh_service(&self.name))
         } else {

@@ -42,7 +42,7 @@ fn is_alias(check: &Check) -> bool {
 fn find<'a>(registry: &'a Registry, node: &NodeName, id: &InstanceId) -> Option<&'a Instance> {
     registry
         .instance(node, id.as_str())
-        .map(|instance| &**instance)
+        .map(|instance| &instance.fields)
 }
 
 /// Whether writing the row would change it.
@@ -64,12 +64,11 @@ impl Call<'_> {
         registration: &mut Registration,
     ) -> Result<(), Failure> {
         if let Some(accessor) = self.access()?.accessor() {
-            let aliases = registration
-                .checks
-                .iter_mut()
-                .map(|new| &mut new.check)
-                .filter(|check| is_alias(check));
-            aliases.for_each(|check| check.set_reader(accessor.clone()));
+            for new in &mut registration.checks {
+                if is_alias(&new.check) {
+                    new.details.reader = Some(accessor.clone());
+                }
+            }
         }
         self.permit_registration(registration)
     }
@@ -115,7 +114,7 @@ impl Call<'_> {
 
             // An alias check names the token that it reads with. That must be the request's own, or
             // a caller could read with another token's permissions.
-            let reader = new.check.reader();
+            let reader = new.details.reader.as_deref().unwrap_or_default();
             if is_alias(&new.check)
                 && !reader.is_empty()
                 && access.accessor().is_some_and(|own| *own != *reader)

@@ -200,6 +200,7 @@ fn cluster_status(error: &callboard_cluster::Error) -> StatusCode {
         | Error::NoLeader
         | Error::Propose(_)
         | Error::Forwarded(_)
+        | Error::Denied(_)
         | Error::Behind
         | Error::Diverged
         | Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,

@@ -5,7 +5,7 @@
 //! and its coordinate. For everything else it needs those of the token that it sends.
 
 use callboard_cluster::acl::{AccessRules, Secret};
-use callboard_cluster::{AccessControl, Agent, AgentResponse};
+use callboard_cluster::{AccessControl, Agent, AgentResponse, NotPermitted};
 use callboard_proto::NodeName;
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::acl::{Level, Resource};
@@ -28,7 +28,7 @@ impl AccessControl for Api {
         self.acl.rules()
     }
 
-    fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), String> {
+    fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), NotPermitted> {
         if !self.acl.is_enabled() {
             return Ok(());
         }
@@ -41,7 +41,10 @@ impl AccessControl for Api {
         let permitted = commands
             .iter()
             .try_for_each(|command| permit(&call, own.as_ref(), command));
-        permitted.map_err(|failure| failure.to_string())
+        permitted.map_err(|failure| match failure {
+            Failure::Denied(denial) => NotPermitted::Denied(denial.to_string()),
+            other => NotPermitted::Other(other.to_string()),
+        })
     }
 
     /// Responds to a request that another node of this datacenter has forwarded.

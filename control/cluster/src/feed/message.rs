@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use callboard_proto::acl::rows::SecretHash;
-use callboard_registry::{ExcerptChanges, ExcerptVersion};
+use callboard_registry::{ExcerptChanges, ExcerptVersion, HasRows as _};
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::InitialVoter;
@@ -46,4 +46,19 @@ pub(crate) struct ExcerptResponse {
     pub(crate) rows: Option<Vec<u8>>,
     /// In place of `rows`, if the request named a version.
     pub(crate) changes: Option<ExcerptChanges>,
+}
+
+impl ExcerptResponse {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = postcard::to_allocvec(self).expect("rows are plain data and always encode");
+        self.changes.append_details(&mut bytes);
+        bytes
+    }
+
+    pub(crate) fn decode(mut bytes: Vec<u8>) -> postcard::Result<ExcerptResponse> {
+        bytes.push(0);
+        let (mut response, rest) = postcard::take_from_bytes::<ExcerptResponse>(&bytes)?;
+        response.changes.read_details(rest);
+        Ok(response)
+    }
 }

@@ -62,9 +62,6 @@ pub enum KeyOperation {
     Remove,
 }
 
-/// The prefix of the error text for a node that has the identity of a running member.
-pub(super) const DUPLICATE: &str = "the identity of this node";
-
 /// A request to another member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Request {

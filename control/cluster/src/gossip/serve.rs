@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_consensus::long_work;
+use callboard_proto::legacy_text::DUPLICATE_IDENTITY;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -12,7 +13,7 @@ use super::handle::Gossip;
 use super::keyring_operation;
 use super::member_info::MemberInfo;
 use super::member_list::Member;
-use super::push_pull::{self, DUPLICATE, Request, Response};
+use super::push_pull::{self, Request, Response};
 use super::task::TaskRequest;
 use crate::descriptors::{Descriptor, Purpose};
 use crate::sockets::Listener;
@@ -133,8 +134,8 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             // directory would otherwise let two nodes vote as one.
             if let Some(holder) = identity_holder(gossip, &theirs.sender).await {
                 return refused(format!(
-                    "{DUPLICATE}, {}, is in use by member {} at {}; if its data directory is a \
-                     copy, delete it",
+                    "{DUPLICATE_IDENTITY}, {}, is in use by member {} at {}; if its data \
+                     directory is a copy, delete it",
                     theirs.sender.node_id, holder.name, holder.gossip
                 ));
             }

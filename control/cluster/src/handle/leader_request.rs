@@ -208,9 +208,10 @@ impl Cluster {
                 match self.execute(memory, request.clone()).await {
                     Ok(response) => return Ok(response.result),
                     Err(RequestError::Retry(_)) => {}
+                    Err(RequestError::Denied(reason)) => return Err(Error::Denied(reason.into())),
                     Err(RequestError::Refused(refusal)) => return Err(Error::Refused(refusal)),
                     Err(RequestError::Failed(reason) | RequestError::OutcomeUnknown(reason)) => {
-                        return Err(Error::from_leader(reason));
+                        return Err(Error::Forwarded(reason.into()));
                     }
                 }
             } else if let Some(leader) = self.forwarder.remote_leader()

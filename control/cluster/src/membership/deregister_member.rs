@@ -156,14 +156,14 @@ mod tests {
                 .validate(&node.name, InstanceId::none(), None, Some("n"))
                 .unwrap(),
         );
-        checks.push(alive_check(&node.name));
+        checks.push(alive_check(&node.name).fields);
         let instance = Some(instance);
         let node_update = NodeUpdate::Ensure;
         let mut registration = Registration {
             node,
             node_update,
-            instance,
-            checks,
+            instance: instance.map(Into::into),
+            checks: callboard_registry::NewCheckRow::all(checks),
             checks_replace: false,
         };
         if of_application {

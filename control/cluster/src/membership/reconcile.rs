@@ -449,7 +449,7 @@ async fn register(term: &LeaderTerm, member: &Member) -> bool {
         } else {
             NodeUpdate::Put
         },
-        instance: instance.filter(|_| !instance_fits),
+        instance: instance.filter(|_| !instance_fits).map(Into::into),
         checks: if check_fits {
             Vec::new()
         } else {
@@ -478,6 +478,7 @@ async fn fail(term: &LeaderTerm, node: &NodeName) -> bool {
             id: serf_health(),
             status,
             output,
+            condition: None,
         },
     )
     .await

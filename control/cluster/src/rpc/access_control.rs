@@ -40,6 +40,15 @@ pub type StreamHandler = Box<
         + Sync,
 >;
 
+/// Why a client agent may not write, with the text for its caller.
+#[derive(Debug)]
+pub enum NotPermitted {
+    /// The token lacks a permission.
+    Denied(String),
+    /// The token is unknown, or the write is not one that agents send.
+    Other(String),
+}
+
 /// Decides what callers may do.
 pub trait AccessControl: Send + Sync {
     /// The settings that apply on this node.
@@ -48,7 +57,7 @@ pub trait AccessControl: Send + Sync {
     ///
     /// # Errors
     /// Names the missing permission.
-    fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), String>;
+    fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), NotPermitted>;
     /// Responds to an HTTP request that a client sent to an agent.
     fn answer(&self, agent: Agent, request: Request<Incoming>) -> AgentResponse<'_>;
 }

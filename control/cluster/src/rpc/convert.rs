@@ -1,7 +1,6 @@
 //! Conversions between messages and the types of the consensus engine and of this node.
 
 use callboard_consensus::{Barrier, Peer};
-use callboard_registry::Refusal;
 
 use super::wire::{InitialVoter, ReadGuarantee, RequestError};
 use crate::error::Error;
@@ -25,7 +24,7 @@ impl From<Error> for RequestError {
     fn from(error: Error) -> RequestError {
         match error {
             Error::NoLeader | Error::Diverged => RequestError::Retry(error.to_string()),
-            Error::Refused(Refusal::Quota(reason)) => RequestError::Failed(reason),
+            Error::Denied(reason) => RequestError::Denied(reason.to_string()),
             Error::Refused(refusal) => RequestError::Refused(refusal),
             Error::Propose(_) | Error::Forwarded(_) | Error::Behind | Error::Stopping => {
                 RequestError::OutcomeUnknown(error.to_string())

@@ -42,5 +42,6 @@ pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError};
 pub use tls::RpcTls;
 pub(crate) use wire::{
     AGENT, CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult,
-    NO_QUORUM, PARTIES, Parties, ReadGuarantee, RequestError, TOKEN, decode, encode,
+    NO_QUORUM, PARTIES, Parties, ReadGuarantee, RequestError, TOKEN, decode, decode_result, encode,
+    encode_result,
 };

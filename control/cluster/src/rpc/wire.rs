@@ -1,13 +1,15 @@
 //! The messages between control nodes, except those of Raft, and their encoding.
 //!
 //! Pure, so that a fuzz target can include them. postcard is not self-describing, so every body
-//! starts with a version byte. The order of fields and variants is part of the format.
+//! starts with a version byte. The order of fields and variants is part of the format; a new field
+//! goes into an [`appendix`].
 
 use std::sync::Arc;
 
+use callboard_proto::legacy_text::FailureKind;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
-use callboard_registry::{Author, Refusal, TxnOp, TxnOutcome};
+use callboard_registry::{Author, Refusal, TxnOp, TxnOutcome, appendix};
 use http::{HeaderName, HeaderValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -98,6 +100,18 @@ pub(crate) enum RequestError {
     /// The request may have taken effect.
     #[error("{0}")]
     OutcomeUnknown(String),
+    /// The token lacks a permission. Nothing happened. Only [`encode_result`] can send it, so it
+    /// must stay the last.
+    #[error("{0}")]
+    #[serde(skip)]
+    Denied(String),
+}
+
+/// The appendix of [`RequestError::Failed`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct FailureDetails {
+    kind: FailureKind,
 }
 
 /// The result of writing a log entry.
@@ -243,8 +257,44 @@ pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
 
 /// Decodes a message.
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    decode_with_rest(body).map(|(message, _rest)| message)
+}
+
+/// Encodes the result of a write. A denial and a reached quota go as a failure, which every release
+/// reads, with their kind in its appendix.
+pub(crate) fn encode_result<T: Serialize>(result: Result<T, RequestError>) -> Vec<u8> {
+    let (kind, reason) = match result {
+        Err(RequestError::Denied(reason)) => (FailureKind::Denied, reason),
+        Err(RequestError::Refused(Refusal::Quota(reason))) => (FailureKind::Quota, reason),
+        Err(RequestError::Failed(reason)) => (FailureKind::Other, reason),
+        other => return encode(&other),
+    };
+    let mut body = encode(&Err::<T, _>(RequestError::Failed(reason)));
+    appendix::append(&mut body, &FailureDetails { kind });
+    body
+}
+
+/// Decodes the result of a write, from a leader of any release.
+pub(crate) fn decode_result<T: DeserializeOwned>(
+    body: &[u8],
+) -> Result<Result<T, RequestError>, String> {
+    let (result, rest) = decode_with_rest(body)?;
+    let Err(RequestError::Failed(reason)) = result else {
+        return Ok(result);
+    };
+
+    let (details, _rest) = appendix::take::<FailureDetails>(rest);
+    let kind = details.map_or_else(|| FailureKind::of_text(&reason), |details| details.kind);
+    Ok(Err(match kind {
+        FailureKind::Denied => RequestError::Denied(reason),
+        FailureKind::Quota => RequestError::Refused(Refusal::Quota(reason)),
+        FailureKind::Other => RequestError::Failed(reason),
+    }))
+}
+
+fn decode_with_rest<T: DeserializeOwned>(body: &[u8]) -> Result<(T, &[u8]), String> {
     match body.split_first() {
-        Some((&FORMAT, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
+        Some((&FORMAT, rest)) => postcard::take_from_bytes(rest).map_err(|error| error.to_string()),
         Some((format, _)) => Err(format!(
             "unknown message version {format}, expected {FORMAT}"
         )),
@@ -255,6 +305,36 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_kind_of_a_refusal_does_not_depend_on_its_words() {
+        for error in [
+            RequestError::Denied("no".to_owned()),
+            RequestError::Refused(Refusal::Quota("full".to_owned())),
+            RequestError::Failed("writing the log: Permission denied (os error 13)".to_owned()),
+        ] {
+            let body = encode_result::<()>(Err(error.clone()));
+            let as_earlier_release = decode::<Result<(), RequestError>>(&body).unwrap();
+            assert_eq!(
+                as_earlier_release,
+                Err(RequestError::Failed(error.to_string()))
+            );
+            assert_eq!(decode_result::<()>(&body).unwrap(), Err(error));
+        }
+    }
+
+    #[test]
+    fn the_refusal_of_an_earlier_release_is_known_by_its_words() {
+        let quota = "the registry has reached its quota: 2 of 1 bytes";
+        for error in [
+            RequestError::Denied("Permission denied: no service:write".to_owned()),
+            RequestError::Refused(Refusal::Quota(quota.to_owned())),
+            RequestError::Failed("ACL not found".to_owned()),
+        ] {
+            let body = encode(&Err::<(), _>(RequestError::Failed(error.to_string())));
+            assert_eq!(decode_result::<()>(&body).unwrap(), Err(error));
+        }
+    }
 
     #[test]
     fn a_request_of_an_earlier_release_has_no_author() {

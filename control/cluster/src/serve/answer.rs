@@ -24,7 +24,7 @@ use crate::rpc::access_control::Agent;
 use crate::rpc::caller::{Caller, Role};
 use crate::rpc::{
     AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties,
-    ReadGuarantee, RequestError, TOKEN, decode, encode,
+    ReadGuarantee, RequestError, TOKEN, decode, encode, encode_result,
 };
 use crate::write::leader_forwarding::Leader;
 use crate::write::log_entry;
@@ -296,12 +296,14 @@ async fn answer_leader_request(
         return Err(servers_only("this request"));
     }
     if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
-        return Ok(encode(&Err::<LeaderResponse, _>(error)));
+        return Ok(encode_result::<LeaderResponse>(Err(error)));
     }
 
     // A planned stop waits for the request.
     let _in_progress = cluster.shared.forwarded_writes.begin();
-    Ok(encode(&cluster.execute(handlers.memory(), request).await))
+    Ok(encode_result(
+        cluster.execute(handlers.memory(), request).await,
+    ))
 }
 
 /// Responds to a client agent that waits for changes of its rows.
@@ -387,10 +389,10 @@ async fn write(
     let (batch, suffix) =
         log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
     if let Some(Err(error)) = agent.map(|agent| handlers.permit(&agent, &batch)) {
-        return Ok(encode(&Err::<CommittedWrite, _>(error)));
+        return Ok(encode_result::<CommittedWrite>(Err(error)));
     }
     if let Err(error) = cluster.check_quota(&batch) {
-        return Ok(encode(&Err::<CommittedWrite, _>(RequestError::from(error))));
+        return Ok(encode_result::<CommittedWrite>(Err(error.into())));
     }
 
     // Commands are converted to the form in which mesh services keep their virtual addresses. That
@@ -419,7 +421,7 @@ async fn write(
             "this node is not the leader".to_owned(),
         )),
     };
-    Ok(encode(&written))
+    Ok(encode_result(written))
 }
 
 /// Whether only servers may send a message: those that decide what is in the log.

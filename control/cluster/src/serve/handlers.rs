@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use callboard_registry::{Command, KvCondition};
 
-use crate::rpc::access_control::{AccessControl, Agent, NameLookup, StreamHandler};
+use crate::rpc::access_control::{AccessControl, Agent, NameLookup, NotPermitted, StreamHandler};
 use crate::rpc::certificate_issuer::CertificateIssuer;
 use crate::rpc::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
 use crate::rpc::{LeaderRequest, RequestError};
@@ -79,6 +79,11 @@ impl RpcHandlers {
             .access_control
             .as_ref()
             .ok_or_else(|| RequestError::Failed(NOT_SERVED.to_owned()))?;
-        access.permit(agent, commands).map_err(RequestError::Failed)
+        access
+            .permit(agent, commands)
+            .map_err(|refused| match refused {
+                NotPermitted::Denied(reason) => RequestError::Denied(reason),
+                NotPermitted::Other(reason) => RequestError::Failed(reason),
+            })
     }
 }

@@ -141,7 +141,7 @@ impl AccessControl for Open {
         }
     }
 
-    fn permit(&self, _agent: &Agent, _commands: &[Command]) -> Result<(), String> {
+    fn permit(&self, _agent: &Agent, _commands: &[Command]) -> Result<(), crate::NotPermitted> {
         Ok(())
     }
 

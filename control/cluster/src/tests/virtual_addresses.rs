@@ -41,13 +41,16 @@ fn register(name: &str, port: u16) -> Command {
             ..Node::default()
         },
         node_update: NodeUpdate::Put,
-        instance: Some(Instance {
-            id,
-            service,
-            port,
-            connect_native: true,
-            ..Instance::default()
-        }),
+        instance: Some(
+            Instance {
+                id,
+                service,
+                port,
+                connect_native: true,
+                ..Instance::default()
+            }
+            .into(),
+        ),
         checks: Vec::new(),
         checks_replace: false,
     }))

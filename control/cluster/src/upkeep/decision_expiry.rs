@@ -111,11 +111,14 @@ mod tests {
                 ..Node::default()
             },
             node_update: NodeUpdate::Put,
-            instance: Some(Instance {
-                id: id.clone(),
-                service: ServiceName::parse("web").unwrap(),
-                ..Instance::default()
-            }),
+            instance: Some(
+                Instance {
+                    id: id.clone(),
+                    service: ServiceName::parse("web").unwrap(),
+                    ..Instance::default()
+                }
+                .into(),
+            ),
             checks: Vec::new(),
             checks_replace: false,
         }));

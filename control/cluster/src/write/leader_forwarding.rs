@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::feed::state::Feed;
 use crate::rpc::{
     CommittedWrite, Lane, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, RpcClient,
-    RpcError, decode, encode,
+    RpcError, decode, decode_result, encode,
 };
 use crate::tokens::secret::Secret;
 use crate::write::outcomes::{AppliedWrite, Effect, PendingWrite, WriteOutcomes};
@@ -589,16 +589,17 @@ enum Failure {
 fn interpret<T: serde::de::DeserializeOwned>(
     response: Result<Bytes, RpcError>,
 ) -> Result<T, Failure> {
-    let failed = |reason: String| Failure::Final(Error::from_leader(reason));
+    let failed = |reason: String| Failure::Final(Error::Forwarded(reason.into()));
     let body = response.map_err(|error| match error {
         RpcError::NotSent { .. } => Failure::NothingHappened,
         RpcError::NoResponse { .. } => Failure::Unknown(error.to_string()),
         RpcError::UnknownPath { .. } | RpcError::Refused { .. } => failed(error.to_string()),
     })?;
-    match decode::<Result<T, RequestError>>(&body).map_err(Failure::Unknown)? {
+    match decode_result(&body).map_err(Failure::Unknown)? {
         Ok(done) => Ok(done),
         Err(RequestError::Retry(_)) => Err(Failure::NothingHappened),
         Err(RequestError::Refused(refusal)) => Err(Failure::Final(Error::Refused(refusal))),
+        Err(RequestError::Denied(reason)) => Err(Failure::Final(Error::Denied(reason.into()))),
         Err(RequestError::Failed(reason)) => Err(failed(reason)),
         Err(RequestError::OutcomeUnknown(reason)) => Err(Failure::Unknown(reason)),
     }

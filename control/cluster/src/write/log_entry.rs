@@ -1,15 +1,15 @@
 //! The entries of the Raft log: batches of commands, and the rule for entries that this release
 //! cannot read.
 //!
-//! An entry is a format byte and the commands in postcard. A release that adds a command or a field
+//! An entry is a format byte and the commands in postcard. A release that adds a command
 //! puts [`NEWER`] and its own name before the entries that contain it: an older node stops there,
 //! because its state would differ from then on. Nodes write no other entries, so any other bytes
 //! have no effect, on any node. Logs of release 0.3.0 can contain such bytes.
 //!
-//! The notes of the commands follow them, where earlier releases ignore them: the history keeps the
-//! way back open.
+//! The notes of the commands and the details of their rows follow them, where earlier releases
+//! ignore them. So neither closes the way back.
 
-use callboard_registry::{Command, Note, entry_beginning, known_entry};
+use callboard_registry::{Command, HasRows as _, Note, entry_beginning, known_entry};
 
 /// The first byte of an entry: the format version.
 const FORMAT: u8 = 3;
@@ -42,11 +42,12 @@ pub(crate) enum Unreadable {
 pub(crate) fn encode(batch: &[Command]) -> postcard::Result<Vec<u8>> {
     let commands: Vec<&Command> = batch.iter().map(Command::plain).collect();
     let mut entry = postcard::to_io(&commands, entry_beginning(batch, NEWER, FORMAT))?;
-    if batch.iter().all(|command| command.note().is_none()) {
-        return Ok(entry);
+    if batch.iter().any(|command| command.note().is_some()) {
+        entry.extend_from_slice(NOTES);
+        entry = postcard::to_io(&batch.iter().map(Command::note).collect::<Vec<_>>(), entry)?;
     }
-    entry.extend_from_slice(NOTES);
-    postcard::to_io(&batch.iter().map(Command::note).collect::<Vec<_>>(), entry)
+    batch.append_details(&mut entry);
+    Ok(entry)
 }
 
 /// Decodes a batch of commands. The result depends on the bytes and the release only.
@@ -72,6 +73,7 @@ pub(crate) fn decode_with_suffix(entry: &[u8]) -> Result<(Vec<Command>, &[u8]), 
     match entry.split_first() {
         Some((&FORMAT, batch)) => postcard::take_from_bytes(batch)
             .map(with_notes)
+            .map(with_details)
             .map_err(|error| Unreadable::Malformed(error.to_string())),
         Some((format, _)) => Err(Unreadable::Malformed(format!(
             "format {format} is unknown, expected {FORMAT}"
@@ -97,6 +99,11 @@ fn with_notes((batch, rest): (Vec<Command>, &[u8])) -> (Vec<Command>, &[u8]) {
         ),
         _ => (batch, rest),
     }
+}
+
+fn with_details((mut batch, rest): (Vec<Command>, &[u8])) -> (Vec<Command>, &[u8]) {
+    let suffix = batch.read_details(rest);
+    (batch, suffix)
 }
 
 /// An entry as a newer release would write it.

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::legacy_text::QUOTA_REACHED;
 use callboard_registry::{Command, Refusal, Registry, SizeMeter};
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
-use crate::error::QUOTA_REACHED;
 use crate::gossip::MemberList;
 use crate::identity::server_instance;
 

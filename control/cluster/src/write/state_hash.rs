@@ -1,6 +1,6 @@
 //! Hashes the registry as of a log entry, while later entries are applied.
 //!
-//! The hash is that of the bytes of a checkpoint without the history, which are not stored.
+//! The hash is that of the bytes of the state that all servers agree on, which are not stored.
 //! The hashed state shares its rows with the current one.
 
 use std::hash::Hasher as _;
@@ -69,7 +69,7 @@ impl StateHashes {
 
 fn hash(registry: &Registry) -> Result<u64, CheckpointError> {
     let mut to = BufWriter::new(Hashing(XxHash3_64::new()));
-    registry.without_history().write_to(&mut to)?;
+    registry.write_agreed_state(&mut to)?;
     to.flush()?;
     Ok(to.get_ref().0.finish())
 }

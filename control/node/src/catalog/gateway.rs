@@ -6,8 +6,8 @@ use std::sync::Arc;
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::api::gateway::{GatewayService, Named, WILDCARD, carried};
 use callboard_proto::config_entry::EntryKind;
-use callboard_proto::{Instance, Node, ServiceName};
-use callboard_registry::{Registry, Topic};
+use callboard_proto::{Node, ServiceName};
+use callboard_registry::{InstanceRow, Registry, Topic};
 
 const KINDS: [EntryKind; 2] = [EntryKind::IngressGateway, EntryKind::TerminatingGateway];
 
@@ -69,7 +69,7 @@ fn plain_services(registry: &Registry) -> impl Iterator<Item = &ServiceName> {
 pub fn ingress<'a>(
     registry: &'a Registry,
     service: &str,
-) -> Vec<(&'a Arc<Node>, &'a Arc<Instance>)> {
+) -> Vec<(&'a Arc<Node>, &'a Arc<InstanceRow>)> {
     let carries = |name: &str| name == WILDCARD || name.eq_ignore_ascii_case(service);
     let gateways = registry.configs(EntryKind::IngressGateway).filter(|row| {
         carried(&row.entry, row.created, row.modified)

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use callboard_proto::api::catalog::{NodeService, NodeShown};
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::text::Text;
-use callboard_proto::{Check, Instance, InstanceId, Node};
-use callboard_registry::Registry;
+use callboard_proto::{Instance, InstanceId, Node};
+use callboard_registry::{CheckRow, InstanceRow, Registry};
 
 /// An instance with its node and the checks of both.
 #[must_use]
 pub fn service_entry(
     registry: &Registry,
     node: &Arc<Node>,
-    instance: &Arc<Instance>,
+    instance: &Arc<InstanceRow>,
     datacenter: &Text,
 ) -> ServiceEntry {
     ServiceEntry {
@@ -30,7 +30,7 @@ pub fn instance_checks<'a>(
     registry: &'a Registry,
     node: &Node,
     instance: &Instance,
-) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+) -> impl Iterator<Item = &'a Arc<CheckRow>> + use<'a> {
     registry
         .checks_of(&node.name, &InstanceId::none())
         .chain(registry.checks_of(&node.name, &instance.id))

@@ -274,16 +274,22 @@ mod tests {
                 ..Node::default()
             },
             node_update: NodeUpdate::Put,
-            instance: instance.map(|(_, port)| Instance {
-                id,
-                service: ServiceName::parse("web").unwrap(),
-                port,
-                ..Instance::default()
+            instance: instance.map(|(_, port)| {
+                Instance {
+                    id,
+                    service: ServiceName::parse("web").unwrap(),
+                    port,
+                    ..Instance::default()
+                }
+                .into()
             }),
-            checks: vec![NewCheck {
-                check,
-                status_given: true,
-            }],
+            checks: vec![
+                NewCheck {
+                    check,
+                    status_given: true,
+                }
+                .into(),
+            ],
             checks_replace: false,
         }))
     }

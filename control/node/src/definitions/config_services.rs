@@ -16,7 +16,7 @@ use callboard_proto::api::sidecar::{Sidecar, free_port};
 use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, Instance, InstanceId};
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
+use callboard_registry::{Command, Missing, NewCheckRow, NodeUpdate, Prune, Registration};
 use serde::{Deserialize, Serialize};
 use tracing::{error, warn};
 
@@ -331,8 +331,8 @@ impl ConfigServices {
         let registration = Registration {
             node: self.identity.node(),
             node_update: NodeUpdate::Ensure,
-            instance: row.instance.clone(),
-            checks: row.checks.clone(),
+            instance: row.instance.clone().map(Into::into),
+            checks: NewCheckRow::all(row.checks.clone()),
             checks_replace: false,
         };
         let writer = self.local.writer_of_definition(row.token.as_ref());

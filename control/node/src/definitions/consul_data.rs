@@ -14,7 +14,9 @@ use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::{CheckId, Instance, InstanceId, Node};
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
+use callboard_registry::{
+    Command, Missing, NewCheckRow, NodeUpdate, Prune, Registration, Registry,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tracing::{error, info};
@@ -134,8 +136,8 @@ impl ConsulData {
             let registration = Registration {
                 node: node.clone(),
                 node_update: NodeUpdate::Ensure,
-                instance,
-                checks,
+                instance: instance.map(Into::into),
+                checks: NewCheckRow::all(checks),
                 checks_replace: false,
             };
             let command = Command::Register(Box::new(registration));

@@ -12,11 +12,11 @@ use callboard_cluster::acl::{Access, Secret};
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::dns::{
-    InstanceRow, Lookup, LookupResult, NodeRow, Order, RecordType, Settings,
+    InstanceRow as DnsInstance, Lookup, LookupResult, NodeRow, Order, RecordType, Settings,
 };
 use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName, ports};
 use callboard_registry::prepared_query::{Asker, Fit, matching_instances, sort_near};
-use callboard_registry::{Registry, Resolved};
+use callboard_registry::{InstanceRow, Registry, Resolved};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
@@ -33,7 +33,7 @@ const ROWS_MAX: usize = 1 << 18;
 #[derive(Debug, Clone)]
 pub(super) struct HealthyInstance {
     node: Arc<Node>,
-    instance: Arc<Instance>,
+    instance: Arc<InstanceRow>,
     /// The port that the question selects.
     port: u16,
     /// Its weight, which depends on its health.
@@ -184,7 +184,7 @@ fn find(view: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[Heal
     let Ok(name) = ServiceName::parse(service) else {
         return Arc::default();
     };
-    let healthy = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
+    let healthy = |(node, instance): (&Arc<Node>, &Arc<InstanceRow>)| {
         if !may_see(access, node, instance) {
             return None;
         }
@@ -380,9 +380,9 @@ pub(super) fn node_row<'a>(node: &'a Node, tag: Option<&str>) -> NodeRow<'a> {
     }
 }
 
-fn instance_row<'a>(row: &'a HealthyInstance, tag: Option<&str>) -> InstanceRow<'a> {
+fn instance_row<'a>(row: &'a HealthyInstance, tag: Option<&str>) -> DnsInstance<'a> {
     let tagged = tag.and_then(|tag| row.instance.tagged_addresses.get(tag));
-    InstanceRow {
+    DnsInstance {
         node: node_row(&row.node, tag),
         address: tagged.map_or(&*row.instance.address, |tagged| &tagged.address),
         port: row.port,

@@ -167,7 +167,7 @@ impl Events {
         let node = &self.shared.node;
         filter.matches(
             node,
-            registry.instances_on(node).map(|instance| &**instance),
+            registry.instances_on(node).map(|instance| &instance.fields),
         )
     }
 }

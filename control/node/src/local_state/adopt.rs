@@ -4,8 +4,8 @@ use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::bridge::BRIDGE;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::instance::STARTED_META;
-use callboard_proto::{Instance, InstanceId, NodeName};
-use callboard_registry::Registry;
+use callboard_proto::{InstanceId, NodeName};
+use callboard_registry::{InstanceRow, Registry};
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
 
@@ -50,19 +50,19 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
     services.chain(node_checks).collect()
 }
 
-fn may_be_of_agent(instance: &Instance) -> bool {
+fn may_be_of_agent(instance: &InstanceRow) -> bool {
     instance.service.as_str() != CONSUL_SERVICE
         && !registers_itself(instance)
         && !is_mirrored(instance)
 }
 
 /// Whether the bridge wrote the row, while the host ran Consul.
-pub(super) fn is_mirrored(instance: &Instance) -> bool {
+pub(super) fn is_mirrored(instance: &InstanceRow) -> bool {
     instance.meta.get(BRIDGE).is_some()
 }
 
 /// Whether an application keeps the instance registered. Rows of earlier releases show it only if
 /// the SDK registered them.
-pub(super) fn registers_itself(instance: &Instance) -> bool {
+pub(super) fn registers_itself(instance: &InstanceRow) -> bool {
     instance.is_of_application() || instance.meta.get(STARTED_META).is_some()
 }

@@ -1,7 +1,6 @@
 //! Computes the effect of a command on a registry that contains all entries of this node. Pure.
 
-use callboard_proto::Check;
-use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
+use callboard_registry::{ChangedTopics, CheckRow, Command, Outcome, Refusal, Registry};
 
 use super::entry::{Registered, Writer, is_of_agent, same_check};
 
@@ -47,7 +46,7 @@ pub(super) fn added(before: &Registry, command: &Command, latest: &Registry) -> 
         .registration(node, &instance.id)
         .filter(|row| row.same_as(instance))?;
     let mut checks: Vec<_> = latest.checks_of(node, &instance.id).cloned().collect();
-    let is_new_and_written = |check: &Check| {
+    let is_new_and_written = |check: &CheckRow| {
         before.check(node, check.id.as_str()).is_none()
             && checks
                 .iter()
@@ -57,7 +56,7 @@ pub(super) fn added(before: &Registry, command: &Command, latest: &Registry) -> 
         && registration
             .checks
             .iter()
-            .all(|new| is_new_and_written(&new.check));
+            .all(|new| is_new_and_written(&new.clone().into_check()));
     if !has_same_checks {
         return None;
     }

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use callboard_cluster::identity::CONSUL_SERVICE;
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::bridge::MASK;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
-use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName};
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry, RowChange};
+use callboard_proto::{CheckId, Index, InstanceId, Node, NodeName};
+use callboard_registry::{
+    CheckRow, Command, InstanceRow, Missing, NodeUpdate, Prune, Registration, Registry, RowChange,
+};
 
 use super::adopt::{is_mirrored, registered_on, registers_itself};
 use super::attempt::Attempt;
@@ -61,7 +62,7 @@ impl Entries {
     }
 
     /// A registered service.
-    pub(super) fn service(&self, id: &InstanceId) -> Option<&Arc<Instance>> {
+    pub(super) fn service(&self, id: &InstanceId) -> Option<&Arc<InstanceRow>> {
         match self.by_key.get(&Key::Service(id.clone()))? {
             Entry::Registered(registered) => registered.instance.as_ref(),
             Entry::Deregistered(_) => None,
@@ -69,7 +70,7 @@ impl Entries {
     }
 
     /// A registered check of a service, or of the node.
-    pub(super) fn check(&self, of: &InstanceId, id: &CheckId) -> Option<&Arc<Check>> {
+    pub(super) fn check(&self, of: &InstanceId, id: &CheckId) -> Option<&Arc<CheckRow>> {
         let keys = [Key::Service(of.clone()), Key::Check(id.clone())];
         let checks = keys.iter().filter_map(|key| match self.by_key.get(key)? {
             Entry::Registered(registered) => Some(&registered.checks),
@@ -215,7 +216,7 @@ impl Entries {
 
     /// The entry that a check belongs to: that of its service, if this agent has it or `new`
     /// contains it.
-    fn key_of(&self, check: &Check, new: &BTreeSet<Key>) -> Key {
+    fn key_of(&self, check: &CheckRow, new: &BTreeSet<Key>) -> Key {
         let service = Key::Service(check.instance.clone());
         let with_service =
             !check.instance.is_none() && (new.contains(&service) || self.is_registered(&service));
@@ -336,7 +337,7 @@ impl Entries {
     ) -> Vec<Command> {
         // Only the rows that are missing or differ are written. Most are shared with the registry,
         // which the comparison of pointers shows at once.
-        let known = |check: &Check| registry.check(&self.node, check.id.as_str());
+        let known = |check: &CheckRow| registry.check(&self.node, check.id.as_str());
         let instance = ours.instance.as_ref().filter(|instance| {
             let theirs = registry.registration(&self.node, &instance.id);
             theirs.is_none_or(|theirs| {
@@ -351,10 +352,7 @@ impl Entries {
 
         // A check that the registry knows keeps its status there.
         let checks: Vec<_> = checks
-            .map(|check| NewCheck {
-                check: (**check).clone(),
-                status_given: false,
-            })
+            .map(|check| CheckRow::clone(check).into_new(false))
             .collect();
 
         let mut commands = Vec::new();
@@ -362,8 +360,10 @@ impl Entries {
             commands.push(Command::Register(Box::new(Registration {
                 node: node(),
                 node_update: NodeUpdate::Ensure,
-                instance: instance
-                    .map(|ours| to_restore(ours, registry.registration(&self.node, &ours.id))),
+                instance: instance.map(|ours| {
+                    let theirs = registry.registration(&self.node, &ours.id);
+                    to_restore(ours, theirs.map(Arc::as_ref))
+                }),
                 checks,
                 checks_replace: false,
             })));
@@ -382,6 +382,7 @@ impl Entries {
             id: check.id.clone(),
             status: check.status,
             output: check.output.clone(),
+            condition: Some(check.details.condition),
         }));
         commands
     }
@@ -429,11 +430,11 @@ impl Entries {
 
     /// Whether an application may keep a check registered. The row of a check that reads with a
     /// token does not show its owner.
-    fn is_of_application(&self, check: &Check, registry: &Registry) -> bool {
+    fn is_of_application(&self, check: &CheckRow, registry: &Registry) -> bool {
         let instance = registry.instance(&self.node, check.instance.as_str());
         check.owner == CheckOwner::Agent
             && (check.is_of_application()
-                || !check.reader().is_empty()
+                || check.details.reader.is_some()
                 || instance.is_some_and(|instance| registers_itself(instance)))
     }
 
@@ -749,6 +750,6 @@ fn changed_row<T>(change: RowChange<'_, T>) -> &T {
     row
 }
 
-fn same_status(ours: &Check, theirs: &Check) -> bool {
+fn same_status(ours: &CheckRow, theirs: &CheckRow) -> bool {
     ours.status == theirs.status && ours.output == theirs.output
 }

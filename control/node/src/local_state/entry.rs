@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::check::CheckOwner;
+use callboard_proto::condition::Condition;
 use callboard_proto::definition::Probe;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckId, CheckStatus, Instance, InstanceId};
+use callboard_proto::{CheckId, CheckStatus, InstanceId};
+use callboard_registry::{CheckRow, DetailList, HasRows as _, InstanceRow};
 use serde::{Deserialize, Serialize};
 
 /// Identifies an entry.
@@ -61,15 +63,55 @@ pub(super) enum Entry {
 
 /// The rows of a registered entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredRows", into = "StoredRows")]
 pub(super) struct Registered {
     /// The service; `None` for a check of its own.
-    pub(super) instance: Option<Arc<Instance>>,
+    pub(super) instance: Option<Arc<InstanceRow>>,
     /// The checks, with their last status and output.
-    pub(super) checks: Vec<Arc<Check>>,
+    pub(super) checks: Vec<Arc<CheckRow>>,
     /// The checks whose status the registry does not have yet.
     pub(super) newer: BTreeSet<CheckId>,
     /// The permissions that the entry was registered with.
     pub(super) writer: Writer,
+}
+
+/// [`Registered`] in the journal.
+#[derive(Serialize, Deserialize)]
+struct StoredRows {
+    instance: Option<Arc<InstanceRow>>,
+    checks: Vec<Arc<CheckRow>>,
+    newer: BTreeSet<CheckId>,
+    writer: Writer,
+    #[serde(default)]
+    details: DetailList,
+}
+
+impl From<Registered> for StoredRows {
+    fn from(rows: Registered) -> StoredRows {
+        let mut details = DetailList::default();
+        rows.instance.list_details(&mut details);
+        rows.checks.list_details(&mut details);
+        StoredRows {
+            instance: rows.instance,
+            checks: rows.checks,
+            newer: rows.newer,
+            writer: rows.writer,
+            details,
+        }
+    }
+}
+
+impl From<StoredRows> for Registered {
+    fn from(mut stored: StoredRows) -> Registered {
+        stored.instance.take_details(&mut stored.details);
+        stored.checks.take_details(&mut stored.details);
+        Registered {
+            instance: stored.instance,
+            checks: stored.checks,
+            newer: stored.newer,
+            writer: stored.writer,
+        }
+    }
 }
 
 impl Entry {
@@ -95,6 +137,7 @@ impl Entry {
                 let check = Arc::make_mut(check);
                 check.status = CheckStatus::Critical;
                 check.output = Text::default();
+                check.details.condition = Condition::default();
             }
         }
     }
@@ -102,43 +145,28 @@ impl Entry {
 
 /// Whether a check can be registered with the agent of its node: not in the catalog, nor by an
 /// application that named the node.
-pub(super) fn is_of_agent(check: &Check) -> bool {
+pub(super) fn is_of_agent(check: &CheckRow) -> bool {
     check.owner == CheckOwner::Agent && !check.is_of_application()
 }
 
 /// Whether two rows define the same service. Other clients may change the tags if the service
 /// allows it.
-pub(super) fn same_service(ours: &Instance, theirs: &Instance) -> bool {
-    let tags = if ours.enable_tag_override {
-        &theirs.tags
-    } else {
-        &ours.tags
-    };
-    let created = theirs.created;
-    let modified = theirs.modified;
-    *theirs
-        == Instance {
-            tags: tags.clone(),
-            created,
-            modified,
-            ..ours.clone()
-        }
+pub(super) fn same_service(ours: &InstanceRow, theirs: &InstanceRow) -> bool {
+    to_restore(ours, Some(theirs)).same_as(theirs)
 }
 
 /// The row that the agent writes over a differing one. Tags that other clients may change stay,
 /// whatever else they wrote.
-pub(super) fn to_restore(ours: &Instance, theirs: Option<&Arc<Instance>>) -> Instance {
-    let tags = theirs
-        .filter(|_| ours.enable_tag_override)
-        .map_or(&ours.tags, |theirs| &theirs.tags);
-    Instance {
-        tags: tags.clone(),
-        ..ours.clone()
+pub(super) fn to_restore(ours: &InstanceRow, theirs: Option<&InstanceRow>) -> InstanceRow {
+    let mut restored = ours.clone();
+    if let Some(theirs) = theirs.filter(|_| ours.enable_tag_override) {
+        restored.tags = theirs.tags.clone();
     }
+    restored
 }
 
 /// Whether two rows define the same check, whatever its status is.
-pub(super) fn same_check(ours: &Check, theirs: &Check) -> bool {
+pub(super) fn same_check(ours: &CheckRow, theirs: &CheckRow) -> bool {
     (
         &ours.name,
         &ours.notes,
@@ -146,6 +174,8 @@ pub(super) fn same_check(ours: &Check, theirs: &Check) -> bool {
         &ours.kind,
         &ours.definition,
         &ours.shown_definition,
+        &ours.details.reader,
+        ours.details.keeper,
         ours.owner,
     ) == (
         &theirs.name,
@@ -154,6 +184,8 @@ pub(super) fn same_check(ours: &Check, theirs: &Check) -> bool {
         &theirs.kind,
         &theirs.definition,
         &theirs.shown_definition,
+        &theirs.details.reader,
+        theirs.details.keeper,
         theirs.owner,
     )
 }

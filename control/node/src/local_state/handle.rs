@@ -439,11 +439,11 @@ impl LocalState {
         let entries = self.shared.entries.lock();
         let has_service = |wanted: &Instance| {
             let known = entries.service(&wanted.id);
-            known.is_some_and(|known| same_service(wanted, known))
+            known.is_some_and(|known| same_service(&wanted.clone().into(), known))
         };
         let has_check = |new: &NewCheck| {
             let known = entries.check(&new.check.instance, &new.check.id);
-            known.is_some_and(|known| same_check(&new.check, known))
+            known.is_some_and(|known| same_check(&new.check.clone().into(), known))
         };
         instance.is_none_or(has_service) && checks.iter().all(has_check)
     }
@@ -673,8 +673,11 @@ pub fn is_final(error: &Error) -> bool {
             refusal,
             Refusal::UnknownInstance(_) | Refusal::UnknownCheck(_) | Refusal::NoSuchInstance(_)
         ),
-        Error::Forwarded(_) => error.is_denial(),
-        Error::Stopping => true,
-        Error::NoLeader | Error::Propose(_) | Error::Behind | Error::Diverged => false,
+        Error::Denied(_) | Error::Stopping => true,
+        Error::NoLeader
+        | Error::Propose(_)
+        | Error::Forwarded(_)
+        | Error::Behind
+        | Error::Diverged => false,
     }
 }

@@ -222,7 +222,9 @@ impl Sync {
         for (key, result) in futures_util::future::join_all(writes).await {
             match result {
                 Ok(()) => drop(self.refused.remove(&key)),
-                Err(error @ (Error::Refused(_) | Error::Forwarded(_))) => self.refuse(key, &error),
+                Err(error @ (Error::Refused(_) | Error::Denied(_) | Error::Forwarded(_))) => {
+                    self.refuse(key, &error)
+                }
                 Err(_) => pause = RETRY_PAUSE,
             }
         }

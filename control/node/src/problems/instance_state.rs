@@ -1,11 +1,11 @@
 //! Tells an instance that has failed from one that gets no calls on purpose. Pure.
 
+use callboard_proto::CheckStatus;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
-use callboard_proto::check::{
-    DRAINING, LISTENS_ELSEWHERE, NODE_MAINTENANCE, RELEASE_HOLD, SERVICE_MAINTENANCE, STARTING,
-};
+use callboard_proto::check::{NODE_MAINTENANCE, RELEASE_HOLD, SERVICE_MAINTENANCE};
+use callboard_proto::condition::{Cause, Condition, Phase};
 use callboard_proto::instance::STARTED_META;
-use callboard_proto::{Check, CheckStatus};
+use callboard_registry::CheckRow;
 
 /// How long a process of the SDK or the sidecar may take to become usable, in seconds.
 const START_GRACE_S: u64 = 120;
@@ -34,19 +34,19 @@ pub enum InstanceState {
 pub(super) struct CheckFacts<'a> {
     id: &'a str,
     status: CheckStatus,
-    output: &'a str,
-    notes: &'a str,
+    condition: Condition,
+    has_output: bool,
     /// Whether an agent probes it, and has no result yet.
     awaits_first_probe: bool,
 }
 
-impl<'a> From<&'a Check> for CheckFacts<'a> {
-    fn from(check: &'a Check) -> Self {
+impl<'a> From<&'a CheckRow> for CheckFacts<'a> {
+    fn from(check: &'a CheckRow) -> Self {
         Self {
             id: check.id.as_str(),
             status: check.status,
-            output: &check.output,
-            notes: &check.notes,
+            condition: check.details.condition,
+            has_output: !check.output.is_empty(),
             awaits_first_probe: is_probe(&check.kind) && check.created == check.modified,
         }
     }
@@ -57,8 +57,8 @@ impl<'a> From<&'a HealthCheck> for CheckFacts<'a> {
         Self {
             id: check.id.as_str(),
             status: check.status,
-            output: &check.output,
-            notes: &check.notes,
+            condition: check.condition(),
+            has_output: !check.output.is_empty(),
             awaits_first_probe: is_probe(&check.kind) && check.create_index == check.modify_index,
         }
     }
@@ -113,9 +113,11 @@ impl CheckFacts<'_> {
         if self.id.starts_with(RELEASE_HOLD) {
             return InstanceState::HeldBack;
         }
+
+        let is_draining = self.condition.phase == Phase::Draining;
         if is_maintenance(self.id) {
             // An instance without heartbeats drains by maintenance.
-            return if self.notes == DRAINING {
+            return if is_draining {
                 InstanceState::Draining
             } else {
                 InstanceState::Maintenance
@@ -125,38 +127,42 @@ impl CheckFacts<'_> {
         match self.status {
             CheckStatus::Passing => InstanceState::Passing,
             CheckStatus::Warning => InstanceState::Warning,
-            CheckStatus::Critical if self.output.starts_with(DRAINING) => InstanceState::Draining,
+            CheckStatus::Critical if is_draining => InstanceState::Draining,
             CheckStatus::Critical if self.is_starting(is_young) => InstanceState::Starting,
             CheckStatus::Critical => InstanceState::Failed,
         }
     }
 
     fn is_starting(&self, is_young: bool) -> bool {
-        if self.output.is_empty() {
+        let Condition { phase, cause } = self.condition;
+        if !self.has_output && cause == Cause::Other {
             return is_young || self.awaits_first_probe;
         }
         // Waiting does not cure an address at which callers are refused.
-        is_young && self.output.starts_with(STARTING) && !self.output.contains(LISTENS_ELSEWHERE)
+        is_young && phase == Phase::Starting && cause != Cause::ListensElsewhere
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use callboard_proto::legacy_text::{DRAINING_OUTPUT, condition_of_check};
+
     use super::InstanceState::{Draining, Failed, HeldBack, Maintenance, Starting};
     use super::*;
 
     #[test]
     fn a_start_and_a_drain_are_no_failures() {
-        let critical = |id, output, notes| CheckFacts {
+        let critical = |id, output: &str, notes| CheckFacts {
             id,
             status: CheckStatus::Critical,
-            output,
-            notes,
+            condition: condition_of_check(id, notes, output),
+            has_output: !output.is_empty(),
             awaits_first_probe: false,
         };
         let maintenance = "_service_maintenance:web";
         for (check, started, expect) in [
-            (critical("c", "draining: finishing", ""), None, Draining),
+            (critical("c", DRAINING_OUTPUT, ""), None, Draining),
+            (critical("c", "draining the queue failed", ""), None, Failed),
             (critical(maintenance, "", "draining"), None, Draining),
             (critical(RELEASE_HOLD, "", ""), None, HeldBack),
             (critical(maintenance, "", "new disk"), None, Maintenance),
@@ -171,9 +177,9 @@ mod tests {
             (critical("c", "TTL expired", ""), Some("990"), Failed),
             (critical("c", "", ""), None, Failed),
         ] {
-            let output = check.output;
+            let condition = check.condition;
             let state = InstanceState::of([check].into_iter(), started, 1_000);
-            assert_eq!(state, expect, "{output:?}, started at {started:?}");
+            assert_eq!(state, expect, "{condition:?}, started at {started:?}");
         }
     }
 }

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::bridge::BRIDGE;
-use callboard_proto::check::{SERF_HEALTH, TTL_EXPIRED};
+use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::condition::Cause;
 
 use super::catalog::InstanceHealth;
 use super::facts::{FAILED, Facts};
@@ -159,7 +160,7 @@ fn judge_check(report: &mut Report, check: &HealthCheck) {
 /// The remedy for a check whose heartbeats are missing, which says nothing about the application.
 #[must_use]
 pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
-    check.output.starts_with(TTL_EXPIRED).then_some(
+    (check.condition().cause == Cause::Expired).then_some(
         "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its \
          agent, or has a token that was deleted; its log says which",
     )

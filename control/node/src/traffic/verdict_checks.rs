@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::{Cluster, LeaderTerm};
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CALLERS_VERDICT, CheckOwner};
 use callboard_proto::{
-    Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
+    Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName,
 };
-use callboard_registry::{Command, Missing, NodeUpdate, Registration, Registry};
+use callboard_registry::{
+    CheckRow, Command, InstanceRow, Missing, NodeUpdate, Registration, Registry,
+};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -121,7 +122,7 @@ fn candidates(registry: &Registry, service: &str) -> Candidates {
         };
     };
 
-    let instance = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
+    let instance = |(node, instance): (&Arc<Node>, &Arc<InstanceRow>)| {
         (!is_critical(registry, &node.name, &instance.id))
             .then(|| (node.name.to_string(), instance.id.to_string()))
     };
@@ -158,7 +159,7 @@ fn change(registry: &Registry, (node, instance): &InstanceKey, is_wanted: bool) 
     }
 
     warn!(%node, %instance, "several callers fail at an instance; all callers will avoid it");
-    let mut check = Check {
+    let check = Check {
         node: node.clone(),
         id,
         name: "Avoided by callers".into(),
@@ -179,7 +180,7 @@ fn change(registry: &Registry, (node, instance): &InstanceKey, is_wanted: bool) 
 
     // An agent removes the checks of its node that it does not know. In every Callboard version, it
     // leaves those alone that are marked as an application's.
-    check.set_of_application();
+    let check = CheckRow::of_application(check);
     Some(Command::Register(Box::new(Registration {
         node: Node {
             name: node,
@@ -187,10 +188,7 @@ fn change(registry: &Registry, (node, instance): &InstanceKey, is_wanted: bool) 
         },
         node_update: NodeUpdate::Skip,
         instance: None,
-        checks: vec![NewCheck {
-            check,
-            status_given: true,
-        }],
+        checks: vec![check.into_new(true)],
         checks_replace: false,
     })))
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use callboard_proto::{Check, Index, InstanceId, NodeName};
+use callboard_proto::{Index, InstanceId, NodeName};
 use serde::{Deserialize, Serialize};
+
+use crate::row::CheckRow;
 
 /// Makes or ends a decision.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -23,7 +25,7 @@ pub enum DecisionVerb {
     /// Starts maintenance.
     Maintain {
         /// Its maintenance check, with the reason.
-        check: Box<Check>,
+        check: Box<CheckRow>,
         /// How long the decisions outlast its registration.
         forget_after: Duration,
     },

@@ -106,7 +106,7 @@ pub enum Refusal {
     #[error("the command cannot be applied; the log of the leader has the reason")]
     Inapplicable,
     /// The leader did not propose the command, because the registry has reached its quota. Between
-    /// nodes it is sent as text, which every release reads.
+    /// nodes it is sent in another form, which every release reads.
     #[error("{0}")]
     Quota(String),
 }

@@ -1,8 +1,11 @@
 //! Registrations in the catalog, and options of deregistrations.
 
-use callboard_proto::api::check::NewCheck;
-use callboard_proto::{Instance, Node};
+use callboard_proto::Node;
+use callboard_proto::check::CheckOwner;
+use callboard_proto::keeper::Keeper;
 use serde::{Deserialize, Serialize};
+
+use crate::row::{DetailList, HasRows, InstanceRow, NewCheckRow};
 
 /// How the node of a registration is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,9 +26,9 @@ pub struct Registration {
     /// How it is written.
     pub node_update: NodeUpdate,
     /// The instance.
-    pub instance: Option<Instance>,
+    pub instance: Option<InstanceRow>,
     /// The checks.
-    pub checks: Vec<NewCheck>,
+    pub checks: Vec<NewCheckRow>,
     /// Whether to remove checks of the instance that are not listed.
     pub checks_replace: bool,
 }
@@ -34,12 +37,27 @@ impl Registration {
     /// Records that an application keeps the instance and the checks registered, not the agent of
     /// the node.
     pub fn set_of_application(&mut self) {
-        self.instance
-            .iter_mut()
-            .for_each(Instance::set_of_application);
-        self.checks
-            .iter_mut()
-            .for_each(|new| new.check.set_of_application());
+        if let Some(instance) = &mut self.instance {
+            instance.details.keeper = Keeper::Application;
+        }
+        for new in &mut self.checks {
+            // Earlier releases have no room for the keeper of other checks.
+            if new.check.owner == CheckOwner::Agent && new.details.reader.is_none() {
+                new.details.keeper = Keeper::Application;
+            }
+        }
+    }
+}
+
+impl HasRows for Registration {
+    fn list_details(&self, list: &mut DetailList) {
+        self.instance.list_details(list);
+        self.checks.list_details(list);
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.instance.take_details(list);
+        self.checks.take_details(list);
     }
 }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName};
+use callboard_proto::{CheckId, Index, Instance, InstanceId, Node, NodeName};
 use serde::{Deserialize, Serialize};
 
 use super::kv::KvCondition;
+use crate::row::{CheckRow, InstanceRow};
 
 /// One operation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -75,9 +76,9 @@ pub enum TxnRow {
     /// A node.
     Node(Arc<Node>),
     /// An instance.
-    Instance(Arc<Instance>),
+    Instance(Arc<InstanceRow>),
     /// A check.
-    Check(Arc<Check>),
+    Check(Arc<CheckRow>),
 }
 
 /// An operation that failed.

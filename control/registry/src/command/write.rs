@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use callboard_proto::condition::Condition;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
@@ -22,6 +23,7 @@ use super::registration::{Missing, Prune, Registration};
 use super::restore::RestoreCommand;
 use super::service_release::ReleaseCommand;
 use super::txn::{RowVerb, TxnOp};
+use crate::row::{DetailList, HasRows};
 
 /// A command.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -64,6 +66,10 @@ pub enum Command {
         status: CheckStatus,
         /// The output of the run.
         output: Text,
+        /// The facts behind the output; none if only its text tells them. A log entry has them in
+        /// its appendix.
+        #[serde(skip)]
+        condition: Option<Condition>,
     },
     /// Writes a key.
     KvSet {
@@ -194,7 +200,9 @@ impl Command {
     pub fn may_move_address(&self) -> bool {
         let is_mesh = |instance: &Instance| instance.mesh_service().is_some();
         match self.plain() {
-            Command::Register(registration) => registration.instance.as_ref().is_some_and(is_mesh),
+            Command::Register(registration) => {
+                registration.instance.as_deref().is_some_and(is_mesh)
+            }
             Command::Txn(ops) => ops.iter().any(|op| match op {
                 TxnOp::Instance(_, _, RowVerb::Set(instance, _)) => is_mesh(instance),
                 _ => false,
@@ -271,5 +279,32 @@ impl Command {
             | Command::Release(_)
             | Command::Bridge(_)) => return other,
         })
+    }
+}
+
+// Transactions and decisions have only the details that their texts can hold.
+impl HasRows for Command {
+    fn list_details(&self, list: &mut DetailList) {
+        match self {
+            Command::Register(registration)
+            | Command::KeepAddresses(MeshWrite::Register(registration)) => {
+                registration.list_details(list);
+            }
+            Command::UpdateCheck { condition, .. } => condition.list_details(list),
+            Command::Noted(command, _) => command.list_details(list),
+            _ => {}
+        }
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        match self {
+            Command::Register(registration)
+            | Command::KeepAddresses(MeshWrite::Register(registration)) => {
+                registration.take_details(list);
+            }
+            Command::UpdateCheck { condition, .. } => condition.take_details(list),
+            Command::Noted(command, _) => command.take_details(list),
+            _ => {}
+        }
     }
 }

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CheckOwner, RELEASE_HOLD};
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
@@ -20,6 +19,7 @@ use twox_hash::XxHash3_64;
 
 use super::members::{ReleaseMember, Side};
 use crate::command::Release;
+use crate::row::{CheckRow, InstanceRow, NewCheckRow};
 use crate::state::{Change, Registry};
 use crate::table::ConfigRow;
 
@@ -27,8 +27,8 @@ type Place = (NodeName, InstanceId);
 
 /// The tables that the steering of releases depends on, as they were before a command.
 pub(crate) struct SteeringInputs {
-    instances: OrdMap<Place, Arc<Instance>>,
-    checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<Check>>,
+    instances: OrdMap<Place, Arc<InstanceRow>>,
+    checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<CheckRow>>,
     config: OrdMap<(EntryKind, Text), ConfigRow>,
 }
 
@@ -85,7 +85,7 @@ impl Registry {
     }
 
     /// The instances of which a check, or one of their node, came, went or changed its status.
-    fn instances_with_other_health(&self, before: &SteeringInputs) -> Vec<Arc<Instance>> {
+    fn instances_with_other_health(&self, before: &SteeringInputs) -> Vec<Arc<InstanceRow>> {
         let mut instances = Vec::new();
         for item in before.checks.diff(&self.checks) {
             let (node, instance, _) = match item {
@@ -185,7 +185,7 @@ fn hold_id(instance: &InstanceId) -> CheckId {
 
 /// Builds the critical check that keeps callers from an instance while the release of its service
 /// gives its version no calls.
-fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
+fn hold(release: &Release, member: &ReleaseMember) -> NewCheckRow {
     let text: Text = format!(
         "held back by the release of {}, which is {}; see `callboard release status {}`",
         release.plan.label(),
@@ -194,7 +194,7 @@ fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
     )
     .into();
 
-    let mut check = Check {
+    let check = Check {
         node: member.node.name.clone(),
         id: hold_id(&member.instance.id),
         name: "Held back by a release".into(),
@@ -215,9 +215,5 @@ fn hold(release: &Release, member: &ReleaseMember) -> NewCheck {
 
     // An agent removes checks of its node that it does not know, but in every version of Callboard
     // it leaves alone those that are marked as an application's.
-    check.set_of_application();
-    NewCheck {
-        check,
-        status_given: true,
-    }
+    CheckRow::of_application(check).into_new(true)
 }

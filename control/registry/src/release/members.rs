@@ -9,6 +9,7 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, Instance, InstanceId, Node};
 
 use crate::command::Release;
+use crate::row::InstanceRow;
 use crate::state::Registry;
 
 /// The version that an instance belongs to.
@@ -28,7 +29,7 @@ pub struct ReleaseMember {
     /// Its node.
     pub node: Arc<Node>,
     /// Its row.
-    pub instance: Arc<Instance>,
+    pub instance: Arc<InstanceRow>,
     /// Its version. A proxy has that of its own tags and metadata.
     pub side: Side,
     /// Whether it is a proxy.

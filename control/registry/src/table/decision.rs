@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::instance::Weights;
-use callboard_proto::{Check, Index, Instance, InstanceId, NodeName, ServiceName};
+use callboard_proto::{Index, Instance, InstanceId, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
+
+use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 
 /// The decisions about one instance or node; there is at least one. The fields and their order are
 /// part of the formats of checkpoints and of the port between nodes.
@@ -19,7 +21,7 @@ pub struct DecisionRow {
     /// the same id is not affected.
     pub service: ServiceName,
     /// The maintenance check, if the subject is in maintenance.
-    pub maintenance: Option<Arc<Check>>,
+    pub maintenance: Option<Arc<CheckRow>>,
     /// The weight while all checks pass, if it is set.
     pub passing: Option<u16>,
     /// The weight while a check is in warning, if it is set.
@@ -30,7 +32,7 @@ pub struct DecisionRow {
     pub gone: Option<Index>,
     /// The instance as its owner registered it, while the catalog shows it with the weights of
     /// this row.
-    pub registered: Option<Arc<Instance>>,
+    pub registered: Option<Arc<InstanceRow>>,
 }
 
 impl DecisionRow {
@@ -52,5 +54,17 @@ impl DecisionRow {
             passing: self.passing.unwrap_or(own.passing),
             warning: self.warning.unwrap_or(own.warning),
         }
+    }
+}
+
+impl HasRows for DecisionRow {
+    fn list_details(&self, list: &mut DetailList) {
+        self.maintenance.list_details(list);
+        self.registered.list_details(list);
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.maintenance.take_details(list);
+        self.registered.take_details(list);
     }
 }

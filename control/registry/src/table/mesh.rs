@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::id_allocator::IdAllocator;
+use crate::row::InstanceRow;
 
 type InstanceKey = (NodeName, InstanceId);
 
@@ -96,7 +97,7 @@ impl MeshTable {
     /// addresses. Services without a number get one, in the order of their names.
     pub(crate) fn from_rows<'a>(
         rows: MeshRows,
-        instances: impl Iterator<Item = (&'a InstanceKey, &'a Arc<Instance>)>,
+        instances: impl Iterator<Item = (&'a InstanceKey, &'a Arc<InstanceRow>)>,
     ) -> Result<MeshTable, String> {
         let used = rows.0.iter().map(|(_, number)| *number).collect();
         let free = IdAllocator::with_used(used).ok_or("two services have one virtual address")?;

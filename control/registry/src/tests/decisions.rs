@@ -37,7 +37,7 @@ fn decide(node: NodeName, instance: &str, verb: DecisionVerb) -> Command {
 }
 
 fn maintain(node: NodeName, instance: &str) -> Command {
-    let check = Box::new(maintenance(node.clone(), instance, "decided"));
+    let check = Box::new(maintenance(node.clone(), instance, "decided").into());
     decide(
         node,
         instance,
@@ -61,7 +61,7 @@ fn weigh(node: NodeName, instance: &str, passing: u16, warning: Option<u16>) -> 
 }
 
 fn register_on(name: NodeName, instance: Option<Instance>, checks: Vec<Check>) -> Command {
-    let checks = checks
+    let checks: Vec<_> = checks
         .into_iter()
         .map(|check| NewCheck {
             check,
@@ -76,8 +76,8 @@ fn register_on(name: NodeName, instance: Option<Instance>, checks: Vec<Check>) -
     Command::Register(Box::new(Registration {
         node,
         node_update,
-        instance,
-        checks,
+        instance: instance.map(Into::into),
+        checks: NewCheckRow::all(checks),
         checks_replace: true,
     }))
 }
@@ -104,6 +104,7 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
                     id: check.id,
                     status,
                     output: Text::default(),
+                    condition: None,
                 },
                 _ => Command::DeregisterCheck {
                     node,

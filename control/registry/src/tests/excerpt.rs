@@ -102,7 +102,7 @@ fn an_agent_gets_no_probes_of_a_node_that_it_follows() {
             node,
             node_update,
             instance: None,
-            checks,
+            checks: NewCheckRow::all(checks),
             checks_replace: false,
         };
         apply(&mut registry, Command::Register(Box::new(registration)));

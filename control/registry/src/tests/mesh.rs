@@ -23,8 +23,8 @@ fn mesh_instance(id: &str, destination: &str) -> Command {
     Command::Register(Box::new(Registration {
         node,
         node_update,
-        instance,
-        checks,
+        instance: instance.map(Into::into),
+        checks: NewCheckRow::all(checks),
         checks_replace: false,
     }))
 }
@@ -111,7 +111,7 @@ fn set_op(id: &str, destination: &str) -> TxnOp {
     TxnOp::Instance(
         node_name(0),
         instance.id.clone(),
-        RowVerb::Set(Box::new(instance), None),
+        RowVerb::Set(Box::new(instance.fields), None),
     )
 }
 

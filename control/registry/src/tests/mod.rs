@@ -5,6 +5,7 @@ pub(crate) mod acl_rows;
 mod config_entries;
 mod coordinates;
 mod decisions;
+mod details;
 mod excerpt;
 mod mesh;
 mod nodes;
@@ -160,8 +161,8 @@ fn registration() -> impl Strategy<Value = Registration> {
                 Registration {
                     node,
                     node_update,
-                    instance,
-                    checks,
+                    instance: instance.map(Into::into),
+                    checks: NewCheckRow::all(checks),
                     checks_replace,
                 }
             },
@@ -328,7 +329,7 @@ fn command() -> impl Strategy<Value = Command> {
         2 => (name.clone(), check_id.clone(), missing)
             .prop_map(|(node, id, missing)| Command::DeregisterCheck { node, id, missing }),
         3 => (name, check_id, status(), 0u8..2).prop_map(|(node, id, status, output)| Command::UpdateCheck {
-            node, id, status, output: output.to_string().into(),
+            node, id, status, output: output.to_string().into(), condition: None,
         }),
         4 => (key(), 0u8..3, 0u64..2, condition).prop_map(|(key, value, flags, condition)| Command::KvSet {
             key, value: Arc::from([value]), flags, condition,
@@ -658,7 +659,7 @@ fn registering_again_keeps_the_status_of_an_agent_check() {
         status_given,
         check: check_of(node_name(0), "c", status),
     };
-    let register = |new| {
+    let register = |new: NewCheck| {
         Command::Register(Box::new(Registration {
             node: Node {
                 name: node_name(0),
@@ -668,7 +669,7 @@ fn registering_again_keeps_the_status_of_an_agent_check() {
             },
             node_update: NodeUpdate::Ensure,
             instance: None,
-            checks: vec![new],
+            checks: vec![new.into()],
             checks_replace: false,
         }))
     };
@@ -683,6 +684,7 @@ fn registering_again_keeps_the_status_of_an_agent_check() {
             id,
             status: CheckStatus::Passing,
             output: "ok".into(),
+            condition: None,
         },
     );
     let index = registry.index();

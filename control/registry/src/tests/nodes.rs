@@ -18,7 +18,7 @@ fn put(registry: &mut Registry, name: &str, id: &str, health: Option<CheckStatus
     });
     let instance = None;
     let node_update = NodeUpdate::Put;
-    let checks = checks.collect();
+    let checks = NewCheckRow::all(checks);
     let registration = Registration {
         node,
         node_update,

@@ -21,10 +21,13 @@ fn register_check(status: CheckStatus) -> Command {
         },
         node_update: NodeUpdate::Ensure,
         instance: None,
-        checks: vec![NewCheck {
-            status_given: true,
-            check,
-        }],
+        checks: vec![
+            NewCheck {
+                status_given: true,
+                check,
+            }
+            .into(),
+        ],
         checks_replace: false,
     }))
 }
@@ -124,6 +127,7 @@ fn the_end_of_a_session_releases_its_locks_at_one_index() {
             id: id(),
             status: CheckStatus::Critical,
             output: "".into(),
+            condition: None,
         },
         register_check(CheckStatus::Critical),
     ];

@@ -12,6 +12,7 @@ use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::check::{CALLERS_VERDICT, SERF_HEALTH};
+use callboard_proto::condition::Condition;
 use callboard_proto::definition::Figures;
 use callboard_proto::text::{Text, clip};
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId};
@@ -25,6 +26,19 @@ use crate::response::reply;
 use crate::response::reply::{Failure, Response};
 use crate::route::schema::*;
 use crate::route::{Mark, Right, Route, get, put, ready};
+
+const CONDITION: &[Parameter] = &[
+    parameter(
+        "phase",
+        "The phase of the instance: starting, running or draining",
+        Value::Text,
+    ),
+    parameter(
+        "cause",
+        "Why the check fails: not-listening, listens-elsewhere, timed-out or other",
+        Value::Text,
+    ),
+];
 
 pub(crate) const ROUTES: &[Route] = &[
     get("/v1/agent/checks", "List the checks on a node", |call| {
@@ -54,7 +68,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Send a heartbeat for a TTL check: passing",
         |call| Box::pin(update_ttl(call, CheckStatus::Passing)),
     )
-    .with(&[SCOPE, NOTE, PRESENCE])
+    .with(&[SCOPE, NOTE, PRESENCE, CONDITION])
     .of_agent()
     .marked(Mark::Routine),
     put(
@@ -62,7 +76,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Send a heartbeat for a TTL check: warning",
         |call| Box::pin(update_ttl(call, CheckStatus::Warning)),
     )
-    .with(&[SCOPE, NOTE, PRESENCE])
+    .with(&[SCOPE, NOTE, PRESENCE, CONDITION])
     .of_agent()
     .marked(Mark::Routine),
     put(
@@ -70,7 +84,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Send a heartbeat for a TTL check: critical",
         |call| Box::pin(update_ttl(call, CheckStatus::Critical)),
     )
-    .with(&[SCOPE, NOTE, PRESENCE])
+    .with(&[SCOPE, NOTE, PRESENCE, CONDITION])
     .of_agent()
     .marked(Mark::Routine),
     put(
@@ -78,7 +92,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Send a heartbeat for a TTL check with status and output",
         |call| Box::pin(update(call)),
     )
-    .with(&[SCOPE, PRESENCE])
+    .with(&[SCOPE, PRESENCE, CONDITION])
     .accepts(schema_of::<CheckUpdate>())
     .of_agent()
     .marked(Mark::Routine)
@@ -135,7 +149,7 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
         node: scope.node,
         node_update: scope.update,
         instance: None,
-        checks: vec![new],
+        checks: vec![new.into()],
         checks_replace: false,
     };
     call.permit_own_registration(&mut registration)?;
@@ -205,6 +219,7 @@ async fn deliver(
         id: check_id(call.rest)?,
         status,
         output,
+        condition: Condition::from_query(call.params.get("phase"), call.params.get("cause")),
         figures,
         presence,
     };
@@ -236,13 +251,8 @@ async fn deliver(
 
     // The registry gets the status as soon as there is a leader.
     let registry = call.api.local.view();
-    let (status, output) = call.api.checks.judge(&registry, &beat)?;
-    let command = Command::UpdateCheck {
-        node: beat.node,
-        id: beat.id,
-        status,
-        output,
-    };
+    let finding = call.api.checks.judge(&registry, &beat)?;
+    let command = finding.update((beat.node, beat.id));
     call.api.local.keep(call.writer(), command).await?;
     Ok(reply::empty())
 }

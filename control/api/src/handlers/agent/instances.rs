@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use callboard_cluster::identity::CONSUL_SERVICE;
-use callboard_proto::{Instance, NodeName};
-use callboard_registry::Registry;
+use callboard_proto::NodeName;
+use callboard_registry::{InstanceRow, Registry};
 
 /// All instances on a node except those of the control node itself.
 pub(crate) fn local<'a>(
     registry: &'a Registry,
     node: &NodeName,
-) -> impl Iterator<Item = &'a Arc<Instance>> {
+) -> impl Iterator<Item = &'a Arc<InstanceRow>> {
     registry
         .instances_on(node)
         .filter(|instance| instance.service.as_str() != CONSUL_SERVICE)

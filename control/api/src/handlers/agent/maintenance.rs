@@ -4,14 +4,13 @@
 //! maintenance of `decisions`.
 
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::check::NewCheck;
 use callboard_proto::api::limits::TEXT_MAX;
 use callboard_proto::api::query::parse_bool;
 use callboard_proto::api::valid;
 use callboard_proto::check::{CheckOwner, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use callboard_proto::text::{Tags, Text};
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
-use callboard_registry::{Command, Missing, Registration};
+use callboard_registry::{CheckRow, Command, Missing, Registration};
 
 use super::instances::{local, unknown_instance};
 use crate::request::call::Call;
@@ -79,10 +78,8 @@ async fn maintenance(
     let scope = call.scope()?;
     let node = scope.node.name.clone();
     let command = if enable {
-        let checks = vec![NewCheck {
-            check: maintenance_check(call, node, instance)?,
-            status_given: true,
-        }];
+        let check = CheckRow::from(maintenance_check(call, node, instance)?);
+        let checks = vec![check.into_new(true)];
         Command::Register(Box::new(Registration {
             node: scope.node,
             node_update: scope.update,

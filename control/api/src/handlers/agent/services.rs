@@ -13,7 +13,7 @@ use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::instance::STARTED_META;
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Missing, Prune, Registration, Topic};
+use callboard_registry::{Command, Missing, NewCheckRow, Prune, Registration, Topic};
 use http::{HeaderName, HeaderValue};
 use serde::Serialize;
 use tracing::debug;
@@ -181,8 +181,8 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut registration = Registration {
         node: scope.node,
         node_update: scope.update,
-        instance: Some(instance),
-        checks,
+        instance: Some(instance.into()),
+        checks: NewCheckRow::all(checks),
         checks_replace: call.is_on("replace-existing-checks"),
     };
     call.permit_own_registration(&mut registration)?;

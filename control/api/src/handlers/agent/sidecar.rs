@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::sidecar::{Sidecar, free_port, sidecar_id};
 use callboard_proto::{InstanceId, NodeName};
-use callboard_registry::{NodeUpdate, Registration, Registry};
+use callboard_registry::{NewCheckRow, NodeUpdate, Registration, Registry};
 use tokio::sync::MutexGuard;
 
 use crate::request::call::{Call, Owner};
@@ -52,8 +52,8 @@ pub(crate) async fn prepare<'a>(
     let mut registration = Registration {
         node,
         node_update,
-        instance: Some(instance),
-        checks,
+        instance: Some(instance.into()),
+        checks: NewCheckRow::all(checks),
         checks_replace: true,
     };
     call.permit_own_registration(&mut registration)?;

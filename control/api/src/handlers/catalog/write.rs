@@ -16,7 +16,7 @@ use callboard_proto::text::{Meta, Text, clip};
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName,
 };
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
+use callboard_registry::{Command, Missing, NewCheckRow, NodeUpdate, Prune, Registration};
 
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
@@ -143,7 +143,7 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
     let checks = checks
         .into_iter()
         .map(|check| new_check(check, &name))
-        .collect::<Result<_, _>>()?;
+        .collect::<Result<Vec<_>, _>>()?;
 
     let node_update = if request.skip_node_update {
         NodeUpdate::Skip
@@ -153,8 +153,8 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
     Ok(Registration {
         node,
         node_update,
-        instance,
-        checks,
+        instance: instance.map(Into::into),
+        checks: NewCheckRow::all(checks),
         checks_replace: false,
     })
 }

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use callboard_node::problems::{InstanceState, missing_heartbeats};
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::check::{AggregatedStatus, LISTENS_ELSEWHERE};
+use callboard_proto::check::AggregatedStatus;
+use callboard_proto::legacy_text::listens_elsewhere;
 
 use crate::check_output::first_line;
 use crate::doctor::dns::Reply;
@@ -222,10 +223,10 @@ fn port_and_checks(findings: &mut Findings, instance: &Instance, label: &str, fa
 
 fn remedy<'a>(error: &io::Error, entry: &'a ServiceEntry) -> &'a str {
     // A sidecar sees from the inside where its application listens, and names the remedy.
-    let from_sidecar = entry.checks.iter().find_map(|check| {
-        let start = check.output.find(LISTENS_ELSEWHERE)?;
-        check.output[start..].lines().next()
-    });
+    let from_sidecar = entry
+        .checks
+        .iter()
+        .find_map(|check| listens_elsewhere(&check.output));
     if let Some(text) = from_sidecar {
         return text;
     }

@@ -90,15 +90,16 @@ pub(crate) async fn answer(
             let (rows, changes) = match version {
                 _ if digest == seen.digest && !is_restored => (None, None),
                 Some(_) if current.term == seen.term && !is_restored => (None, Some(changes)),
-                _ => (Some(encode(&registry.excerpt(node, &tokens))), None),
+                _ => (Some(registry.excerpt(node, &tokens).encode()), None),
             };
-            return Ok(encode(&ExcerptResponse {
+            let response = ExcerptResponse {
                 seen: current,
                 voters,
                 silence,
                 rows,
                 changes,
-            }));
+            };
+            return Ok(response.encode());
         }
 
         drop((registry, changes));
@@ -115,8 +116,4 @@ pub(crate) async fn answer(
             () = tokio::time::sleep_until(deadline) => {}
         }
     }
-}
-
-fn encode(message: &impl serde::Serialize) -> Vec<u8> {
-    postcard::to_allocvec(message).expect("rows are plain data and always encode")
 }

@@ -274,10 +274,7 @@ impl Feed {
         let body = body.map_err(|error| error.to_string())?;
         let body =
             decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
-        // Earlier Callboard releases do not send the last field, `changes`. The appended zero byte
-        // decodes as `None` for it, and is ignored after a complete response.
-        let response: ExcerptResponse =
-            postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
+        let response = ExcerptResponse::decode(body).map_err(|error| error.to_string())?;
 
         // The server knows no leader (id 0), and has not heard from one for too long.
         let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;

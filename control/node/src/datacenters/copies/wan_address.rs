@@ -1,7 +1,8 @@
 //! Rows with the addresses at which other datacenters reach them (`translate_wan_addrs`).
 
+use callboard_proto::Node;
 use callboard_proto::text::Map;
-use callboard_proto::{Instance, Node};
+use callboard_registry::InstanceRow;
 
 /// The node with its tagged address `wan`, if it has one, instead of its own addresses.
 #[must_use]
@@ -22,7 +23,7 @@ pub fn node_for_wan(node: &Node) -> Node {
 
 /// The instance with its tagged address `wan`, if it has one, instead of its own addresses.
 #[must_use]
-pub fn instance_for_wan(instance: &Instance) -> Instance {
+pub fn instance_for_wan(instance: &InstanceRow) -> InstanceRow {
     let mut shown = instance.clone();
     if let Some(wan) = instance.tagged_addresses.get("wan") {
         if !wan.address.is_empty() {

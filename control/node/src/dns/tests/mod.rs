@@ -19,7 +19,9 @@ use callboard_proto::text::{Meta, Tags, Text};
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
 };
-use callboard_registry::{ChangedTopics, Command, NodeUpdate, Outcome, Registration, Registry};
+use callboard_registry::{
+    ChangedTopics, Command, NewCheckRow, NodeUpdate, Outcome, Registration, Registry,
+};
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tokio::io::AsyncWriteExt as _;
@@ -221,8 +223,8 @@ fn register(
     let registration = Registration {
         node,
         node_update: NodeUpdate::Put,
-        instance,
-        checks,
+        instance: instance.map(Into::into),
+        checks: NewCheckRow::all(checks),
         checks_replace: false,
     };
     let outcome = registry.apply(

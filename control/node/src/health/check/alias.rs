@@ -149,8 +149,8 @@ mod tests {
         let registration = Registration {
             node,
             node_update,
-            instance: Some(instance),
-            checks,
+            instance: Some(instance.into()),
+            checks: callboard_registry::NewCheckRow::all(checks),
             checks_replace: false,
         };
         registry.apply(

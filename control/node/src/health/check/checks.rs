@@ -11,17 +11,20 @@ use callboard_cluster::ttl_timers::{self, TtlTimers};
 use callboard_cluster::{CheckTimers, Cluster, Error, HeartbeatOutcome, PresenceId};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::valid::InvalidRequest;
+use callboard_proto::condition::Condition;
 use callboard_proto::definition::{Figures, Probe};
+use callboard_proto::legacy_text::condition_of;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckId, CheckStatus, NodeName};
-use callboard_registry::{Command, Refusal, Registry};
+use callboard_registry::{CheckRow, Refusal, Registry};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::debug;
 
 use super::alias::Reader;
+use super::finding::Finding;
 use super::key::{Key, key_of, ttl_of};
-use super::outputs::{DelayedOutputs, FailureKind};
+use super::outputs::DelayedOutputs;
 use super::scripts::Scripts;
 use crate::health::presence::{Dependent, Presences};
 
@@ -62,6 +65,8 @@ pub struct Heartbeat {
     pub status: CheckStatus,
     /// The output that the application reports.
     pub output: String,
+    /// The phase and the cause, if the application states them.
+    pub condition: Option<Condition>,
     /// Measurements, which the check's limits are applied to.
     pub figures: Option<Figures>,
     /// The presence that the check depends on until the next heartbeat.
@@ -162,14 +167,14 @@ impl Checks {
     }
 
     /// The permissions of an alias check.
-    pub(super) fn reader(&self, registry: &Registry, alias: &Check) -> Reader {
+    pub(super) fn reader(&self, registry: &Registry, alias: &CheckRow) -> Reader {
         let acl = &self.shared.acl;
-        match alias.reader() {
-            "" => Reader {
+        match &alias.details.reader {
+            None => Reader {
                 access: acl.definitions_access(registry),
                 has_token: false,
             },
-            accessor => Reader {
+            Some(accessor) => Reader {
                 access: acl.access_of(registry, accessor),
                 has_token: true,
             },
@@ -283,7 +288,7 @@ impl Checks {
                 .await?
         };
 
-        let (status, output) = self.judge(&registry, &beat)?;
+        let finding = self.judge(&registry, &beat)?;
         // The write is skipped if the result equals this stored state.
         let stored = match renewal {
             // The expiry may be about to be written. So the heartbeat is written even if the
@@ -292,7 +297,7 @@ impl Checks {
             // With `Unknown`, the leader has no timer for the check, so none can have expired.
             HeartbeatOutcome::InTime | HeartbeatOutcome::Unknown => Some(&**check),
         };
-        self.record_result(key, stored, status, output).await?;
+        self.record_result(key, stored, finding).await?;
         Ok(())
     }
 
@@ -300,11 +305,7 @@ impl Checks {
     ///
     /// # Errors
     /// If the check is unknown or has no TTL.
-    pub fn judge(
-        &self,
-        registry: &Registry,
-        beat: &Heartbeat,
-    ) -> Result<(CheckStatus, Text), HeartbeatError> {
+    pub fn judge(&self, registry: &Registry, beat: &Heartbeat) -> Result<Finding, HeartbeatError> {
         let unknown = || Error::Refused(Refusal::UnknownCheck(beat.id.clone()));
         let check = registry
             .check(&beat.node, beat.id.as_str())
@@ -326,7 +327,11 @@ impl Checks {
             beat.status,
             output,
         );
-        Ok((status, output.into()))
+        Ok(Finding {
+            status,
+            output: output.into(),
+            condition: beat.condition.unwrap_or_else(|| condition_of(&beat.output)),
+        })
     }
 
     /// Renews the TTL timer of a check, on the leader.
@@ -377,10 +382,14 @@ impl Checks {
     pub(super) async fn record_result(
         &self,
         key: Key,
-        known: Option<&Check>,
-        status: CheckStatus,
-        output: Text,
+        known: Option<&CheckRow>,
+        finding: Finding,
     ) -> Result<(), Error> {
+        let Finding {
+            status,
+            output,
+            condition,
+        } = finding;
         let output = match self.shared.settings.output_max {
             0 => Text::default(),
             max if output.len() > max => clip(output.to_string(), max).into(),
@@ -395,8 +404,9 @@ impl Checks {
             // A check begins as critical, so its first failure changes no status; operators need
             // the reason at once.
             Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
-            // A failure that needs another remedy must not show the earlier one for minutes.
-            Some(known) if FailureKind::of(&output) != FailureKind::of(&known.output) => {}
+            // A failure that needs another remedy must not show the earlier one for minutes. And
+            // callers still use an instance that only times out, so they must learn when that ends.
+            Some(known) if known.details.condition != condition => {}
             // Only the output has changed. The random delay spreads the writes of many checks.
             Some(known) if known.status == status => {
                 let interval = self.shared.settings.update_interval;
@@ -410,16 +420,12 @@ impl Checks {
 
         // A delayed output is older than this one, and must not overwrite it later.
         self.shared.state.lock().outputs.remove(&key);
-        let (node, id) = key;
-        self.shared
-            .cluster
-            .propose(Command::UpdateCheck {
-                node,
-                id,
-                status,
-                output,
-            })
-            .await?;
+        let finding = Finding {
+            status,
+            output,
+            condition,
+        };
+        self.shared.cluster.propose(finding.update(key)).await?;
         Ok(())
     }
 

@@ -8,16 +8,14 @@ use callboard::check::schedule::Reap;
 use callboard::check::ttl;
 use callboard_cluster::LeaderTerm;
 use callboard_proto::CheckStatus;
+use callboard_proto::condition::{Cause, Condition};
+use callboard_proto::legacy_text::PROCESS_ENDED;
 use callboard_registry::{Command, Missing, Prune};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use super::checks::State;
 use super::key::Key;
-
-/// The output of a check whose presence has ended.
-const PROCESS_ENDED: &str =
-    "Process ended: its connection to the registry closed, and no heartbeat followed";
 
 /// Makes the checks critical whose timers fire now, and returns the keys of those timers.
 pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) -> Vec<Key> {
@@ -39,10 +37,11 @@ pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) 
 
         // The expiry quotes the output of the last heartbeat, and replaces it if it is delayed.
         let outputs = &mut state.lock().outputs;
-        let output = if process_ended.contains(key) {
-            PROCESS_ENDED.into()
+        let (cause, output) = if process_ended.contains(key) {
+            (Cause::ProcessEnded, PROCESS_ENDED.into())
         } else {
-            ttl::expired(outputs.newest(key).as_ref().unwrap_or(&check.output)).into()
+            let last = outputs.newest(key).unwrap_or_else(|| check.output.clone());
+            (Cause::Expired, ttl::expired(&last).into())
         };
         outputs.remove(key);
 
@@ -52,6 +51,7 @@ pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) 
             id: id.clone(),
             status: CheckStatus::Critical,
             output,
+            condition: Some(Condition::caused_by(cause)),
         });
     }
 

@@ -10,6 +10,7 @@
 mod alias;
 mod checks;
 mod expiry;
+mod finding;
 mod key;
 mod last_heartbeat;
 mod outputs;
@@ -19,4 +20,5 @@ mod scripts;
 mod watcher;
 
 pub use checks::{CheckSettings, Checks, Heartbeat, HeartbeatError};
+pub use finding::Finding;
 pub use watcher::{watch, watch_with};

@@ -6,46 +6,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
-use callboard_proto::check::LISTENS_ELSEWHERE;
-use callboard_proto::check_timeout::only_timed_out;
 use callboard_proto::text::Text;
 
 use super::key::Key;
-
-/// How the first line of a probe's output ends if no process listens at the address.
-const NOT_LISTENING: &str = "connection refused";
-
-/// What an output says is wrong. An output of another kind is written without the delay.
-///
-/// Every application refuses connections while it starts. What follows is the fault that its
-/// operator has to mend, such as a wrong address or a wrong path of the check.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum FailureKind {
-    NotListening,
-    ListensElsewhere,
-    /// Callers may still use such an instance, so they must learn at once when this ends.
-    TimedOut,
-    /// Also an output that names no failure.
-    Other,
-}
-
-impl FailureKind {
-    /// Only the text tells the kind: an output may come from a user's script, from a sidecar or
-    /// from the registry, and a check has no field for its cause.
-    pub(super) fn of(output: &str) -> FailureKind {
-        // Later lines are the body of a response, which can say anything.
-        let first_line = output.lines().next().unwrap_or_default();
-        if output.contains(LISTENS_ELSEWHERE) {
-            FailureKind::ListensElsewhere
-        } else if first_line.ends_with(NOT_LISTENING) {
-            FailureKind::NotListening
-        } else if only_timed_out(output) {
-            FailureKind::TimedOut
-        } else {
-            FailureKind::Other
-        }
-    }
-}
 
 /// Outputs that are not in the registry yet.
 #[derive(Debug, Default)]

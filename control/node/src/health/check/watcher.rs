@@ -17,9 +17,8 @@ use callboard_consensus::{Peer, Status};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::definition::Probe;
-use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
-use callboard_registry::{CheckChange, Command, Refusal, Registry, Topic};
+use callboard_registry::{CheckChange, Refusal, Registry, Topic};
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -28,6 +27,7 @@ use tracing::{info, warn};
 use super::alias::alias_status;
 use super::checks::Checks;
 use super::expiry;
+use super::finding::Finding;
 use super::key::{Key, key_of, ttl_of};
 use super::last_heartbeat;
 use super::owner::Owners;
@@ -286,15 +286,7 @@ impl Watcher {
             return;
         }
 
-        let node = check.node.clone();
-        let id = check.id.clone();
-        let status = check.status;
-        let command = Command::UpdateCheck {
-            node,
-            id,
-            status,
-            output: output.into(),
-        };
+        let command = Finding::of_probe(check.status, output.into()).update(key_of(check));
         let write = async move { report(cluster.propose(command).await.map(|_| ())) };
         let tasks = self.checks.shared.cluster.tasks();
         tasks.job("refusal of a script", write);
@@ -398,8 +390,13 @@ impl Watcher {
 
         // Proposed together, so that they share one log entry.
         let writes = outputs.into_iter().filter_map(|(key, output)| {
-            let status = registry.check(&key.0, key.1.as_str())?.status;
-            Some(shared.cluster.propose(update(key, status, output)))
+            let known = registry.check(&key.0, key.1.as_str())?;
+            let finding = Finding {
+                status: known.status,
+                output,
+                condition: known.details.condition,
+            };
+            Some(shared.cluster.propose(finding.update(key)))
         });
         for result in futures_util::future::join_all(writes.collect::<Vec<_>>()).await {
             report(result.map(drop));
@@ -423,18 +420,10 @@ impl Watcher {
 
         let cluster = &self.checks.shared.cluster;
         for (key, status, output) in followed {
-            let written = cluster.propose(update(key, status, output.into())).await;
+            let finding = Finding::of_probe(status, output.into());
+            let written = cluster.propose(finding.update(key)).await;
             report(written.map(|_| ()));
         }
-    }
-}
-
-fn update((node, id): Key, status: CheckStatus, output: Text) -> Command {
-    Command::UpdateCheck {
-        node,
-        id,
-        status,
-        output,
     }
 }
 
@@ -470,7 +459,8 @@ async fn write_results(checks: Checks, mut found: mpsc::Receiver<(Key, CheckResu
                     "the status of a check changed"
                 );
             }
-            Some(checks.record_result(key, Some(known), result.status, result.output))
+            let finding = Finding::of_probe(result.status, result.output);
+            Some(checks.record_result(key, Some(known), finding))
         });
 
         for result in futures_util::future::join_all(writes.collect::<Vec<_>>()).await {

@@ -19,8 +19,8 @@ use callboard_proto::{
     Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
 };
 use callboard_registry::{
-    ChangedTopics, Command, DecisionCommand, DecisionVerb, Missing, NodeUpdate, Outcome, Prune,
-    Registration, Registry,
+    ChangedTopics, Command, DecisionCommand, DecisionVerb, Missing, NewCheckRow, NodeUpdate,
+    Outcome, Prune, Registration, Registry,
 };
 use proptest::prelude::*;
 
@@ -87,7 +87,7 @@ fn check(id: u8, of: u8, ttl: u64) -> Check {
 }
 
 fn register(instance: Option<Instance>, checks: Vec<Check>, checks_replace: bool) -> Command {
-    let checks = checks
+    let checks: Vec<_> = checks
         .into_iter()
         .map(|check| NewCheck {
             check,
@@ -98,8 +98,8 @@ fn register(instance: Option<Instance>, checks: Vec<Check>, checks_replace: bool
     Command::Register(Box::new(Registration {
         node: node(),
         node_update,
-        instance,
-        checks,
+        instance: instance.map(Into::into),
+        checks: NewCheckRow::all(checks),
         checks_replace,
     }))
 }
@@ -129,6 +129,7 @@ fn update(id: u8, status: CheckStatus) -> Command {
         id: check(id, 0, 1).id,
         status,
         output: "reported".into(),
+        condition: None,
     }
 }
 
@@ -142,7 +143,7 @@ fn command() -> impl Strategy<Value = Command> {
             any::<bool>()
         )
             .prop_map(|(id, port, checks, replace)| {
-                let checks = checks
+                let checks: Vec<_> = checks
                     .into_iter()
                     .map(|(check_id, ttl)| check(check_id, id, ttl))
                     .collect();

@@ -1,5 +1,7 @@
 //! What an agent takes over after a kill, a restart or an upgrade.
 
+use callboard_registry::CheckRow;
+
 use super::*;
 
 #[test]
@@ -221,7 +223,7 @@ fn after_a_restart_only_a_recent_heartbeat_counts() {
         let statuses: Vec<_> = registered
             .checks
             .iter()
-            .map(|check: &Arc<Check>| check.status)
+            .map(|check: &Arc<CheckRow>| check.status)
             .collect();
         assert_eq!(statuses, [expected], "{stopped:?}");
     }

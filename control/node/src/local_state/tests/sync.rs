@@ -1,5 +1,7 @@
 //! What a sync writes and removes, and what it leaves alone.
 
+use callboard_registry::CheckRow;
+
 use super::*;
 
 #[test]
@@ -10,11 +12,11 @@ fn an_agent_neither_ends_nor_takes_over_an_operators_decisions() {
         definition: None,
         ..check(0, 1, 1)
     };
-    let mut decided = Check {
+    let decided = Check {
         notes: "decided".into(),
         ..own.clone()
     };
-    decided.set_of_application();
+    let decided = CheckRow::of_application(decided);
     let forget_after = Duration::from_secs(60);
     let remove = Command::DeregisterInstance {
         node: node().name,
@@ -170,7 +172,7 @@ fn the_entries_of_the_node_itself_stay() {
     let registration = Registration {
         node: node(),
         node_update: NodeUpdate::Put,
-        instance: Some(server_instance(8300)),
+        instance: Some(server_instance(8300).into()),
         checks: vec![alive_check(&node().name)],
         checks_replace: false,
     };
