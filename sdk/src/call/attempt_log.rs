@@ -246,9 +246,9 @@ impl<'a> AttemptLog<'a> {
             // The error is not needed: `take_error` describes why no endpoint was available.
             let request = self.plan.pick_request.without(&self.tried);
             let Ok(picked) = self.target.balancer.pick(&request) else {
-                // The subset may have lost its last endpoint since the rules chose it.
+                // The target may have lost its last endpoint since the rules chose it.
                 let is_first_pick = self.begun == 0 && self.failed.is_empty();
-                return is_first_pick.then(|| self.pick_in_other_subset()).flatten();
+                return is_first_pick.then(|| self.pick_in_next_target()).flatten();
             };
 
             // The count includes this pick.
@@ -262,6 +262,19 @@ impl<'a> AttemptLog<'a> {
             self.record(picked.key(), attempt);
             picked.release();
         }
+    }
+
+    /// Moves a call to another subset or to a failover, and picks an endpoint there.
+    #[cold]
+    fn pick_in_next_target(&mut self) -> Option<PickGuard> {
+        let next = self.next_target()?;
+        if next.other_service != self.target.other_service {
+            // Keys are unique only within a service.
+            self.tried.clear();
+        }
+
+        self.move_to(next);
+        self.pick()
     }
 
     /// As [`Self::pick`], but also avoids an endpoint whose attempt is still running.
@@ -521,5 +534,59 @@ impl<'a> AttemptLog<'a> {
 
         let call = self.plan.destination.mesh.plaintext()?;
         (self.met_mesh && was_ended).then(|| NeedsMutualTls(call).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_proto::config_entry::ConfigEntry;
+    use serde_json::json;
+
+    use super::*;
+    use crate::balance::{BalancerSettings, PickRequest};
+    use crate::call::destination::Destination;
+    use crate::call::plan::Subject;
+    use crate::call::resolved_rules::ResolvedRules;
+    use crate::call::settings::HttpSettings;
+    use crate::call::time_limits::TimeLimits;
+    use crate::endpoint::Endpoint;
+    use crate::net::Dialer;
+    use crate::route::compile;
+    use crate::watch::Catalog;
+
+    #[tokio::test]
+    async fn a_call_fails_over_if_its_target_empties_before_the_pick() {
+        let services = ["web", "spare", "last"];
+        let catalog = Catalog::fixed(services.map(|id| (id, [Endpoint::new(id, "::1", 80)])));
+        let resolver = json!({
+            "Kind": "service-resolver",
+            "Name": "web",
+            "Failover": {"*": {"Targets": [{"Service": "spare"}, {"Service": "last"}]}},
+        });
+        let resolver: ConfigEntry = serde_json::from_value(resolver).unwrap();
+        let rules = compile(&std::iter::once(resolver).collect(), "web", "dc1");
+        let watched = catalog.clone();
+        let watch = move |name: &str| Ok(watched.watch(name));
+        let balancing = BalancerSettings::default();
+        let rules = ResolvedRules::build(rules.unwrap().unwrap(), &balancing, &watch).unwrap();
+
+        let balancer = catalog.balancer("web", balancing);
+        let destination = Destination::dialed_by(&Dialer::Tcp, balancer, Arc::default());
+        let settings = HttpSettings::default();
+        let plan = CallPlan::new(
+            &destination,
+            Some(&rules),
+            &settings,
+            TimeLimits::new(&settings, None),
+            Subject::Opaque(None),
+            PickRequest::any(),
+        );
+
+        for service in services {
+            let picked = AttemptLog::new(&plan).unwrap().pick().unwrap();
+            assert_eq!(picked.endpoint().id(), service);
+            catalog.set(service, []);
+        }
+        assert!(AttemptLog::new(&plan).unwrap().pick().is_none());
     }
 }
