@@ -58,6 +58,17 @@ fn a_stated_phase_outweighs_the_words_of_the_output() {
         wait_for_status(&agent, code);
     }
 
+    let mut doctor = Command::new(binaries::control());
+    doctor.args([
+        "doctor",
+        "web",
+        "-http-addr",
+        &agent.http.address.to_string(),
+    ]);
+    let report = doctor.output().expect("the program starts").stdout;
+    let report = String::from_utf8_lossy(&report);
+    assert!(report.contains(": draining"), "{report}");
+
     server.process.kill();
     server.restart();
     wait_for_output(&server, "goodbye");
@@ -84,6 +95,8 @@ fn an_agent_keeps_the_phase_until_a_server_returns() {
 
     server.restart();
     agent.restart();
+    // Both have new ports.
+    agent.join(&server);
     wait_for_output(&server, "goodbye");
     wait_for_status(&server, HEALTHY);
 }

@@ -91,6 +91,11 @@ fn add(
         paths: reader.paths,
     });
     for module in reader.modules {
+        // Such a file is borrowed from another package.
+        if module.attrs.iter().any(|it| it.path().is_ident("path")) {
+            continue;
+        }
+
         let name = module.ident.to_string();
         let folder = format!("{}/{name}", place.folder);
         let child = if let Some((_, items)) = &module.content {

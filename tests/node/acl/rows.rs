@@ -163,6 +163,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
         "",
         Rows("web-ttl", "db-check"),
     ),
+    ("GET", "/v1/health/conditions", "", KnownToken),
     (
         "GET",
         "/v1/catalog/gateway-services/web-gone",

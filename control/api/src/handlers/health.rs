@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
 use callboard_node::catalog::{instance_checks, service_entry};
+use callboard_node::problems::CheckCondition;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, passing};
 use callboard_proto::filter::Filter;
@@ -57,6 +58,14 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .with(&[READ, FILTER, NODES])
     .returns(schema_of::<Vec<HealthCheck>>()),
+    query(
+        "/v1/health/conditions",
+        "List the phase and the cause of each check that does not pass",
+        |_call, _options| Ok(Query::json(vec![Topic::Checks], CheckCondition::list)),
+    )
+    .with(&[READ])
+    .returns(schema_of::<Vec<CheckCondition>>())
+    .marked(Mark::Extension),
 ];
 
 /// The instances of a service with their checks.

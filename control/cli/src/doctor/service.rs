@@ -7,6 +7,7 @@ use std::io;
 use callboard::http::Address;
 use callboard::route::{Rules, compile};
 use callboard::watch::endpoint;
+use callboard_node::problems::Conditions;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::spill;
 use futures_util::{StreamExt as _, stream};
@@ -32,6 +33,8 @@ pub(super) struct ServiceFacts {
     /// Their instances in this datacenter, with the result of a connection to each. At most 200 are
     /// tried. The error says why they cannot be read.
     pub(super) instances: Result<Vec<Instance>, String>,
+    /// The phases and causes of their checks.
+    pub(super) conditions: Conditions,
     /// The permission for lack of which instances are missing.
     pub(super) hidden_by: Option<String>,
     /// A known service with a similar name, if it has no instance.
@@ -83,6 +86,7 @@ pub(super) async fn examine(
         name: name.to_owned(),
         targets,
         instances: Ok(Vec::new()),
+        conditions: Conditions::fetch(api).await?,
         hidden_by: None,
         near: None,
         rules: rules.map(drop).map_err(|error| error.to_string()),

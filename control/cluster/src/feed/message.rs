@@ -56,6 +56,8 @@ impl ExcerptResponse {
     }
 
     pub(crate) fn decode(mut bytes: Vec<u8>) -> postcard::Result<ExcerptResponse> {
+        // Earlier releases do not send `changes`. A zero byte decodes as `None` for it, and is
+        // ignored after a complete response.
         bytes.push(0);
         let (mut response, rest) = postcard::take_from_bytes::<ExcerptResponse>(&bytes)?;
         response.changes.read_details(rest);

@@ -223,7 +223,7 @@ impl Sync {
             match result {
                 Ok(()) => drop(self.refused.remove(&key)),
                 Err(error @ (Error::Refused(_) | Error::Denied(_) | Error::Forwarded(_))) => {
-                    self.refuse(key, &error)
+                    self.refuse(key, &error);
                 }
                 Err(_) => pause = RETRY_PAUSE,
             }

@@ -13,6 +13,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::conditions::{CheckCondition, Conditions};
 use super::instance_state::{CheckFacts, InstanceState};
 use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
 use crate::api_shared::target::Target;
@@ -29,6 +30,8 @@ const RESOLVED_MAX: usize = 32;
 pub struct CatalogHealth {
     /// The critical checks, and those with a warning.
     pub checks: [ReadResult<Vec<HealthCheck>>; 2],
+    /// Their phases and causes.
+    pub(super) conditions: Conditions,
     /// The number of services.
     pub(super) services: ReadResult<usize>,
     /// The state of each instance, for at least every service that has, or runs on a node that
@@ -45,11 +48,11 @@ pub(super) struct InstanceHealth {
 }
 
 impl InstanceHealth {
-    pub(super) fn of(entry: &ServiceEntry) -> InstanceHealth {
+    pub(super) fn of(entry: &ServiceEntry, conditions: &Conditions) -> InstanceHealth {
         InstanceHealth {
             node: entry.node.node.clone(),
             id: entry.service.id.clone(),
-            state: InstanceState::of_entry(entry, now().unix_timestamp()),
+            state: InstanceState::of_entry(entry, conditions, now().unix_timestamp()),
         }
     }
 }
@@ -108,6 +111,7 @@ impl CatalogHealth {
         });
         CatalogHealth {
             checks,
+            conditions: Conditions::new(&CheckCondition::list(registry, &access.anew())),
             services,
             suspects: suspects.collect(),
         }
@@ -118,25 +122,30 @@ impl CatalogHealth {
     /// # Errors
     /// If the node cannot be reached.
     pub async fn fetch<S: Source>(api: &S) -> Result<CatalogHealth, S::Error> {
-        let (services, critical, warning) = tokio::try_join!(
+        let (services, critical, warning, conditions) = tokio::try_join!(
             api.look::<BTreeMap<String, IgnoredAny>>(Target::new("/v1/catalog/services")),
             api.look(Target::new("/v1/health/state/critical")),
             api.look(Target::new("/v1/health/state/warning")),
+            Conditions::fetch(api),
         )?;
         let services = services.map(|services| services.into_keys().collect::<Vec<_>>());
         let checks = [critical, warning];
 
         let names = fetch_suspects(api, &checks, services.value()).await?;
+        let judge = |entry: &ServiceEntry| InstanceHealth::of(entry, &conditions);
         let suspects = stream::iter(names).map(|name| async move {
             let target = Target::of("/v1/health/service/", &name);
             let entries = api.look::<Vec<ServiceEntry>>(target).await?;
-            let instances = entries.map(|all| all.iter().map(InstanceHealth::of).collect());
+            let instances = entries.map(|all| all.iter().map(judge).collect());
             Ok((name, instances))
         });
+        let suspects = suspects.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+
         Ok(CatalogHealth {
             checks,
+            conditions,
             services: services.map(|names| names.len()),
-            suspects: suspects.buffered(CONCURRENT_REQUESTS).try_collect().await?,
+            suspects,
         })
     }
 

@@ -7,6 +7,8 @@ use callboard_proto::condition::{Cause, Condition, Phase};
 use callboard_proto::instance::STARTED_META;
 use callboard_registry::CheckRow;
 
+use super::conditions::Conditions;
+
 /// How long a process of the SDK or the sidecar may take to become usable, in seconds.
 const START_GRACE_S: u64 = 120;
 
@@ -52,12 +54,12 @@ impl<'a> From<&'a CheckRow> for CheckFacts<'a> {
     }
 }
 
-impl<'a> From<&'a HealthCheck> for CheckFacts<'a> {
-    fn from(check: &'a HealthCheck) -> Self {
+impl<'a> CheckFacts<'a> {
+    fn of_response(check: &'a HealthCheck, conditions: &Conditions) -> Self {
         Self {
             id: check.id.as_str(),
             status: check.status,
-            condition: check.condition(),
+            condition: conditions.of(check),
             has_output: !check.output.is_empty(),
             awaits_first_probe: is_probe(&check.kind) && check.create_index == check.modify_index,
         }
@@ -75,9 +77,10 @@ fn is_probe(kind: &str) -> bool {
 impl InstanceState {
     /// Judges a row of `/v1/health/service` at a time in seconds since 1970.
     #[must_use]
-    pub fn of_entry(entry: &ServiceEntry, now: i64) -> Self {
+    pub fn of_entry(entry: &ServiceEntry, conditions: &Conditions, now: i64) -> Self {
         let started = entry.service.meta.get(STARTED_META);
-        let checks = entry.checks.iter().map(CheckFacts::from);
+        let checks = entry.checks.iter();
+        let checks = checks.map(|check| CheckFacts::of_response(check, conditions));
         Self::of(checks, started.map(|text| &**text), now)
     }
 

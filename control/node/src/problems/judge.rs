@@ -301,8 +301,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::problems::CatalogHealth;
     use crate::problems::catalog::InstanceHealth;
+    use crate::problems::{CatalogHealth, Conditions};
 
     fn result<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
         ReadResult::Seen {
@@ -326,6 +326,7 @@ mod tests {
             servers: ReadResult::Failed("no leader".into()),
             catalog: CatalogHealth {
                 checks: [result(json!([])), result(json!([]))],
+                conditions: Conditions::default(),
                 services: result(json!(2)),
                 suspects: [].into(),
             },
@@ -404,7 +405,8 @@ mod tests {
             "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""},
             "Checks": [check],
         });
-        let statuses = result::<ServiceEntry>(entry).map(|entry| vec![InstanceHealth::of(&entry)]);
+        let statuses = result::<ServiceEntry>(entry)
+            .map(|entry| vec![InstanceHealth::of(&entry, &Conditions::default())]);
         facts.catalog.suspects.insert("web".into(), statuses);
         let report = judge(&facts);
         assert_eq!(

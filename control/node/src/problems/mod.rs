@@ -10,6 +10,7 @@ mod cache;
 mod calls;
 mod catalog;
 mod clocks;
+mod conditions;
 mod cut_off;
 mod datacenters;
 mod edges;
@@ -26,6 +27,7 @@ mod upkeep;
 
 pub use cache::ProblemCache;
 pub use catalog::CatalogHealth;
+pub use conditions::{CheckCondition, Conditions};
 pub use facts::{Facts, Member, gather};
 pub use instance_state::InstanceState;
 pub use judge::judge;

@@ -121,13 +121,13 @@ pub(super) fn judge_checks(report: &mut Report, facts: &Facts) {
                 instance => !check.is_hold() && troubled.contains(&(node, instance)),
             };
             if is_worth_reporting {
-                judge_check(report, check);
+                judge_check(report, check, facts.catalog.conditions.of(check).cause);
             }
         }
     }
 }
 
-fn judge_check(report: &mut Report, check: &HealthCheck) {
+fn judge_check(report: &mut Report, check: &HealthCheck, cause: Cause) {
     let instance = check.instance.as_str();
     let subject = match instance {
         "" => format!("node {}", check.node),
@@ -142,7 +142,7 @@ fn judge_check(report: &mut Report, check: &HealthCheck) {
         let text = format!("in maintenance: {}", first_line(&check.notes));
         (Kind::Maintenance, text, remedy)
     } else {
-        let remedy = match missing_heartbeats(check) {
+        let remedy = match missing_heartbeats(cause) {
             _ if instance.is_empty() => "look at the node".to_owned(),
             Some(remedy) => remedy.to_owned(),
             None => format!("callboard doctor {}", check.service),
@@ -159,8 +159,8 @@ fn judge_check(report: &mut Report, check: &HealthCheck) {
 
 /// The remedy for a check whose heartbeats are missing, which says nothing about the application.
 #[must_use]
-pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
-    (check.condition().cause == Cause::Expired).then_some(
+pub fn missing_heartbeats(cause: Cause) -> Option<&'static str> {
+    (cause == Cause::Expired).then_some(
         "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its \
          agent, or has a token that was deleted; its log says which",
     )

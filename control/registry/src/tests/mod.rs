@@ -362,6 +362,12 @@ fn bytes(registry: &Registry) -> Vec<u8> {
     bytes
 }
 
+fn agreed_bytes(registry: &Registry) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    registry.write_agreed_state(&mut bytes).unwrap();
+    bytes
+}
+
 /// The content and the index of every topic, as readers see them.
 fn views(registry: &Registry) -> BTreeMap<Topic, (Index, String)> {
     let mut views = BTreeMap::new();
@@ -561,11 +567,11 @@ proptest! {
         let mut damaged = bytes(&registry);
         let place = place.index(damaged.len());
         if cut { damaged.truncate(place) } else { damaged[place] ^= 0x55 }
-        // Reading must never panic. Detecting a flipped bit in a value is left to the checksum of
-        // the file.
+        // Reading must never panic. The checksum of the file detects a flipped bit in a value, and
+        // a cut in the parts that earlier releases do not write.
         if let Ok(read) = Registry::read_from(&mut damaged.as_slice()) {
             prop_assert_eq!(read.verify(), Ok(()));
-            prop_assert!(!cut);
+            prop_assert!(!cut || place >= agreed_bytes(&registry).len());
         }
     }
 }

@@ -334,7 +334,7 @@ proptest! {
             }
             prop_assert!(noted.history_bytes() <= 2500);
         }
-        prop_assert!(bytes(&noted).starts_with(&bytes(&plain)));
+        prop_assert!(bytes(&noted).starts_with(&super::agreed_bytes(&plain)));
         prop_assert_eq!(bytes(&noted), bytes(&restarted));
         for subject in noted.history.rows().keys() {
             prop_assert!(noted.versions(subject).is_sorted_by(|one, next| one.index < next.index));

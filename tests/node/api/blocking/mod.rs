@@ -47,6 +47,7 @@ const ENDPOINTS: &[(&str, Source)] = &[
     ("/v1/health/checks/s0", Source::Checks),
     ("/v1/health/state/any", Source::Checks),
     ("/v1/health/state/critical", Source::Checks),
+    ("/v1/health/conditions", Source::Checks),
     ("/v1/kv/k/0", Source::Key(0)),
     ("/v1/kv/k/1?raw", Source::Key(1)),
     ("/v1/kv/k/?recurse", Source::Prefix),

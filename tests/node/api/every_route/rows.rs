@@ -241,6 +241,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/health/node/n2", "", Index),
     ("GET", "/v1/health/service/web", "", Index),
     ("GET", "/v1/health/state/any", "", Index),
+    ("GET", "/v1/health/conditions", "", Index),
     ("GET", "/v1/internal/ui/catalog-overview", "", Index),
     ("GET", "/v1/internal/ui/exported-services", "", Index),
     ("GET", "/v1/internal/ui/node/n1", "", Index),

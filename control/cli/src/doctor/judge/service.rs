@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
-use callboard_node::problems::{InstanceState, missing_heartbeats};
+use callboard_node::problems::{Conditions, InstanceState, missing_heartbeats};
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::AggregatedStatus;
@@ -57,7 +57,8 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts, now: i64) {
     }
 
     // The fault of an instance fails the examination only if callers have no other.
-    let state = |instance: &Instance| InstanceState::of_entry(&instance.entry, now);
+    let conditions = &service.conditions;
+    let state = |instance: &Instance| InstanceState::of_entry(&instance.entry, conditions, now);
     let is_served = instances
         .iter()
         .any(|it| state(it).is_usable() && !matches!(it.connected, Some(Err(_))));
@@ -67,7 +68,7 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts, now: i64) {
         Outcome::Failed
     };
     for found in instances {
-        instance(findings, found, state(found), fault);
+        instance(findings, found, conditions, state(found), fault);
     }
 
     let is_starting = instances
@@ -149,7 +150,13 @@ fn is_usable(status: AggregatedStatus) -> bool {
 }
 
 /// Judges an instance. `fault` is the outcome if it has failed.
-fn instance(findings: &mut Findings, instance: &Instance, state: InstanceState, fault: Outcome) {
+fn instance(
+    findings: &mut Findings,
+    instance: &Instance,
+    conditions: &Conditions,
+    state: InstanceState,
+    fault: Outcome,
+) {
     let Instance { entry, address, .. } = instance;
     let label = format!("{} on {} at {address}", entry.service.id, entry.node.node);
     let is_loopback =
@@ -181,13 +188,19 @@ fn instance(findings: &mut Findings, instance: &Instance, state: InstanceState, 
             let text = format!("{label}: its weight is 0, so it is not called");
             findings.skipped(Part::Service, text);
         }
-        _ => port_and_checks(findings, instance, &label, fault),
+        _ => port_and_checks(findings, instance, &label, conditions, fault),
     }
 }
 
 /// Reports a port that cannot be reached, or else each critical check. `label` names the instance
 /// in the findings, and `fault` is their outcome.
-fn port_and_checks(findings: &mut Findings, instance: &Instance, label: &str, fault: Outcome) {
+fn port_and_checks(
+    findings: &mut Findings,
+    instance: &Instance,
+    label: &str,
+    conditions: &Conditions,
+    fault: Outcome,
+) {
     let entry = &instance.entry;
     match &instance.connected {
         // Its checks fail for the same reason.
@@ -215,7 +228,7 @@ fn port_and_checks(findings: &mut Findings, instance: &Instance, label: &str, fa
             check.name,
             first_line(&check.output)
         );
-        let remedy = missing_heartbeats(check)
+        let remedy = missing_heartbeats(conditions.of(check).cause)
             .unwrap_or("look at the log of the application, or correct the check");
         findings.add(Part::Service, fault, text, remedy);
     }
