@@ -28,7 +28,7 @@ pub enum Phase {
     Running,
 }
 
-/// Why a check fails.
+/// Why a check fails, or what is wrong although it passes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
@@ -40,6 +40,8 @@ pub enum Cause {
     NotListening,
     /// The instance listens, but not at the address to which its callers connect.
     ListensElsewhere,
+    /// The check passes, but the application also accepts callers beside its sidecar's mutual TLS.
+    OpenPort,
     /// The check got no result in time, and has no other fault. The instance may only be busy.
     TimedOut,
     /// The check passes, or only its output tells why it fails.

@@ -67,6 +67,9 @@ pub mod tower;
 pub mod watch;
 
 mod deprecated;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod journal;
 mod net;
 #[cfg(feature = "metrics")]
 mod recorder;

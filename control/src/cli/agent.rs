@@ -187,7 +187,7 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
         && config.log.file.is_none()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(writer.json(config.log.json))
+        .with_writer(writer.json(config.log.json).detect_journal())
         .with_ansi(colour);
     let lines = if config.log.json {
         lines.json().boxed()

@@ -5,6 +5,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use callboard::journal;
 use callboard_node::text::mask::mask;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -20,6 +21,8 @@ use crate::config::LogFile;
 pub(crate) struct Writer {
     file: Option<Arc<Mutex<RotatedFile>>>,
     json: bool,
+    /// Whether standard error leads to the journal of systemd.
+    is_journal: bool,
     syslog: Option<Arc<Syslog>>,
     /// The level of the event that is being written.
     level: Option<Level>,
@@ -47,18 +50,31 @@ impl Writer {
         Writer { json, ..self }
     }
 
+    /// Adapts the lines for standard error, if that leads to the journal.
+    pub(crate) fn detect_journal(self) -> Writer {
+        Writer {
+            is_journal: journal::is_stderr(),
+            ..self
+        }
+    }
+
     /// Writes a line to every destination, also if one of them fails: with a full disk, standard
     /// error must still say what is wrong. Returns the first error.
     fn write_line(&self, line: &str, stderr: &mut impl Write) -> io::Result<()> {
+        let level = self.level.unwrap_or(Level::INFO);
         let to_syslog = match &self.syslog {
-            Some(syslog) => syslog.write(self.level.unwrap_or(Level::INFO), line),
+            Some(syslog) => syslog.write(level, line),
             None => Ok(()),
         };
         let to_file = match &self.file {
             Some(file) => file.lock().write_all(line.as_bytes()),
             None => Ok(()),
         };
-        let to_stderr = stderr.write_all(line.as_bytes());
+        let to_stderr = if self.is_journal {
+            stderr.write_all(journal::entry(level, line).as_bytes())
+        } else {
+            stderr.write_all(line.as_bytes())
+        };
         to_syslog.and(to_file).and(to_stderr)
     }
 }

@@ -285,10 +285,15 @@ impl Watcher {
     }
 
     fn record_error(&self, error: Error) {
-        warn!(
-            error = chain(&error),
-            "could not read the intentions; keeping the previous ones"
-        );
+        let text = chain(&error);
+        let last = self.state.borrow().error.as_ref().map(|last| chain(last));
+        if last.as_ref() != Some(&text) {
+            warn!(
+                error = text,
+                "could not read the intentions; keeping the previous ones"
+            );
+        }
+
         // Wakes only the tasks that wait for the first intentions.
         self.state.send_if_modified(|state| {
             state.error = Some(error);

@@ -1,9 +1,11 @@
-//! Background tasks, counted so that a shutdown can wait for their end.
+//! Background tasks, counted so that a shutdown can wait for their end. A panic is logged.
 
 use std::future::poll_fn;
 use std::io;
+use std::panic::{AssertUnwindSafe, Location, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -77,11 +79,13 @@ impl Tasks {
     }
 
     /// Runs a task.
+    #[track_caller]
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.start(Box::pin(task));
     }
 
     /// Runs a task until it ends or the token is cancelled.
+    #[track_caller]
     pub(crate) fn spawn_until(
         &self,
         end: &CancellationToken,
@@ -93,10 +97,18 @@ impl Tasks {
         });
     }
 
+    #[track_caller]
     fn start(&self, task: BoxedTask) {
+        let origin = Location::caller();
         let running = self.begin();
         self.runtime().spawn(async move {
-            task.await;
+            if panics(task).await {
+                tracing::error!(
+                    task = %origin,
+                    "a background task panicked, so its watch or registration is no longer kept \
+                     up to date; restart the process"
+                );
+            }
             drop(running);
         });
     }
@@ -121,6 +133,18 @@ impl Tasks {
     }
 }
 
+/// Runs a task to its end, and returns whether that was a panic.
+async fn panics(mut task: BoxedTask) -> bool {
+    poll_fn(
+        |cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
+            Ok(polled) => polled.map(|()| false),
+            // The panic hook has reported the message.
+            Err(_message) => Poll::Ready(true),
+        },
+    )
+    .await
+}
+
 /// Runs a task that is not counted.
 pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     let task: BoxedTask = Box::pin(task);
@@ -130,6 +154,12 @@ pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_panic_is_told_from_a_return() {
+        assert!(!panics(Box::pin(tokio::task::yield_now())).await);
+        assert!(panics(Box::pin(async { panic!("on purpose") })).await);
+    }
 
     #[test]
     fn a_thread_needs_no_other_runtime_and_finishes_its_tasks() {

@@ -10,6 +10,7 @@ use callboard_proto::api::agent::AgentService;
 use callboard_proto::api::check::CheckUpdate;
 use callboard_proto::api::query::escape;
 use callboard_proto::check::DRAINING;
+use callboard_proto::condition::Cause;
 use http::{Method, StatusCode};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -476,8 +477,9 @@ impl Reconciler {
     async fn send_heartbeat(&self, finding: Finding) -> Result<ApiResponse, Error> {
         // With the presence, the registry notices the end of this process before the TTL expires.
         let presence = self.presence_id().map(|id| format!("presence={id}"));
-        let is_critical = finding.status == CheckStatus::Critical;
-        let condition = is_critical.then(|| finding.condition.to_query());
+        let has_fault =
+            finding.status == CheckStatus::Critical || finding.condition.cause == Cause::OpenPort;
+        let condition = has_fault.then(|| finding.condition.to_query());
         let parameters: Vec<String> = presence.into_iter().chain(condition).collect();
 
         let check = self.service.check_id();

@@ -291,7 +291,7 @@ impl Health {
         for check in &self.checks {
             worst = worst.max(check.status);
             if let Some(text) = &check.output
-                && check.status != CheckStatus::Passing
+                && (check.status != CheckStatus::Passing || check.cause == Cause::OpenPort)
             {
                 if !output.is_empty() {
                     output.push_str("; ");
@@ -330,7 +330,9 @@ impl Health {
             .chain(self.stuck.map(|_since| Cause::Other))
             .collect();
 
+        let has_open_port = self.checks.iter().any(|it| it.cause == Cause::OpenPort);
         match causes.first() {
+            None if has_open_port => Cause::OpenPort,
             _ if causes.contains(&Cause::ListensElsewhere) => Cause::ListensElsewhere,
             Some(first) if causes.iter().all(|cause| cause == first) => *first,
             _ => Cause::Other,

@@ -60,7 +60,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .returns(schema_of::<Vec<HealthCheck>>()),
     query(
         "/v1/health/conditions",
-        "List the phase and the cause of each check that does not pass",
+        "List the phase and the cause of each check with a fault",
         |_call, _options| Ok(Query::json(vec![Topic::Checks], CheckCondition::list)),
     )
     .with(&[READ])

@@ -111,7 +111,7 @@ impl CatalogHealth {
         });
         CatalogHealth {
             checks,
-            conditions: Conditions::new(&CheckCondition::list(registry, &access.anew())),
+            conditions: Conditions::new(CheckCondition::list(registry, &access.anew())),
             services,
             suspects: suspects.collect(),
         }

@@ -5,43 +5,56 @@ use std::collections::BTreeMap;
 use callboard_cluster::acl::Access;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::condition::{Cause, Condition, Phase};
-use callboard_proto::{CheckId, CheckStatus, Index, NodeName};
+use callboard_proto::{CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
 use callboard_registry::Registry;
 use serde::{Deserialize, Serialize};
 
-use super::read_result::Source;
+use super::read_result::{ReadResult, Source};
 use crate::api_shared::target::Target;
 use crate::catalog::visible::can_read_check;
 
 /// The phase and the cause of a check.
-#[derive(Debug, Serialize, Deserialize, schemars::JsonSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct CheckCondition {
     /// The node of the check.
-    node: NodeName,
+    pub(super) node: NodeName,
     /// Its id.
     #[serde(rename = "CheckID")]
     id: CheckId,
+    /// The checked instance; empty for a check of the node.
+    #[serde(rename = "ServiceID")]
+    pub(super) instance: InstanceId,
+    /// Its service.
+    #[serde(rename = "ServiceName")]
+    pub(super) service: ServiceName,
     /// The index of its last change.
     modify_index: Index,
     /// `starting`, `running` or `draining`.
     #[schemars(with = "String")]
     phase: Phase,
-    /// `expired`, `process-ended`, `not-listening`, `listens-elsewhere`, `timed-out` or `other`.
+    /// `expired`, `process-ended`, `not-listening`, `listens-elsewhere`, `timed-out`, `open-port`
+    /// or `other`.
     #[schemars(with = "String")]
     cause: Cause,
 }
 
 impl CheckCondition {
-    /// Lists the readable checks that do not pass.
+    /// Lists the readable checks that do not pass, or have found an open port.
     #[must_use]
     pub fn list(registry: &Registry, access: &Access) -> Vec<CheckCondition> {
         registry
             .checks()
-            .filter(|check| check.status != CheckStatus::Passing && can_read_check(access, check))
+            .filter(|check| {
+                check.status != CheckStatus::Passing
+                    || check.details.condition.cause == Cause::OpenPort
+            })
+            .filter(|check| can_read_check(access, check))
             .map(|check| CheckCondition {
                 node: check.node.clone(),
                 id: check.id.clone(),
+                instance: check.instance.clone(),
+                service: check.service.clone(),
                 modify_index: check.modified,
                 phase: check.details.condition.phase,
                 cause: check.details.condition.cause,
@@ -52,14 +65,13 @@ impl CheckCondition {
 
 /// The conditions that a node has listed, each for one version of its check.
 #[derive(Debug, Default, PartialEq)]
-pub struct Conditions(BTreeMap<(NodeName, CheckId, Index), Condition>);
+pub struct Conditions(BTreeMap<(NodeName, CheckId, Index), CheckCondition>);
 
 impl Conditions {
-    pub(super) fn new(listed: &[CheckCondition]) -> Conditions {
-        let entries = listed.iter().map(|row| {
+    pub(super) fn new(listed: Vec<CheckCondition>) -> Conditions {
+        let entries = listed.into_iter().map(|row| {
             let version = (row.node.clone(), row.id.clone(), row.modify_index);
-            let CheckCondition { phase, cause, .. } = *row;
-            (version, Condition { phase, cause })
+            (version, row)
         });
         Conditions(entries.collect())
     }
@@ -71,15 +83,23 @@ impl Conditions {
     /// If the node cannot be reached.
     pub async fn fetch<S: Source>(api: &S) -> Result<Conditions, S::Error> {
         let target = Target::new("/v1/health/conditions");
-        let listed = api.look::<Vec<CheckCondition>>(target).await?;
-        Ok(Conditions::new(listed.value().map_or(&[], Vec::as_slice)))
+        Ok(match api.look(target).await? {
+            ReadResult::Seen { value, .. } => Conditions::new(value),
+            ReadResult::Denied(_) | ReadResult::Failed(_) => Conditions::default(),
+        })
     }
 
     /// The condition of a check. Its texts tell it if it is not listed, or has changed since.
     #[must_use]
     pub fn of(&self, check: &HealthCheck) -> Condition {
         let version = (check.node.clone(), check.id.clone(), check.modify_index);
-        let listed = self.0.get(&version).copied();
-        listed.unwrap_or_else(|| check.condition())
+        match self.0.get(&version) {
+            Some(&CheckCondition { phase, cause, .. }) => Condition { phase, cause },
+            None => check.condition(),
+        }
+    }
+
+    pub(super) fn caused_by(&self, cause: Cause) -> impl Iterator<Item = &CheckCondition> {
+        self.0.values().filter(move |row| row.cause == cause)
     }
 }

@@ -42,6 +42,7 @@ pub fn judge(facts: &Facts) -> Report {
         calls::judge(&mut report, traffic);
     }
     services::judge_checks(&mut report, facts);
+    services::judge_open_ports(&mut report, facts);
     if let Some(result) = &facts.releases {
         releases::judge(&mut report, result);
     }

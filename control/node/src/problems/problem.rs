@@ -74,6 +74,8 @@ pub enum Kind {
     XdsRejected,
     /// A check does not pass.
     Check,
+    /// An application in the mesh also accepts callers at its own port.
+    OpenPort,
     /// A node or an instance is in maintenance.
     Maintenance,
     /// A version that a release would hold back gets calls, because no other is usable.
@@ -84,7 +86,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 23] = [
+    pub const ALL: [Kind; 24] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -105,6 +107,7 @@ impl Kind {
         Kind::Edge,
         Kind::XdsRejected,
         Kind::Check,
+        Kind::OpenPort,
         Kind::Maintenance,
         Kind::UnprovenVersion,
         Kind::Unreadable,
@@ -113,9 +116,11 @@ impl Kind {
     pub(super) fn area(self) -> Area {
         match self {
             Kind::Certificate => Area::Tls,
-            Kind::ServiceDown | Kind::Check | Kind::Maintenance | Kind::UnprovenVersion => {
-                Area::Services
-            }
+            Kind::ServiceDown
+            | Kind::Check
+            | Kind::OpenPort
+            | Kind::Maintenance
+            | Kind::UnprovenVersion => Area::Services,
             Kind::Calls | Kind::Unreported | Kind::Edge | Kind::XdsRejected => Area::Calls,
             _ => Area::Cluster,
         }
