@@ -222,6 +222,11 @@ pub struct Flags {
     #[arg(long, help_heading = "Inbound port")]
     mesh: bool,
 
+    /// With --mesh: do not report an application that listens on all addresses, because a firewall
+    /// closes its port
+    #[arg(long, help_heading = "Inbound port")]
+    allow_open_port: bool,
+
     /// With --mesh: path whose GET needs no certificate, such as /metrics; repeatable
     #[arg(
         long,
@@ -494,6 +499,7 @@ impl Flags {
             requests_max: self.requests_max,
             mesh: self.mesh,
             expose: self.expose,
+            allow_open_port: self.allow_open_port,
             ..InboundLayer::default()
         };
 

@@ -38,8 +38,12 @@ pub(crate) struct InboundLayer {
     /// Default: none.
     #[serde(default)]
     pub(super) expose: Vec<String>,
+    /// With `mesh`: whether the application may also listen on the address of its host, because a
+    /// firewall closes its port. Default: false; `callboard status` then lists an open port.
+    #[serde(default)]
+    pub(super) allow_open_port: bool,
     /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on
-    /// 127.0.0.1.
+    /// 127.0.0.1, or on `::1` if a check finds it only there.
     #[schemars(with = "Option<NumberOrText>")]
     pub(super) application: Option<Listen>,
     /// Whether connections begin with a header of the PROXY protocol, as load balancers send it:
@@ -85,6 +89,7 @@ impl InboundLayer {
             protocol: self.protocol.or(lower.protocol),
             requests_max: self.requests_max.or(lower.requests_max),
             mesh: self.mesh || lower.mesh,
+            allow_open_port: self.allow_open_port || lower.allow_open_port,
             expose: if self.expose.is_empty() {
                 lower.expose
             } else {
@@ -143,6 +148,7 @@ impl InboundLayer {
             requests_max: self.requests_max.unwrap_or(u32::MAX),
             mesh: self.mesh,
             expose: self.expose,
+            allow_open_port: self.allow_open_port,
             application: self.application.map(|Listen(address)| address),
             accept_proxy_protocol: self.accept_proxy_protocol,
             send_proxy_protocol: self.send_proxy_protocol,

@@ -81,6 +81,12 @@ impl Config {
         registered.or(self.caller.as_ref().map(|caller| &*caller.name))
     }
 
+    /// Returns that name, unless a login has yet to give it.
+    #[must_use]
+    pub fn given_name(&self) -> Option<&str> {
+        self.name().filter(|_| !self.is_named_by_login())
+    }
+
     /// Returns whether the name of the application is to be replaced by that of its login.
     pub(crate) fn is_named_by_login(&self) -> bool {
         self.pod.as_ref().is_some_and(|pod| pod.is_named_by_login)
@@ -280,6 +286,8 @@ pub struct InboundConfig {
     pub mesh: bool,
     /// With `mesh`: the paths that are also served in plaintext.
     pub expose: Vec<String>,
+    /// With `mesh`: whether the application may also listen on the address of its host.
+    pub allow_open_port: bool,
     /// Where the application listens; `port` of the service on 127.0.0.1 if `None`.
     pub application: Option<ListenAddress>,
     /// Whether connections begin with a header of the PROXY protocol.

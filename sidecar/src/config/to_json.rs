@@ -120,6 +120,7 @@ fn inbound(inbound: &InboundConfig) -> Value {
         ("requests_max", limit(inbound.requests_max)),
         ("mesh", inbound.mesh.into()),
         ("expose", json!(inbound.expose)),
+        ("allow_open_port", inbound.allow_open_port.into()),
         ("application", json!(inbound.application)),
         (
             "accept_proxy_protocol",

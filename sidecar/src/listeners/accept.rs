@@ -14,8 +14,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::connection::{self, Accepted};
 use crate::clients::connection::{SWEEP, ShutdownSignal};
@@ -61,17 +61,17 @@ type SharedTargets = Arc<Mutex<Vec<(Weak<ListenerTarget>, CancellationToken)>>>;
 /// If the sender of `phase` is dropped, every phase counts as reached.
 ///
 /// # Errors
-/// When a listener cannot be registered with the runtime.
+/// When a listener cannot be registered with the runtime, or a task that all connections need panics.
 pub(super) async fn run(
     worker: Arc<Worker>,
     mut listeners: mpsc::UnboundedReceiver<OpenListener>,
     mut phase: watch::Receiver<ShutdownPhase>,
 ) -> io::Result<()> {
-    let accepting = TaskTracker::new();
+    let mut accepting = JoinSet::new();
     let targets = SharedTargets::default();
     // This task enforces the timeouts of connections. For the listeners in `targets`, it also
     // closes pooled connections to removed instances.
-    let sweeping = tokio::spawn(sweep(Arc::clone(&worker), Arc::clone(&targets)));
+    let mut sweeping = tokio::spawn(sweep(Arc::clone(&worker), Arc::clone(&targets)));
 
     let mut closing = phase.clone();
     let mut closing = pin!(closing.wait_for(|phase| *phase >= ShutdownPhase::Closing));
@@ -85,6 +85,11 @@ pub(super) async fn run(
             biased;
             _ = &mut closing => break,
             Some(listener) = listeners.recv() => listener,
+            Err(panic) = &mut sweeping => return Err(panic.into()),
+            Some(ended) = accepting.join_next() => {
+                ended?;
+                continue;
+            }
         };
         let port = Port {
             is_held_by_systemd: open.bound.is_shared,
@@ -101,8 +106,7 @@ pub(super) async fn run(
             phase.clone(),
         ));
     }
-    accepting.close();
-    accepting.wait().await;
+    accepting.join_all().await;
 
     drain_connections(&worker, &mut phase).await;
     sweeping.abort();

@@ -11,7 +11,7 @@ use super::inherited::Inherited;
 use super::socket::BoundSocket;
 use crate::config::ListenAddress;
 use crate::error::Error;
-use crate::system::REUSE_PORT_BALANCES;
+use crate::system::{APPLICATION_PORTS, REUSE_PORT_BALANCES};
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
@@ -42,7 +42,7 @@ pub(crate) fn bind(
     let taken = inherited.take(what, address);
     let bound = match address {
         _ if !taken.is_empty() => share(taken, count),
-        ListenAddress::Tcp(address) if REUSE_PORT_BALANCES => bind_tcp(*address, count),
+        ListenAddress::Tcp(address) if REUSE_PORT_BALANCES => bind_reachable(*address, count),
         ListenAddress::Tcp(address) => {
             bind_tcp(*address, 1).and_then(|(_, single)| share(single, count))
         }
@@ -69,6 +69,26 @@ fn share(
         sockets.push(sockets[next].try_clone()?);
     }
     Ok((address, sockets))
+}
+
+/// As [`bind_tcp`], but a free port is none of [`APPLICATION_PORTS`], which a firewall may close.
+/// The kernel chooses those only where its range was widened.
+fn bind_reachable(
+    address: SocketAddr,
+    count: usize,
+) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+    const ATTEMPTS: usize = 32;
+
+    for _ in 1..ATTEMPTS {
+        let (bound, sockets) = bind_tcp(address, count)?;
+        let may_be_closed = bound
+            .tcp()
+            .is_some_and(|it| APPLICATION_PORTS.contains(&it.port()));
+        if address.port() != 0 || !may_be_closed {
+            return Ok((bound, sockets));
+        }
+    }
+    bind_tcp(address, count)
 }
 
 /// Binds `count` sockets to one address. The kernel divides the connections among them.

@@ -21,6 +21,7 @@ use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer,
     SendAncillaryMessage, recvmsg, sendmsg,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::process::Child;
@@ -43,9 +44,22 @@ const OWN: u8 = b'=';
 const SHARED: u8 = b'+';
 const END: u8 = b'.';
 
+/// Starts the new process as its child, and sends its id over the link.
+///
+/// At a stop, systemd does not wait for a main process that was not its child when it was named. So
+/// this shell is the parent, and its end makes systemd adopt the new process.
+const FOSTER_PARENT: &str = r#"exec 3<&0
+CALLBOARD_SIDECAR_REPLACES=$$ "$@" <&3 3<&- &
+echo $! >&3
+exec <&- 3<&-
+wait"#;
+
 /// A new process that will replace this one.
 pub(crate) struct Successor {
+    /// The process itself, or its [`FOSTER_PARENT`].
     child: Child,
+    /// The id of the process, if it has a foster parent.
+    fostered: Option<Pid>,
     link: UnixStream,
     is_ready: bool,
 }
@@ -59,12 +73,20 @@ impl Successor {
     ) -> io::Result<Successor> {
         let (ours, theirs) = system::handover_pair()?;
         set_socket_timeout(&ours, Timeout::Send, Some(SEND_MAX))?;
+        set_socket_timeout(&ours, Timeout::Recv, Some(SEND_MAX))?;
 
         let mut arguments = std::env::args_os();
         // Use the path by which this process was started, so that an updated symbolic link selects
         // the new version.
         let program = arguments.next().ok_or(io::ErrorKind::NotFound)?;
-        let mut command = open_files::command(program);
+        let has_systemd = std::env::var_os("NOTIFY_SOCKET").is_some();
+        let mut command = if has_systemd {
+            let mut shell = open_files::command("/bin/sh");
+            shell.args(["-c", FOSTER_PARENT, "sh"]).arg(program);
+            shell
+        } else {
+            open_files::command(program)
+        };
         command
             .args(arguments)
             .env(REPLACES, std::process::id().to_string())
@@ -73,6 +95,7 @@ impl Successor {
         // `command` still holds `theirs`. Close that copy, or `ours` would not see the end of the
         // stream when the new process exits.
         drop(command);
+        let fostered = has_systemd.then(|| receive_pid(&ours)).transpose()?;
 
         // Each message has a file descriptor, its name, and a tag that says whether systemd also
         // holds the socket.
@@ -85,6 +108,7 @@ impl Successor {
 
         Ok(Successor {
             child,
+            fostered,
             link: into_tokio_stream(ours)?,
             is_ready: false,
         })
@@ -92,7 +116,20 @@ impl Successor {
 
     /// The ID of the new process; none when it has ended.
     pub(crate) fn pid(&self) -> Option<u32> {
-        self.child.id()
+        match self.fostered {
+            Some(pid) => Some(pid.as_raw_nonzero().get().cast_unsigned()),
+            None => self.child.id(),
+        }
+    }
+
+    /// Makes the new process the main process of the systemd unit, if there is one. Otherwise
+    /// systemd would take the exit of this process for the end of the service.
+    pub(crate) async fn pass_to_systemd(&mut self) -> io::Result<()> {
+        let Some(pid) = self.fostered.and(self.pid()) else {
+            return Ok(());
+        };
+        self.child.kill().await?;
+        sd_notify::notify(&[sd_notify::NotifyState::MainPid(pid)])
     }
 
     /// Returns whether the new process accepts connections.
@@ -136,6 +173,9 @@ impl Drop for Successor {
         if !self.is_ready {
             // Otherwise both processes would serve. Killing fails only if the new process has
             // already ended.
+            if let (Some(pid), Ok(None)) = (self.fostered, self.child.try_wait()) {
+                let _ = kill_process(pid, Signal::KILL);
+            }
             let _ = self.child.start_kill();
         }
     }
@@ -227,6 +267,13 @@ fn send(link: &OwnedFd, message: &[u8], socket: Option<BorrowedFd<'_>>) -> io::R
         system::HANDOVER_SEND,
     )?;
     Ok(())
+}
+
+fn receive_pid(link: &OwnedFd) -> io::Result<Pid> {
+    let (message, _) = receive(link)?;
+    let pid = String::from_utf8_lossy(&message).trim().parse().ok();
+    pid.and_then(Pid::from_raw)
+        .ok_or_else(|| io::Error::other("the shell has not started the new process"))
 }
 
 /// Receives one message; an empty one when the other process has ended.

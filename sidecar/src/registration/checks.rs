@@ -4,22 +4,19 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::check::{Context, probe};
 use callboard::registration::{Finding, InProcessCheck};
 use callboard_proto::CheckStatus;
-use callboard_proto::condition::Cause;
-use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
+use callboard_proto::condition::{Cause, Condition};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use super::probe::{ApplicationAddress, ApplicationProbe, reason};
 use super::reach::Reach;
-use crate::config::{ListenAddress, ServiceConfig};
+use crate::config::ServiceConfig;
 
-/// The maximum length of a check's output, in bytes.
-const OUTPUT_MAX: usize = 4_096;
 /// The time that a run gets beyond the timeout of its probe. Each step enforces its own limit, so
 /// this only covers one that never returns.
-const SPARE_TIME: Duration = Duration::from_secs(5);
+const SPARE_TIME: Duration = Duration::from_secs(10);
 /// How long an application may take to listen before the log warns.
 const START_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -27,17 +24,17 @@ const START_PATIENCE: Duration = Duration::from_secs(10);
 /// their first run. Once `leaving` is cancelled, the end of the application is no news for the log.
 pub(super) fn all(
     config: &ServiceConfig,
-    application: &ListenAddress,
+    application: &Arc<ApplicationAddress>,
     reach: &Arc<Reach>,
     initial_status: CheckStatus,
     leaving: &CancellationToken,
 ) -> Vec<InProcessCheck> {
     let mut probes = Vec::new();
     if let Some(path) = &config.check_http {
-        probes.push((format!("http {path}"), http_probe(application, path)));
+        probes.push((format!("http {path}"), Some(path.clone())));
     }
     if config.check_tcp {
-        probes.push((format!("tcp {application}"), tcp_probe(application)));
+        probes.push((format!("tcp {}", application.current()), None));
     }
 
     // Without a check, an instance passes as long as its sidecar lives, unless it is out of reach.
@@ -52,9 +49,9 @@ pub(super) fn all(
 
     // One verdict on the address is enough, so only the first check gives it.
     let mut reach = Some(Arc::clone(reach));
-    let checks = probes.into_iter().map(|(name, kind)| {
-        let probe = Some((definition(config, kind), context(application)));
-        let check = Check::new(name, probe, reach.take());
+    let checks = probes.into_iter().map(|(name, path)| {
+        let probe = ApplicationProbe::new(Arc::clone(application), path, config.check_timeout);
+        let check = Check::new(name, Some(probe), reach.take());
         check
             .schedule(config, leaving.clone())
             .initially(initial_status)
@@ -62,55 +59,10 @@ pub(super) fn all(
     checks.collect()
 }
 
-pub(super) fn http_probe(application: &ListenAddress, path: &str) -> Probe {
-    // A URL needs a host even if the check connects to a Unix socket.
-    let host = match application {
-        ListenAddress::Tcp(address) => address.to_string(),
-        ListenAddress::Unix(_) => "localhost".to_owned(),
-    };
-    Probe::Http(HttpProbe {
-        url: format!("http://{host}{path}").into(),
-        method: "GET".into(),
-        header: Vec::new(),
-        body: "".into(),
-        follow_redirects: true,
-        tls: Tls::default(),
-    })
-}
-
-pub(super) fn tcp_probe(application: &ListenAddress) -> Probe {
-    let address = application.to_string().into();
-    Probe::Tcp { address, tls: None }
-}
-
-pub(super) fn context(application: &ListenAddress) -> Context {
-    match application {
-        ListenAddress::Tcp(_) => Context::new(),
-        ListenAddress::Unix(path) => Context::new().unix_socket(path),
-    }
-}
-
-/// Returns the output of a probe without the body of the response.
-pub(super) fn reason(output: &str) -> &str {
-    output.split(" Output:").next().unwrap_or_default()
-}
-
-pub(super) fn definition(config: &ServiceConfig, kind: Probe) -> CheckDefinition {
-    CheckDefinition {
-        probe: kind,
-        interval: config.check_interval,
-        timeout: config.check_timeout,
-        thresholds: Thresholds::default(),
-        reap_after: None,
-        output_max: OUTPUT_MAX,
-        limits: Limits::default(),
-    }
-}
-
 /// One check, with what the log has said about it.
 struct Check {
     name: String,
-    probe: Option<(CheckDefinition, Context)>,
+    probe: Option<ApplicationProbe>,
     reach: Option<Arc<Reach>>,
     logged: Mutex<Logged>,
 }
@@ -126,11 +78,7 @@ enum Logged {
 }
 
 impl Check {
-    fn new(
-        name: String,
-        probe: Option<(CheckDefinition, Context)>,
-        reach: Option<Arc<Reach>>,
-    ) -> Check {
+    fn new(name: String, probe: Option<ApplicationProbe>, reach: Option<Arc<Reach>>) -> Check {
         // A check that the user did not ask for is mentioned only when it fails.
         let logged = match probe {
             Some(_) => Logged::Nothing,
@@ -162,23 +110,29 @@ impl Check {
     }
 
     async fn run(&self) -> Finding {
-        let (status, output) = match &self.probe {
-            Some((definition, context)) => {
-                let report = probe(definition, context).await;
-                (report.status, report.output)
-            }
-            None => (CheckStatus::Passing, String::new()),
+        let finding = match &self.probe {
+            Some(probe) => probe.run().await,
+            None => Finding::of_output(CheckStatus::Passing, String::new()),
+        };
+        let Some(reach) = &self.reach else {
+            return finding;
         };
 
-        if let Some(reach) = &self.reach {
-            if status == CheckStatus::Critical {
-                // The application may come back on another address.
-                reach.doubt();
-            } else if let Err(unreachable) = reach.verify().await {
-                return Finding::critical(Cause::ListensElsewhere, unreachable.to_string());
-            }
+        if finding.status == CheckStatus::Critical {
+            // The application may come back on another address.
+            reach.doubt();
+        } else if let Err(unreachable) = reach.verify().await {
+            return Finding::critical(Cause::ListensElsewhere, unreachable.to_string());
+        } else if finding.status == CheckStatus::Passing
+            && let Some(address) = reach.open_port().await
+        {
+            return Finding {
+                output: format!("{address} accepts callers without a certificate"),
+                condition: Condition::caused_by(Cause::OpenPort),
+                ..finding
+            };
         }
-        Finding::of_output(status, output)
+        finding
     }
 
     /// Logs the result of a run, unless the log has said the same last.

@@ -18,8 +18,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::checks;
+use super::open_port::OwnPort;
+use super::probe::ApplicationAddress;
 use super::reach::{Front, Reach};
-use crate::config::{Config, InboundConfig, ListenAddress, Protocol, ServiceConfig};
+use crate::config::{Config, InboundConfig, Protocol, ServiceConfig};
 use crate::error::Error;
 
 /// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the
@@ -46,12 +48,11 @@ impl ApplicationReadiness {
 }
 
 /// The ports of the inbound side, which are registered instead of the application's own.
-#[derive(Debug)]
 pub(crate) struct InboundPorts {
     /// The address for requests.
     pub(crate) requests: SocketAddr,
     /// Where they are forwarded to.
-    pub(crate) application: ListenAddress,
+    pub(crate) application: Arc<ApplicationAddress>,
     /// The port for load probes.
     pub(crate) probes: u16,
     /// The calls that the port reports, under the name of the registered instance.
@@ -117,9 +118,13 @@ impl Registration {
         let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service_config.port));
         let (application, front) = match inbound {
             Some(ports) => (ports.application, Front::Inbound(ports.requests)),
-            None => (on_loopback.into(), Front::Application(on_loopback)),
+            None => (
+                Arc::new(ApplicationAddress::new(settings, service_config.port)),
+                Front::Application(on_loopback),
+            ),
         };
-        let reach = Arc::new(Reach::new(client.clone(), &service_config, front));
+        let own_port = OwnPort::of(settings, application.current());
+        let reach = Arc::new(Reach::new(client.clone(), &service_config, front, own_port));
         let leaving = CancellationToken::new();
         for check in checks::all(
             &service_config,

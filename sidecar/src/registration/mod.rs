@@ -2,14 +2,17 @@
 //!
 //! `instance` registers and deregisters it. `checks` runs its health checks on this host, and
 //! `reach` adds whether callers can connect at the address that the catalog gives them.
-//! `liveness` probes it for a kubelet.
+//! `open_port` finds a way around the mesh. `liveness` runs the `probe` of a check for a kubelet.
 
 mod checks;
 mod instance;
 mod liveness;
+mod open_port;
+mod probe;
 mod reach;
 
 pub(crate) use instance::{
     ApplicationReadiness, InboundPorts, InheritedRegistration, Registration,
 };
 pub(crate) use liveness::Liveness;
+pub(crate) use probe::ApplicationAddress;

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::open_port::OwnPort;
 use crate::config::ServiceConfig;
 
 /// The time limit for finding the registered address, and for each connection to this host.
@@ -54,6 +55,7 @@ pub(super) struct Reach {
     client: Client,
     service: String,
     front: Front,
+    own_port: Option<OwnPort>,
     /// The ID of the instance, once the registry has it.
     id: watch::Sender<Option<String>>,
     /// The host that callers connect to, once it is known.
@@ -65,11 +67,17 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    pub(super) fn new(client: Client, config: &ServiceConfig, front: Front) -> Reach {
+    pub(super) fn new(
+        client: Client,
+        config: &ServiceConfig,
+        front: Front,
+        own_port: Option<OwnPort>,
+    ) -> Reach {
         Reach {
             client,
             service: config.name.clone(),
             front,
+            own_port,
             id: watch::Sender::new(None),
             host: Mutex::new(config.address.clone().filter(|host| !host.is_empty())),
             lookups: AtomicU32::new(0),
@@ -123,6 +131,16 @@ impl Reach {
             },
             Front::Application(_) => Unreachable::Application { registered },
         })
+    }
+
+    /// Returns where callers could bypass the mesh, if they can.
+    pub(super) async fn open_port(&self) -> Option<SocketAddr> {
+        let port = self.own_port.as_ref()?;
+        let host: IpAddr = self.host.lock().as_ref()?.parse().ok()?;
+        if host.is_loopback() || host.is_unspecified() || !is_own(host) {
+            return None;
+        }
+        port.open_at(host).await
     }
 
     /// Returns the address that callers connect to; none if it is a name, or not known in time.

@@ -2,9 +2,10 @@
 //!
 //! Each gets a target for every worker. Called by `start`.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use callboard::balance::Balancer;
 use callboard::call::ServedLog;
 use callboard::load::{LoadReporter, Responder};
 use callboard::mesh::{Mesh, Plaintext};
@@ -12,21 +13,21 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::Addresses;
-use crate::config::{Config, InboundConfig, ListenAddress};
+use crate::config::{Config, InboundConfig, ListenAddress, Protocol, ServiceConfig};
 use crate::error::Error;
 use crate::listeners::accept::OpenListener;
 use crate::ports::socket::BoundSocket;
-use crate::registration::InboundPorts;
+use crate::registration::{ApplicationAddress, InboundPorts};
 use crate::routing::inbound::{Inbound, rate_limiter};
 use crate::routing::listener_target::ListenerTarget;
 use crate::routing::outbound::Outbound;
-use crate::upstreams::directory::Directory;
+use crate::upstreams::directory::{Directory, application_endpoint};
 
 /// The inbound port while it is served.
 pub(super) struct OpenInbound {
     address: SocketAddr,
     /// Where the application listens.
-    application: ListenAddress,
+    application: Arc<ApplicationAddress>,
     responder: Responder,
     served: Option<Arc<ServedLog>>,
     /// Cancelling it closes the port.
@@ -38,7 +39,7 @@ impl OpenInbound {
     pub(super) fn ports(&self) -> InboundPorts {
         InboundPorts {
             requests: self.address,
-            application: self.application.clone(),
+            application: Arc::clone(&self.application),
             probes: self.responder.port(),
             served: self.served.clone(),
         }
@@ -97,17 +98,19 @@ pub(super) async fn open_inbound(
     } else {
         None
     };
-    warn_if_callers_look_local(inbound, address);
+    log_if_callers_look_local(inbound, address);
 
     // The load and the rate limits are those of the application, so all workers share them.
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
     let port = addresses.application_port.unwrap_or(service.port);
-    let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let application = inbound.application.clone().unwrap_or(on_loopback.into());
+    let application = ApplicationAddress::new(config, port);
     let per_worker = directory
-        .open_application(service, inbound, &application)
+        .open_application(service, inbound, application.current())
         .map_err(Error::Client)?;
+    let balancer = per_worker[0].shared.connector.balancer().clone();
+    let application = Arc::new(application.followed_by(redirect(balancer, service.clone())));
+
     let served = per_worker[0].shared.served().cloned();
     let targets = per_worker.into_iter().map(|application| {
         ListenerTarget::Inbound(Inbound::new(
@@ -141,13 +144,34 @@ pub(super) async fn open_inbound(
 
 /// Every connection to the application comes from the sidecar, so a rule that trusts local clients
 /// admits remote callers too.
-fn warn_if_callers_look_local(inbound: &InboundConfig, address: SocketAddr) {
-    if !inbound.mesh && inbound.send_proxy_protocol.is_none() && !address.ip().is_loopback() {
+fn log_if_callers_look_local(inbound: &InboundConfig, address: SocketAddr) {
+    if inbound.mesh || inbound.send_proxy_protocol.is_some() || address.ip().is_loopback() {
+        return;
+    }
+
+    // Databases have such a rule by default.
+    if inbound.protocol == Protocol::Tcp {
         tracing::warn!(
             %address,
             "callers of the inbound port look local to the application; if it trusts local \
-             clients, add --mesh, or let it read X-Forwarded-For or the PROXY protocol"
+             clients, add --mesh, or let it read the PROXY protocol"
         );
+    } else {
+        tracing::info!(
+            %address,
+            "callers of the inbound port look local to the application; if it trusts local \
+             clients, add --mesh, or let it read X-Forwarded-For"
+        );
+    }
+}
+
+/// Returns the function that leads the requests of the inbound port to another address.
+fn redirect(balancer: Balancer, service: ServiceConfig) -> impl Fn(&ListenAddress) {
+    move |address| {
+        tracing::info!(%address, "found the application at another address");
+        let old = balancer.snapshot();
+        let endpoint = application_endpoint(&service, address);
+        balancer.publish(Arc::new(old.next([endpoint], old.index() + 1)));
     }
 }
 

@@ -5,7 +5,6 @@
 
 use callboard::Error as SdkError;
 use callboard::mesh::Mesh;
-use sd_notify::NotifyState;
 
 use crate::admin::Waiting;
 use crate::config::Config;
@@ -13,9 +12,6 @@ use crate::error::Error;
 use crate::ports::socket::Listener;
 use crate::registration::Liveness;
 use crate::upstreams::directory::Directory;
-
-/// How much longer systemd is asked to wait for the start after each attempt, in microseconds.
-const START_EXTENSION_US: u32 = 60_000_000;
 
 /// Makes one attempt to obtain the identity of `service`.
 pub(super) async fn obtain(
@@ -64,12 +60,6 @@ pub(super) async fn wait_for(
                     cause,
                     "waiting for the certificate; no call is accepted or made until then"
                 );
-            }
-            // Otherwise systemd would end a start that takes this long.
-            if let Err(error) =
-                sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)])
-            {
-                tracing::warn!(%error, "could not notify the service manager");
             }
             tokio::time::sleep(Waiting::RETRY_PAUSE).await;
         }

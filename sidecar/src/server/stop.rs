@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use callboard::registration::time_to_end_streams;
 use futures_util::StreamExt;
-use sd_notify::NotifyState;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -155,7 +154,7 @@ impl Stop<'_> {
     /// passed or `shutdown` resolves, the remaining ones are drained as in a normal shutdown.
     pub(crate) async fn hand_over(
         &mut self,
-        successor: Successor,
+        mut successor: Successor,
         registration: Registration,
         handover: Duration,
         shutdown: impl Future<Output = ()>,
@@ -168,11 +167,7 @@ impl Stop<'_> {
         // Give up the registration without deregistering. `release` below sends the instance's ID
         // to the successor, which only then registers it.
         let instance_id = registration.hand_over().await;
-        // Tell systemd the new main process, or it would take this one's exit for the service's
-        // end.
-        if let Some(pid) = successor.pid()
-            && let Err(error) = sd_notify::notify(&[NotifyState::MainPid(pid)])
-        {
+        if let Err(error) = successor.pass_to_systemd().await {
             tracing::warn!(%error, "could not tell the service manager about the new process");
         }
         tracing::info!(

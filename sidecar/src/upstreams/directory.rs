@@ -562,7 +562,10 @@ impl Directory {
 }
 
 /// Returns where the inbound port reaches the local application.
-fn application_endpoint(service: &ServiceConfig, application: &ListenAddress) -> Endpoint {
+pub(crate) fn application_endpoint(
+    service: &ServiceConfig,
+    application: &ListenAddress,
+) -> Endpoint {
     let endpoint = match application {
         ListenAddress::Tcp(address) => {
             Endpoint::new(&service.name, &address.ip().to_string(), address.port())

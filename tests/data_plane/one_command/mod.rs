@@ -2,6 +2,8 @@
 //! declares, its calls to outside services, and a start that has to wait.
 
 mod declared;
+mod exec;
+mod log;
 mod outside;
 mod ports;
 mod reach;

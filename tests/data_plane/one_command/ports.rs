@@ -1,9 +1,11 @@
 //! The ports that `run` chooses, and a caller without a port.
 
 use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
+use callboard_tests::backend::Backend;
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::{binaries, wait};
 use serde_json::json;
@@ -113,15 +115,42 @@ fn systemd_learns_of_the_start_when_the_application_is_in_service() {
     let run = Run::start_with(node.http.address, "--service web --port auto", &variables);
 
     run.until_logged("application registered");
-    let mut message = [0; 64];
-    assert!(
-        systemd.recv(&mut message).is_err(),
-        "it does not listen yet"
-    );
+    let is_ready = || {
+        let mut message = [0; 256];
+        let mut next = || {
+            let length = systemd.recv(&mut message).ok()?;
+            Some(message[..length].trim_ascii() == b"READY=1")
+        };
+        std::iter::from_fn(&mut next).any(|is_ready| is_ready)
+    };
+    assert!(!is_ready(), "it does not listen yet");
+    assert_eq!(run.variable("NOTIFY_SOCKET"), None);
 
     let _application = run.serve("web");
-    let length = wait::until("a message", LIMIT, || systemd.recv(&mut message).ok());
-    assert_eq!(message[..length].trim_ascii(), b"READY=1");
+    wait::until_true("the message", LIMIT, is_ready);
+}
+
+#[test]
+#[ignore = "needs IPv6 on loopback: cargo verify"]
+fn an_application_is_found_on_either_loopback_address() {
+    let node = Node::dev();
+    let run = Run::start(
+        node.http.address,
+        "--service web --port auto --check-http /",
+    );
+    let on_ipv6 = (Ipv6Addr::LOCALHOST, run.application().port());
+    let application = Backend::start_at(on_ipv6.into(), "six");
+    until_passing(&node.http, "web", 1);
+
+    let caller = Run::start(node.http.address, "--upstream web");
+    assert_eq!(caller.upstream("WEB").get("/").ok().text(), "six");
+    assert_eq!(run.admin().get("/live?application").status, 200);
+
+    drop(application);
+    let _restarted = run.serve("four");
+    wait::until_true("the other address", LIMIT, || {
+        caller.upstream("WEB").get("/").text() == "four"
+    });
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::Context;
 use callboard::check::open_files;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 
@@ -52,9 +52,6 @@ impl Application {
         variables: &BTreeMap<String, String>,
         forwarded: &[OwnSignal],
     ) -> anyhow::Result<Application> {
-        let (program, arguments) = command
-            .split_first()
-            .context("no command for the application")?;
         // Before the application starts, or it would inherit a signal that our parent has ignored.
         let listeners = listen(forwarded)?;
 
@@ -65,20 +62,8 @@ impl Application {
         } else {
             Stdio::inherit()
         };
-        // The sidecar has raised its own limit on open files; this command gets the original limit.
-        let child = open_files::command(program)
-            .args(arguments)
-            .envs(variables)
-            .process_group(0)
-            .stdin(stdin)
-            .kill_on_drop(true)
-            .spawn()
-            .with_context(|| format!("starting {program}"))?;
+        let (child, pid) = spawn(command, variables, |it| it.process_group(0).stdin(stdin))?;
 
-        let pid = child
-            .id()
-            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
-            .context("no process id")?;
         // A watchdog process kills the group if the sidecar dies, even by SIGKILL.
         let group = ProcessGroup::watch(pid).context("starting the watchdog of the application")?;
         let status = watch_exit(child);
@@ -122,19 +107,54 @@ impl Application {
         }
     }
 
-    /// The exit code of the sidecar: that of the application, or 128 and the signal that ended it,
-    /// as in a shell.
+    /// The exit code of the sidecar: that of the application.
     pub(crate) fn exit_code(&self) -> ExitCode {
-        let code = match *self.status.borrow() {
-            // It is still running, and is killed when this is dropped.
-            None => SIGNAL_EXIT_BASE + Signal::KILL.as_raw(),
-            Some(status) => status
-                .code()
-                .or_else(|| status.signal().map(|signal| SIGNAL_EXIT_BASE + signal))
-                .unwrap_or(1),
-        };
-        ExitCode::from(u8::try_from(code).unwrap_or(1))
+        // If it is still running, it is killed when this is dropped.
+        let killed = ExitStatus::from_raw(Signal::KILL.as_raw());
+        exit_code(self.status.borrow().unwrap_or(killed))
     }
+}
+
+/// The code of a process, or 128 and the signal that ended it, as in a shell.
+pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
+    let by_signal = status.signal().map(|signal| SIGNAL_EXIT_BASE + signal);
+    let code = status.code().or(by_signal).unwrap_or(1);
+    ExitCode::from(u8::try_from(code).unwrap_or(1))
+}
+
+/// Puts a port into a command, in place of `{port}`.
+pub(crate) fn with_port(command: &[String], port: Option<u16>) -> Vec<String> {
+    let Some(port) = port else {
+        return command.to_vec();
+    };
+    let port = port.to_string();
+    let words = command.iter().map(|word| word.replace("{port}", &port));
+    words.collect()
+}
+
+/// Starts a command with further variables. Returns its process, which is killed when it is dropped.
+pub(crate) fn spawn(
+    command: &[String],
+    variables: &BTreeMap<String, String>,
+    adapt: impl FnOnce(&mut Command) -> &mut Command,
+) -> anyhow::Result<(Child, Pid)> {
+    let (program, arguments) = command.split_first().context("no command")?;
+
+    // The sidecar has raised its own limit on open files; this command gets the original limit.
+    let child = adapt(&mut open_files::command(program))
+        .args(arguments)
+        .envs(variables)
+        // Only the sidecar speaks for the systemd unit.
+        .env_remove("NOTIFY_SOCKET")
+        .kill_on_drop(true)
+        .spawn()
+        .with_context(|| format!("starting {program}"))?;
+
+    let pid = child
+        .id()
+        .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
+        .context("no process id")?;
+    Ok((child, pid))
 }
 
 /// Installs a handler for each signal that is passed on to the application.

@@ -3,29 +3,35 @@
 //!
 //! Prints one line of JSON with the addresses it listens on to standard output; logs go to standard
 //! error. Exits with 0 after a complete drain, 1 on failure, 2 on invalid settings.
-//! `run -- COMMAND` also starts the application, and exits as it does.
+//! `run -- COMMAND` also starts the application, and exits as it does. `exec` does that for a
+//! client program, and prints nothing of its own.
 
 mod application;
+mod exec;
+mod log;
+mod log_queue;
+mod panics;
+mod process;
 mod process_group;
 mod reload;
+mod serve;
+mod systemd;
 mod tail;
 
 use std::ffi::OsString;
-use std::future::pending;
 use std::io::Write;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use anyhow::Context;
-use application::{Application, OwnSignal};
-use callboard_sidecar::{Config, EdgeFlags, Error, Flags, Inherited, Lifecycle, Server};
+use application::OwnSignal;
+use callboard_sidecar::{Config, EdgeFlags, Error, Flags, Server};
 use clap::{CommandFactory, Parser, Subcommand};
-use sd_notify::NotifyState;
-use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use log::Log;
+use process::{print, single_thread_runtime};
+use tracing::Level;
 
 /// The commit of the sources. Only this file depends on it, so a commit compiles no library again.
 const COMMIT: &str = match option_env!("CALLBOARD_COMMIT") {
@@ -52,6 +58,7 @@ static VERSION_TEXT: LazyLock<String> =
 #[command(after_help = "\
 Examples:
   callboard-sidecar run --service api --port auto --upstream users -- npm start
+  callboard-sidecar exec --upstream db -- psql -h 127.0.0.1 -p {port}
   callboard-sidecar edge --cert-dir /etc/certs --route shop.example.com=web
   callboard-sidecar --upstream payments=127.0.0.1:9101
   callboard-sidecar --service web --port 8080 --check-http /health
@@ -83,6 +90,19 @@ Examples:
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
+    /// Run a client program with local ports for its upstreams; it keeps the terminal and standard
+    /// output
+    #[command(mut_args = adapt_to_exec, after_help = "\
+Examples:
+  callboard-sidecar exec --upstream db -- psql -h 127.0.0.1 -p {port} shop
+  callboard-sidecar exec --service admin --upstream redis=6379 -- redis-cli")]
+    Exec {
+        #[command(flatten)]
+        flags: Box<Flags>,
+        /// Command; {port} stands for the port of its only upstream
+        #[arg(last = true, required = true, value_name = "COMMAND")]
+        command: Vec<String>,
+    },
     /// Accept traffic from outside, with TLS, and route it to services by host, path or port
     #[command(mut_args = adapt_to_edge, after_help = "\
 Examples:
@@ -103,6 +123,15 @@ Examples:
     Check {
         #[command(flatten)]
         flags: Box<Flags>,
+        /// As for run
+        #[arg(
+            long,
+            value_name = "SIGNAL",
+            value_delimiter = ',',
+            ignore_case = true,
+            hide = true
+        )]
+        forward_signal: Vec<OwnSignal>,
     },
     /// Drain the sidecar of this pod, and wait for its last inbound request; it needs --drain-hooks
     #[command(after_help = "Examples:\n  callboard-sidecar drain 9102")]
@@ -148,27 +177,50 @@ fn main() -> ExitCode {
     }
 
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
-    match start_log().and_then(|()| execute(arguments)) {
-        Ok(code) => code,
-        Err(error) => report(&error),
-    }
+    let level = match arguments.command {
+        Some(Command::Exec { .. }) => Level::WARN,
+        _ => Level::INFO,
+    };
+    let log = match Log::start(level) {
+        Ok(log) => log,
+        Err(error) => {
+            // Nothing can be reported when standard error is closed.
+            let _ = writeln!(std::io::stderr(), "error: {error:#}");
+            return ExitCode::FAILURE;
+        }
+    };
+
+    let code = match catch_unwind(AssertUnwindSafe(|| execute(arguments, &log))) {
+        Ok(Ok(code)) => code,
+        Ok(Err(error)) => report(&error, &log),
+        // Its message is among the queued lines.
+        Err(_panic) => ExitCode::FAILURE,
+    };
+    log.flush();
+    code
 }
 
 /// Executes the command, and returns the exit code of the process.
-fn execute(arguments: Arguments) -> anyhow::Result<ExitCode> {
+fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
+    let start = |flags, command: &[String], forwarded: &[OwnSignal]| {
+        serve::start(flags, command, forwarded, log, COMMIT)
+    };
     let Some(command) = arguments.command else {
         return start(arguments.flags, &[], &[]);
     };
 
-    // Only `run` has an exit code of its own: that of the application.
+    // `run` and `exec` have the exit code of their command.
     match command {
         Command::Run {
             flags,
             forward_signal,
             command,
         } => return start(*flags, &command, &forward_signal),
+        Command::Exec { flags, command } => {
+            return single_thread_runtime()?.block_on(exec::run(*flags, &command));
+        }
         Command::Edge { flags, edge } => return start(flags.with_edge(*edge), &[], &[]),
-        Command::Check { flags } => {
+        Command::Check { flags, .. } => {
             let config = Config::load(*flags)?;
             single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
         }
@@ -207,8 +259,19 @@ fn adapt_to_edge(flag: clap::Arg) -> clap::Arg {
     }
 }
 
+/// Leaves the flags for a server out of the help of `exec`.
+fn adapt_to_exec(flag: clap::Arg) -> clap::Arg {
+    if flag.get_id() == "service" {
+        return flag.help("Name of the caller in certificates, intentions and top");
+    }
+    match flag.get_help_heading() {
+        Some("Local application" | "Inbound port") => flag.hide(true),
+        _ => flag,
+    }
+}
+
 /// Prints an error with its causes and its hint, and returns the exit code for it.
-fn report(error: &anyhow::Error) -> ExitCode {
+fn report(error: &anyhow::Error, log: &Log) -> ExitCode {
     let sidecar_error = error.downcast_ref::<Error>();
     let mut text = format!("error: {error}\n");
     for cause in error.chain().skip(1) {
@@ -218,8 +281,7 @@ fn report(error: &anyhow::Error) -> ExitCode {
         text.push_str(&format!("hint: {hint}\n"));
     }
 
-    // Nothing can be reported when standard error is closed.
-    let _ = std::io::stderr().write_all(text.as_bytes());
+    log.report(&text);
     ExitCode::from(sidecar_error.map_or(1, Error::exit_code))
 }
 
@@ -228,30 +290,6 @@ fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<()> {
     let mut command = Arguments::command();
     clap_complete::generate(shell, &mut command, "callboard-sidecar", &mut script);
     print(&String::from_utf8_lossy(&script))
-}
-
-/// Logs to standard error, with the levels of the variable `CALLBOARD_LOG`.
-fn start_log() -> anyhow::Result<()> {
-    let text = std::env::var_os("CALLBOARD_LOG")
-        .filter(|text| !text.is_empty())
-        .unwrap_or_else(|| "info".into());
-    let filter = tracing_subscriber::EnvFilter::builder()
-        .parse(text.to_string_lossy())
-        .map_err(|error| {
-            anyhow::anyhow!(
-                "CALLBOARD_LOG={text:?} is invalid: {error}; accepted: levels by target, such as \
-                 info,hyper=debug"
-            )
-        })?;
-
-    let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    tracing_subscriber::fmt()
-        // The sidecar exports its own spans.
-        .with_env_filter(filter.add_directive("callboard::call::span=off".parse()?))
-        .with_writer(std::io::stderr)
-        .with_ansi(allows_colour && std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .init();
-    Ok(())
 }
 
 /// Turns `-flag`, as the control node takes it, into `--flag`. The command of the application stays
@@ -263,21 +301,6 @@ fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
         }
     }
     words
-}
-
-fn print(text: &str) -> anyhow::Result<()> {
-    let mut stdout = std::io::stdout();
-    stdout
-        .write_all(text.as_bytes())
-        .and_then(|()| stdout.flush())
-        .context("writing to standard output")
-}
-
-fn single_thread_runtime() -> anyhow::Result<Runtime> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("starting the runtime")
 }
 
 /// Asks the sidecar with this admin port to drain, and waits for its last inbound request.
@@ -297,195 +320,4 @@ fn drain(port: u16) -> anyhow::Result<()> {
             .success("draining")?;
         Ok(())
     })
-}
-
-/// Runs the sidecar, and the application if there is a command for it.
-fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<ExitCode> {
-    let config = Config::load(flags.clone())?;
-    if config.chooses_port() && command.is_empty() {
-        return Err(Error::Usage {
-            message: "the port auto needs `run`, which passes it to the application".to_owned(),
-            hint: Some("callboard-sidecar run --service NAME --port auto -- COMMAND".to_owned()),
-        }
-        .into());
-    }
-
-    tracing::info!(
-        version = env!("CARGO_PKG_VERSION"),
-        commit = COMMIT,
-        "starting"
-    );
-    callboard::check::open_files::raise();
-
-    // This runtime carries watches, the registration and the admin port; requests have threads of
-    // their own.
-    single_thread_runtime()?.block_on(serve(config, flags, command, forwarded))
-}
-
-/// Runs the sidecar until it has drained after SIGTERM, SIGINT or the exit of the application.
-/// Returns the application's exit code, or success without an application.
-///
-/// `command` starts the application as a child process, and is empty if the sidecar runs alone.
-/// `forwarded` are the signals to pass on to it. `flags` are kept to reload the settings.
-async fn serve(
-    config: Config,
-    flags: Flags,
-    command: &[String],
-    forwarded: &[OwnSignal],
-) -> anyhow::Result<ExitCode> {
-    // Install the signal handlers first, because these signals would otherwise kill the process.
-    // SIGHUP reloads the settings, and SIGUSR2 requests a hot restart: a replacement by a new
-    // process.
-    let terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
-    let interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
-    let reloads = reload::follow(flags)?;
-    let runs_alone = command.is_empty();
-    let replacements = replacement_requests(runs_alone)?;
-    ignore_unused_signal(runs_alone, forwarded)?;
-
-    // Bind the ports before the application starts, so that it can call them at once. Sockets can
-    // be inherited from systemd, or from the old process in a hot restart.
-    let inherited = Inherited::from_environment().map_err(Error::Replace)?;
-    let server = Server::bind_inheriting(config, None, inherited).await?;
-    print_addresses(&server)?;
-    let application = if runs_alone {
-        None
-    } else {
-        let command = with_port(command, server.addresses().application_port);
-        let started = Application::start(&command, &server.environment(), forwarded)?;
-        Some(Arc::new(started))
-    };
-    let in_service = CancellationToken::new();
-    notify_ready(&server, in_service.clone());
-
-    let (begin_drain, drain_begun) = oneshot::channel();
-    let mut lifecycle = Lifecycle {
-        shutdown: Box::pin(async move {
-            // A dropped sender starts the shutdown too, so the error is ignored.
-            let _ = drain_begun.await;
-        }),
-        reloads,
-        replacements,
-        before_close: None,
-        in_service,
-    };
-    // The drain stops the application after its inbound requests, and before the outbound ports
-    // close.
-    if let Some(application) = application.clone() {
-        lifecycle.before_close = Some(Box::pin(async move { application.terminate().await }));
-    }
-
-    // `follow_stop_signals` starts the drain, and returns only if a SIGINT follows during it.
-    tokio::select! {
-        stopped = server.run_with(lifecycle) => stopped?,
-        () = follow_stop_signals(terminate, interrupt, application.as_deref(), begin_drain) => {
-            anyhow::bail!("stopped by a second SIGINT; requests in flight were aborted");
-        }
-    }
-    Ok(application.map_or(ExitCode::SUCCESS, |application| application.exit_code()))
-}
-
-/// Tells systemd that the start is complete. If the sidecar has chosen the ports, a script knows none
-/// at which to wait for the application, so `systemctl restart` itself waits until it is `in_service`.
-fn notify_ready(server: &Server, in_service: CancellationToken) {
-    if server.addresses().application_port.is_none() {
-        return notify_systemd(&[NotifyState::Ready]);
-    }
-    tokio::spawn(async move {
-        in_service.cancelled().await;
-        notify_systemd(&[NotifyState::Ready]);
-    });
-}
-
-/// Puts the port that was chosen for the application into its command.
-fn with_port(command: &[String], port: Option<u16>) -> Vec<String> {
-    let Some(port) = port else {
-        return command.to_vec();
-    };
-    let port = port.to_string();
-    let words = command.iter().map(|word| word.replace("{port}", &port));
-    words.collect()
-}
-
-/// Prints the line of JSON with the addresses and the process id.
-fn print_addresses(server: &Server) -> anyhow::Result<()> {
-    let mut line = serde_json::to_value(server.addresses()).context("writing the addresses")?;
-    line["pid"] = std::process::id().into();
-    print(&format!("{line}\n"))
-}
-
-/// Begins the drain on SIGTERM, on SIGINT, or when the application ends. Resolves on a further
-/// SIGINT, which asks for an immediate stop.
-async fn follow_stop_signals(
-    mut terminate: Signal,
-    mut interrupt: Signal,
-    application: Option<&Application>,
-    begin_drain: oneshot::Sender<()>,
-) {
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-        () = ended(application) => {}
-    }
-
-    tracing::info!(
-        "draining; a further SIGINT stops immediately, a further SIGTERM changes nothing"
-    );
-    notify_systemd(&[NotifyState::Stopping]);
-    // The server may have stopped already.
-    let _ = begin_drain.send(());
-
-    interrupt.recv().await;
-}
-
-/// Ignores SIGUSR1 or SIGUSR2, where neither the sidecar nor an application takes it.
-fn ignore_unused_signal(runs_alone: bool, forwarded: &[OwnSignal]) -> anyhow::Result<()> {
-    if runs_alone {
-        let hint = "SIGHUP opens the access log again";
-        ignore(SignalKind::user_defined1(), "SIGUSR1", hint)?;
-    } else if !forwarded.contains(&OwnSignal::Usr2) {
-        let hint = "a sidecar with an application cannot be replaced; --forward-signal USR2 passes \
-                    the signal on";
-        ignore(SignalKind::user_defined2(), "SIGUSR2", hint)?;
-    }
-    Ok(())
-}
-
-/// The requests for a replacement by a new process: SIGUSR2. With an application there are none,
-/// because it could not change its parent.
-fn replacement_requests(runs_alone: bool) -> anyhow::Result<mpsc::Receiver<()>> {
-    let (sender, receiver) = mpsc::channel(1);
-    if runs_alone {
-        let mut requests = signal(SignalKind::user_defined2()).context("listening for SIGUSR2")?;
-        tokio::spawn(async move {
-            while requests.recv().await.is_some() && sender.send(()).await.is_ok() {}
-        });
-    }
-    Ok(receiver)
-}
-
-/// Logs a signal that would otherwise end the process.
-fn ignore(kind: SignalKind, name: &'static str, hint: &'static str) -> anyhow::Result<()> {
-    let mut signals = signal(kind).with_context(|| format!("listening for {name}"))?;
-    tokio::spawn(async move {
-        while signals.recv().await.is_some() {
-            tracing::warn!(signal = name, hint, "signal ignored");
-        }
-    });
-    Ok(())
-}
-
-/// Resolves when the application has ended; never without one.
-async fn ended(application: Option<&Application>) {
-    match application {
-        None => pending().await,
-        Some(application) => application.ended().await,
-    }
-}
-
-/// Tells systemd about the state, if it has started this process.
-fn notify_systemd(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(state) {
-        tracing::warn!(%error, "could not notify the service manager");
-    }
 }

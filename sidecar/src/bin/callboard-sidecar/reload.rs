@@ -11,6 +11,8 @@ use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
+use crate::systemd;
+
 /// Time between two checks of the file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a changed file must stay the same before it is read.
@@ -62,7 +64,7 @@ async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Con
             }
         }
         // systemd waits for the end of the reload, whether or not it has succeeded.
-        super::notify_systemd(&[NotifyState::Ready]);
+        systemd::notify(&[NotifyState::Ready]);
     }
 }
 
@@ -82,8 +84,8 @@ async fn has_changed(flags: &Flags, loaded: Option<FileVersion>) -> bool {
 /// Tells systemd that a reload begins, with the time if the clock can be read.
 fn notify_reloading() {
     match NotifyState::monotonic_usec_now() {
-        Ok(now) => super::notify_systemd(&[NotifyState::Reloading, now]),
-        Err(_) => super::notify_systemd(&[NotifyState::Reloading]),
+        Ok(now) => systemd::notify(&[NotifyState::Reloading, now]),
+        Err(_) => systemd::notify(&[NotifyState::Reloading]),
     }
 }
 

@@ -1,0 +1,62 @@
+//! Finds an application in the mesh that also listens on the address of its host, where callers need
+//! neither a certificate nor an intention.
+//!
+//! It tries a connection from this host, which a firewall may treat better than one from outside.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+
+use crate::config::{Config, ListenAddress};
+
+/// How long an open port is left alone, because databases log a client that only connects. An
+/// attempt at a closed port reaches no program.
+const PAUSE: Duration = Duration::from_secs(30);
+/// A firewall that drops the connection delays each check by this much.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The application's own port.
+pub(super) struct OwnPort {
+    number: u16,
+    /// When it was last found open; none while it is closed.
+    found_open: Mutex<Option<Instant>>,
+}
+
+impl OwnPort {
+    /// Returns the port that should be closed, if the settings have one.
+    pub(super) fn of(config: &Config, application: &ListenAddress) -> Option<OwnPort> {
+        let inbound = config.inbound.as_ref()?;
+        let number = application.tcp()?.port();
+        // The inbound port may have the same number on another address.
+        let is_guarded =
+            inbound.mesh && !inbound.allow_open_port && inbound.listen.port() != number;
+        is_guarded.then(|| OwnPort {
+            number,
+            found_open: Mutex::default(),
+        })
+    }
+
+    /// Returns the port's address on `host` if it accepts connections there.
+    pub(super) async fn open_at(&self, host: IpAddr) -> Option<SocketAddr> {
+        let address = SocketAddr::new(host, self.number);
+        let last = *self.found_open.lock();
+        if last.is_some_and(|last| last.elapsed() < PAUSE) {
+            return Some(address);
+        }
+
+        let connected = tokio::time::timeout(TIMEOUT, TcpStream::connect(address)).await;
+        let is_open = matches!(connected, Ok(Ok(_)));
+        *self.found_open.lock() = is_open.then(Instant::now);
+
+        if is_open && last.is_none() {
+            tracing::warn!(
+                %address,
+                hint = "let it listen on 127.0.0.1; behind a firewall, add --allow-open-port",
+                "the application's own port accepts callers without a certificate"
+            );
+        }
+        is_open.then_some(address)
+    }
+}

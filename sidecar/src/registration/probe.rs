@@ -1,0 +1,160 @@
+//! Probes the local application, on whichever loopback address it has chosen.
+//!
+//! A program that listens on `localhost` often takes only `::1`.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use callboard::check::{Context, probe};
+use callboard::registration::Finding;
+use callboard_proto::condition::Cause;
+use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
+use tokio::net::TcpStream;
+
+use crate::config::{Config, ListenAddress};
+
+/// The maximum length of a check's output, in bytes.
+const OUTPUT_MAX: usize = 4_096;
+/// The time limit for a connection to an address at which the application was not found last.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Where the application listens.
+pub(crate) struct ApplicationAddress {
+    /// At least one, the usual one first.
+    candidates: Vec<ListenAddress>,
+    current: AtomicUsize,
+    on_move: Box<dyn Fn(&ListenAddress) + Send + Sync>,
+}
+
+impl ApplicationAddress {
+    pub(crate) fn new(config: &Config, port: u16) -> ApplicationAddress {
+        let ipv4 = SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into();
+        let ipv6 = SocketAddr::from((Ipv6Addr::LOCALHOST, port)).into();
+        let candidates = match config.inbound.as_ref().map(|it| &it.application) {
+            Some(Some(given)) => vec![given.clone()],
+            Some(None) => vec![ipv4, ipv6],
+            // Without an inbound port, no caller could reach it on `::1`.
+            None => vec![ipv4],
+        };
+
+        ApplicationAddress {
+            candidates,
+            current: AtomicUsize::new(0),
+            on_move: Box::new(|_| {}),
+        }
+    }
+
+    /// Calls `on_move` whenever a probe finds the application at another address.
+    pub(crate) fn followed_by(
+        self,
+        on_move: impl Fn(&ListenAddress) + Send + Sync + 'static,
+    ) -> Self {
+        ApplicationAddress {
+            on_move: Box::new(on_move),
+            ..self
+        }
+    }
+
+    pub(crate) fn current(&self) -> &ListenAddress {
+        &self.candidates[self.current.load(Relaxed)]
+    }
+
+    /// Looks for the application at its other addresses. Returns whether it was found.
+    async fn search(&self) -> bool {
+        let refused = self.current.load(Relaxed);
+        for (position, candidate) in self.candidates.iter().enumerate() {
+            let Some(address) = candidate.tcp().filter(|_| position != refused) else {
+                continue;
+            };
+            let connected = tokio::time::timeout(SEARCH_TIMEOUT, TcpStream::connect(address));
+            if matches!(connected.await, Ok(Ok(_))) {
+                self.current.store(position, Relaxed);
+                (self.on_move)(candidate);
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// A request for a path, or else a connection.
+pub(super) struct ApplicationProbe {
+    application: Arc<ApplicationAddress>,
+    path: Option<String>,
+    timeout: Duration,
+    context: Context,
+}
+
+impl ApplicationProbe {
+    pub(super) fn new(
+        application: Arc<ApplicationAddress>,
+        path: Option<String>,
+        timeout: Duration,
+    ) -> Self {
+        let context = match application.current() {
+            ListenAddress::Tcp(_) => Context::new(),
+            ListenAddress::Unix(path) => Context::new().unix_socket(path),
+        };
+        ApplicationProbe {
+            application,
+            path,
+            timeout,
+            context,
+        }
+    }
+
+    pub(super) async fn run(&self) -> Finding {
+        let finding = self.run_at_current().await;
+        if finding.condition.cause == Cause::NotListening && self.application.search().await {
+            return self.run_at_current().await;
+        }
+        finding
+    }
+
+    async fn run_at_current(&self) -> Finding {
+        let address = self.application.current();
+        let definition = CheckDefinition {
+            probe: match &self.path {
+                Some(path) => http_probe(address, path),
+                None => tcp_probe(address),
+            },
+            interval: self.timeout,
+            timeout: self.timeout,
+            thresholds: Thresholds::default(),
+            reap_after: None,
+            output_max: OUTPUT_MAX,
+            limits: Limits::default(),
+        };
+
+        let report = probe(&definition, &self.context).await;
+        Finding::of_output(report.status, report.output)
+    }
+}
+
+fn http_probe(application: &ListenAddress, path: &str) -> Probe {
+    // A URL needs a host even if the check connects to a Unix socket.
+    let host = match application {
+        ListenAddress::Tcp(address) => address.to_string(),
+        ListenAddress::Unix(_) => "localhost".to_owned(),
+    };
+    Probe::Http(HttpProbe {
+        url: format!("http://{host}{path}").into(),
+        method: "GET".into(),
+        header: Vec::new(),
+        body: "".into(),
+        follow_redirects: true,
+        tls: Tls::default(),
+    })
+}
+
+fn tcp_probe(application: &ListenAddress) -> Probe {
+    let address = application.to_string().into();
+    Probe::Tcp { address, tls: None }
+}
+
+/// Returns the output of a probe without the body of the response.
+pub(super) fn reason(output: &str) -> &str {
+    output.split(" Output:").next().unwrap_or_default()
+}
