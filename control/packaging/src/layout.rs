@@ -75,10 +75,10 @@ impl Package {
         let path = format!("usr/lib/systemd/system/{}.service", self.name);
         write(root, &path, unit.as_bytes(), 0o644)?;
 
-        let (path, text) = self.config;
-        // A dynamic systemd user is in no group that could own the file.
-        let mode = if self.user.is_empty() { 0o644 } else { 0o640 };
-        write(root, path, text.as_bytes(), mode)
+        // `postinst` copies it. As a conffile it would stop upgrades with a question, once
+        // `install.sh` of `callboard init` has replaced it.
+        let path = format!("usr/share/{}/default-configuration", self.name);
+        write(root, &path, self.config.1.as_bytes(), 0o644)
     }
 
     /// Writes the directory `DEBIAN`: what dpkg knows of the package, and the scripts that it runs.
@@ -98,12 +98,6 @@ impl Package {
              procps\nInstalled-Size: {size_kib}\nDescription: {about}\n"
         );
         write(root, "DEBIAN/control", control.as_bytes(), 0o644)?;
-        write(
-            root,
-            "DEBIAN/conffiles",
-            format!("{config}\n").as_bytes(),
-            0o644,
-        )?;
 
         for (script, text) in SCRIPTS {
             let text = text

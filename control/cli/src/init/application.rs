@@ -2,9 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::unit_service::{UnitService, Upstream, check_ports, check_texts, command_line};
+use super::directory::Node;
+use super::sidecar_check;
+use super::unit_service::{UnitService, Upstream, check_texts, command_line};
 use super::units::unit_name;
+use super::variables::Variable;
 use crate::error::Failure;
+use crate::output::print_note;
 
 /// How callers reach an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +29,12 @@ pub(super) struct Application {
     pub(super) check_http: Option<String>,
     pub(super) upstreams: Vec<Upstream>,
     pub(super) workdir: Option<String>,
+    /// Without one, systemd creates a user, and confines it.
+    pub(super) user: Option<String>,
+    pub(super) variables: Vec<Variable>,
+    pub(super) version: Option<String>,
+    /// Further flags of the sidecar.
+    pub(super) further: Vec<String>,
     pub(super) command: Vec<String>,
 }
 
@@ -37,47 +47,87 @@ impl UnitService for Application {
         self.upstreams.iter().collect()
     }
 
-    fn check(&self) -> Result<(), Failure> {
-        let settings = self.upstreams.iter().flat_map(|it| &it.settings);
-        let texts = settings
-            .chain(&self.command)
-            .chain(&self.check_http)
-            .chain(&self.workdir);
-        check_texts(texts)?;
-
+    fn ports(&self) -> Vec<u16> {
         let public = match self.port {
             Port::Public(port) => Some(port),
             Port::Mesh | Port::Absent => None,
         };
-        check_ports(self.upstreams.iter().filter_map(|it| it.port).chain(public))
+        self.upstreams
+            .iter()
+            .filter_map(|it| it.port)
+            .chain(public)
+            .collect()
     }
 
-    fn unit(&self, address: IpAddr) -> String {
+    fn variables(&self) -> &[Variable] {
+        &self.variables
+    }
+
+    fn check(&self) -> Result<(), Failure> {
+        let any_host = Node {
+            name: "host".to_owned(),
+            address: Ipv4Addr::LOCALHOST.into(),
+        };
+        let mut flags = self.flags(&any_host);
+        check_texts(flags.iter().chain(&self.command).chain(&self.workdir))?;
+
+        if self.port != Port::Absent && self.variables.iter().any(|it| it.name == "PORT") {
+            print_note("note: the sidecar replaces PORT by the port that it chooses");
+        }
+
+        if self.further.is_empty() && self.upstreams.iter().all(|it| it.settings.is_empty()) {
+            return Ok(());
+        }
+        flags.push(format!("--service={}", self.name));
+        if !sidecar_check::check(&flags)? && !self.further.is_empty() {
+            return Err(
+                Failure::usage("-sidecar needs callboard-sidecar, which checks the flags")
+                    .hint("install it on this computer too"),
+            );
+        }
+        Ok(())
+    }
+
+    fn unit(&self, host: &Node) -> String {
         let unit = unit_name(&self.name);
         let state = format!("/var/lib/{unit}");
         let workdir = self.workdir.as_ref().unwrap_or(&state);
-        let capabilities = match self.port {
-            Port::Public(..1024) => "AmbientCapabilities=CAP_NET_BIND_SERVICE\n",
-            _ => "",
+
+        let mut settings = match &self.user {
+            Some(user) => format!("User={user}\n"),
+            None => format!(include_str!("templates/own-user.conf"), unit),
         };
+        if !self.variables.is_empty() {
+            settings += &format!(
+                "EnvironmentFile=/etc/callboard/services/{}.env\n",
+                self.name
+            );
+        }
+        if matches!(self.port, Port::Public(..1024)) {
+            settings += "AmbientCapabilities=CAP_NET_BIND_SERVICE\n";
+        }
+
         format!(
             include_str!("templates/application.service"),
             name = self.name,
             unit = unit,
-            flags = command_line(&self.flags(address)),
+            flags = command_line(&self.flags(host)),
             command = command_line(&self.command),
             workdir = workdir.replace('%', "%%"),
-            capabilities = capabilities,
+            settings = settings,
         )
     }
 }
 
 impl Application {
     /// The sidecar's flags that depend on the user's.
-    fn flags(&self, address: IpAddr) -> Vec<String> {
+    fn flags(&self, host: &Node) -> Vec<String> {
+        let address = host.address;
         let mut flags = vec![format!("--admin={}", SocketAddr::new(address, 0))];
         if self.port != Port::Absent {
             flags.push("--port=auto".to_owned());
+            // With a lasting id, its maintenance, its slot and its history outlast a restart.
+            flags.push(format!("--id={}-{}", self.name, host.name));
         }
         if let Port::Public(port) = self.port {
             let all: IpAddr = match address {
@@ -96,6 +146,15 @@ impl Application {
                 .map(|it| format!("--check-http={it}")),
         );
         flags.extend(self.upstreams.iter().map(|it| format!("--upstream={it}")));
+        flags.extend(self.version.iter().map(|it| format!("--meta=version={it}")));
+
+        // The sidecar refuses a flag that is given twice.
+        for replaceable in ["--admin=", "--id="] {
+            if self.further.iter().any(|it| it.starts_with(replaceable)) {
+                flags.retain(|it| !it.starts_with(replaceable));
+            }
+        }
+        flags.extend_from_slice(&self.further);
         flags
     }
 }

@@ -12,9 +12,11 @@ use super::files::Cluster;
 use super::host::{Host, Service};
 use super::names::{Names, label};
 use super::unit_service::{self, Upstream};
+use super::variables::{self, Variable};
 use super::{creation, kubernetes, prometheus, removal, renewal, servers};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
+use crate::input::file_text;
 use crate::output::print_line;
 
 const DATACENTER: &str = "dc1";
@@ -37,7 +39,8 @@ const EDGE: &str = "Edge";
     .conflicts_with_all(["server", "datacenter", "primary"]))]
 #[command(group = ArgGroup::new("place").args(["client", "host"]))]
 #[command(group = ArgGroup::new("calls").args(["upstream", "route"]))]
-#[command(group = ArgGroup::new("unit").args(["protocol", "check_http", "public", "worker", "workdir"])
+#[command(group = ArgGroup::new("unit").args(["protocol", "check_http", "public", "worker", "workdir",
+    "user", "env", "env_file", "service_version", "sidecar"])
     .multiple(true).requires_all(["host", "service"]).conflicts_with_all(["client", "remove"]))]
 pub(crate) struct Init {
     /// Name of the datacenter [default: dc1]
@@ -100,6 +103,25 @@ pub(crate) struct Init {
     /// Directory in which the command runs [default: /var/lib/callboard-app-NAME]
     #[arg(long, value_name = "DIR", value_parser = absolute, help_heading = SERVICES)]
     workdir: Option<String>,
+    /// Run as this user of the hosts, with its home and its rights [default: a user of its own, in
+    /// a sandbox]
+    #[arg(long, value_name = "NAME", value_parser = user, help_heading = SERVICES)]
+    user: Option<String>,
+    /// Variable of the application; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = Variable::parse, help_heading = SERVICES)]
+    env: Vec<Variable>,
+    /// File on this computer with secret variables, as in .env; may be repeated. On the hosts, only
+    /// root can read the copy
+    #[arg(long, value_name = "FILE", help_heading = SERVICES)]
+    env_file: Vec<String>,
+    /// Version of the application, for `callboard release`
+    #[arg(long = "version", value_name = "VERSION", value_parser = version, conflicts_with = "worker",
+        help_heading = SERVICES)]
+    service_version: Option<String>,
+    /// Further flag of `callboard-sidecar run`, such as drain=5s; may be repeated
+    #[arg(long, value_name = "FLAG[=VALUE]", value_parser = sidecar_flag, allow_hyphen_values = true,
+        help_heading = SERVICES)]
+    sidecar: Vec<String>,
     /// Give the hosts an edge, at the ports 443 and 80. Its name is that of -service, or edge
     #[arg(long, requires = "host", help_heading = EDGE,
         conflicts_with_all = ["client", "upstream", "unit", "prometheus", "renew"])]
@@ -177,6 +199,40 @@ fn route(text: &str) -> Result<Route, String> {
         from: from.to_owned(),
         to,
     })
+}
+
+fn user(text: &str) -> Result<String, &'static str> {
+    if is_word(text, "._-@") {
+        Ok(text.to_owned())
+    } else {
+        Err("accepted: the name or the number of a user, such as www-data")
+    }
+}
+
+fn version(text: &str) -> Result<String, &'static str> {
+    if is_word(text, "._-+:~/@") && text.len() <= 200 {
+        Ok(text.to_owned())
+    } else {
+        Err("accepted: up to 200 letters, digits and ._-+:~/@, such as 2.1.0")
+    }
+}
+
+fn sidecar_flag(text: &str) -> Result<String, &'static str> {
+    let flag = text.trim_start_matches('-');
+    let name = flag.split('=').next().unwrap_or_default();
+    match name {
+        "upstream" | "service" | "port" | "token" | "token-file" | "cache-dir" | "help" => {
+            Err("init sets this itself, or has a flag of its own for it")
+        }
+        _ if is_word(name, "-") => Ok(format!("--{flag}")),
+        _ => Err("accepted: one flag with its value, such as drain=5s"),
+    }
+}
+
+/// Whether a text has only letters, digits and these `marks`, and does not look like a flag.
+fn is_word(text: &str, marks: &str) -> bool {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || marks.contains(it);
+    text.starts_with(|it| it != '-') && text.chars().all(is_allowed)
 }
 
 fn absolute(text: &str) -> Result<String, String> {
@@ -420,6 +476,15 @@ fn application(name: String, init: Init) -> Result<Application, Failure> {
         None if init.worker => Port::Absent,
         None => Port::Mesh,
     };
+
+    // Of two variables with one name, systemd takes the later.
+    let mut variables = Vec::new();
+    for path in &init.env_file {
+        let parsed = variables::parse_file(&file_text(path)?);
+        variables.extend(parsed.map_err(|reason| Failure::usage(format!("{path}, {reason}")))?);
+    }
+    variables.extend(init.env);
+
     Ok(Application {
         name,
         port,
@@ -427,6 +492,10 @@ fn application(name: String, init: Init) -> Result<Application, Failure> {
         check_http: init.check_http,
         upstreams: init.upstream,
         workdir: init.workdir,
+        user: init.user,
+        variables,
+        version: init.service_version,
+        further: init.sidecar,
         command: init.command,
     })
 }

@@ -1,9 +1,9 @@
 //! `init -host -edge`: the systemd unit that starts `callboard-sidecar edge`.
 
-use std::net::IpAddr;
-
-use super::unit_service::{UnitService, Upstream, check_ports, check_texts, command_line};
+use super::directory::Node;
+use super::unit_service::{UnitService, Upstream, check_texts, command_line};
 use super::units::unit_name;
+use super::variables::Variable;
 use crate::error::Failure;
 
 /// The name of an edge without `-service`, as in the sidecar.
@@ -39,6 +39,23 @@ impl UnitService for Edge {
         self.routes.iter().map(|route| &route.to).collect()
     }
 
+    fn ports(&self) -> Vec<u16> {
+        let port = |route: &Route| route.from.strip_prefix(':')?.parse().ok();
+        let mut ports: Vec<u16> = self.routes.iter().filter_map(port).collect();
+
+        // Further flags may move the ports for HTTP.
+        let has_http_route = ports.len() < self.routes.len();
+        if has_http_route && self.further.is_empty() {
+            ports.push(80);
+            ports.extend(self.cert_dir.is_some().then_some(443));
+        }
+        ports
+    }
+
+    fn variables(&self) -> &[Variable] {
+        &[]
+    }
+
     fn check(&self) -> Result<(), Failure> {
         check_texts(self.flags().iter())?;
 
@@ -52,12 +69,10 @@ impl UnitService for Edge {
                 return Err(Failure::usage(format!("-{flag} belongs before --")));
             }
         }
-
-        let port = |route: &Route| route.from.strip_prefix(':')?.parse().ok();
-        check_ports(self.routes.iter().filter_map(port))
+        Ok(())
     }
 
-    fn unit(&self, _address: IpAddr) -> String {
+    fn unit(&self, _host: &Node) -> String {
         // The last slash keeps systemd from reading a final backslash or space as its own.
         let certificates = self.cert_dir.as_ref().map(|directory| {
             let directory = directory.trim_end_matches('/');

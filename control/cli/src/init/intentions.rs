@@ -31,6 +31,21 @@ pub(super) async fn allow_or_suggest(
     Ok(())
 }
 
+/// Names the intention for calls that `source` no longer makes. It stays, because the running
+/// instances still make them.
+pub(super) async fn name_unused(api: &Api, source: &str, destination: &str) -> Result<(), Failure> {
+    let target = exact(source, destination);
+    let existing: Option<IntentionRow> = api.json_if("reading an intention", target).await?;
+    let Some(existing) = existing else {
+        return Ok(());
+    };
+    print_line(format!(
+        "No unit needs the intention {} any more. When the hosts have the change:\n  callboard \
+         intention delete {source} {destination}",
+        existing.line()
+    ))
+}
+
 /// An existing intention stays, because it may deny the calls or some of them on purpose.
 async fn create(api: &Api, source: &str, destination: &str) -> Result<String, Failure> {
     let doing = format!("allowing {source} to call {destination}");

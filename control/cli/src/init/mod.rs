@@ -18,12 +18,15 @@ mod intentions;
 mod joining;
 mod kubernetes;
 mod names;
+mod neighbours;
 mod prometheus;
 mod removal;
 mod renewal;
 mod servers;
+mod sidecar_check;
 mod tokens;
 mod unit_service;
 mod units;
+mod variables;
 
 pub(crate) use command::{Init, run};

@@ -2,18 +2,18 @@
 //! token for each host, and intentions for their calls.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use serde_json::json;
 
 use super::addition::Addition;
 use super::directory::{Directory, NODE_PORTS, Node};
-use super::intentions;
 use super::tokens::Holder;
-use super::units::{self, Units, unit_name};
+use super::units::{self, UnitFiles, Units, Uses, unit_name};
+use super::variables::Variable;
+use super::{intentions, neighbours};
 use crate::client::{Api, Target};
 use crate::error::{CommandResult, Failure, Kind};
-use crate::output::print_line;
+use crate::output::{print_line, print_note};
 
 /// A service that the user asked for.
 pub(super) trait UnitService {
@@ -22,11 +22,16 @@ pub(super) trait UnitService {
     /// The services that it calls.
     fn upstreams(&self) -> Vec<&Upstream>;
 
+    /// The fixed ports on which it listens.
+    fn ports(&self) -> Vec<u16>;
+
+    fn variables(&self) -> &[Variable];
+
     /// Refuses what could not work, before anything is changed.
     fn check(&self) -> Result<(), Failure>;
 
-    /// The text of its unit on the host with this address.
-    fn unit(&self, address: IpAddr) -> String;
+    /// The text of its unit on a host.
+    fn unit(&self, host: &Node) -> String;
 }
 
 /// A value of the sidecar's `--upstream`.
@@ -34,7 +39,7 @@ pub(super) trait UnitService {
 pub(super) struct Upstream {
     pub(super) name: String,
     pub(super) port: Option<u16>,
-    /// Only the sidecar knows them all, so they are passed on unchecked.
+    /// Only the sidecar knows them all, so they are passed on.
     pub(super) settings: Vec<String>,
 }
 
@@ -68,20 +73,44 @@ pub(super) async fn add(
     allow: bool,
 ) -> CommandResult {
     service.check()?;
+    check_ports(service.ports())?;
+    let name = service.name();
+    let uses = Uses {
+        ports: service.ports().into_iter().collect(),
+        upstreams: service
+            .upstreams()
+            .iter()
+            .map(|it| it.name.clone())
+            .collect(),
+        variables: service
+            .variables()
+            .iter()
+            .map(|it| it.name.clone())
+            .collect(),
+    };
+    neighbours::check_ports(cluster, hosts, name, &uses)?;
+
     let api = cluster.connect().await?;
+    let called_before = neighbours::called_by(cluster, name)?;
     for host in hosts {
-        add_to(service, cluster, host, &api).await?;
+        add_to(service, &uses, cluster, host, &api).await?;
     }
+    neighbours::note_unknown(cluster, &api, &uses).await?;
 
     let upstreams = service.upstreams().into_iter();
     let inside = upstreams.filter(|it| !it.is_outside());
     let called = inside.map(|upstream| upstream.name.as_str()).collect();
-    intentions::allow_or_suggest(&api, service.name(), called, allow).await?;
+    intentions::allow_or_suggest(&api, name, called, allow).await?;
+    for dropped in called_before.difference(&neighbours::called_by(cluster, name)?) {
+        intentions::name_unused(&api, name, dropped).await?;
+    }
+
     print_line(units::next_steps(cluster, hosts)).map(|()| 0)
 }
 
 async fn add_to(
     service: &impl UnitService,
+    uses: &Uses,
     cluster: &Directory,
     host: &Node,
     api: &Api,
@@ -99,10 +128,20 @@ async fn add_to(
             json!({"ServiceIdentities": [{"ServiceName": name}]}),
         ),
     };
-    let unit = service.unit(host.address);
-    addition
-        .commit(|_| units.write(name, &unit, &token))
-        .await?;
+
+    for lost in units.uses(name)?.variables.difference(&uses.variables) {
+        print_note(format!(
+            "note: {name} on {} no longer gets {lost}",
+            host.name
+        ));
+    }
+    let files = UnitFiles {
+        unit: &service.unit(host),
+        token: &token,
+        variables: service.variables(),
+        uses,
+    };
+    addition.commit(|_| units.write(name, &files)).await?;
 
     let verb = if is_new { "Added" } else { "Updated" };
     let unit = unit_name(name);
@@ -133,7 +172,7 @@ pub(super) fn check_texts<'a>(mut texts: impl Iterator<Item = &'a String>) -> Re
 }
 
 /// Refuses a port that is given twice, or that the control node has.
-pub(super) fn check_ports(ports: impl Iterator<Item = u16>) -> Result<(), Failure> {
+fn check_ports(ports: Vec<u16>) -> Result<(), Failure> {
     let mut taken = Vec::from(NODE_PORTS);
     for port in ports {
         if taken.contains(&port) {

@@ -1,11 +1,16 @@
-//! The services in the part of a host: a systemd unit and a token for each, and the script that
-//! installs them.
+//! The services in the part of a host: a systemd unit, a token and the variables of each, and the
+//! scripts that install them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use serde::{Deserialize, Serialize};
+
 use super::directory::{self, Directory, Node, failed};
-use crate::error::Failure;
+use super::variables::{Variable, for_systemd};
+use crate::error::{Failure, Kind};
+use crate::output::pretty;
 
 /// Keeps a unit apart from those of packages, such as `redis.service`.
 const PREFIX: &str = "callboard-app-";
@@ -13,6 +18,26 @@ const PREFIX: &str = "callboard-app-";
 /// The name of the unit of a service.
 pub(super) fn unit_name(service: &str) -> String {
     format!("{PREFIX}{service}")
+}
+
+/// What a unit shares with others. It is kept beside the unit, except by releases before 0.7.0.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Uses {
+    /// The fixed ports on which it listens.
+    pub(super) ports: BTreeSet<u16>,
+    /// The services that it calls.
+    pub(super) upstreams: BTreeSet<String>,
+    /// The names of its variables.
+    pub(super) variables: BTreeSet<String>,
+}
+
+/// The contents of the files of a service.
+pub(super) struct UnitFiles<'a> {
+    pub(super) unit: &'a str,
+    pub(super) token: &'a str,
+    pub(super) variables: &'a [Variable],
+    pub(super) uses: &'a Uses,
 }
 
 /// The services of one host.
@@ -49,26 +74,38 @@ impl Units {
 
     /// The secret in the token file of a service.
     pub(super) fn token(&self, service: &str) -> Result<Option<String>, Failure> {
-        let text = directory::read_if_any(&self.token_path(service))?;
+        let text = directory::read_if_any(&self.path(service, "token"))?;
         Ok(text.map(|text| text.trim().to_owned()))
     }
 
+    /// What the unit of a service uses; nothing if that is not recorded.
+    pub(super) fn uses(&self, service: &str) -> Result<Uses, Failure> {
+        let path = self.path(service, "json");
+        let Some(text) = directory::read_if_any(&path)? else {
+            return Ok(Uses::default());
+        };
+        serde_json::from_str(&text).map_err(|error| {
+            Failure::caused_by(Kind::Failed, format!("reading {}", path.display()), &error)
+        })
+    }
+
     /// Adds a service, or replaces its files.
-    pub(super) fn write(&self, service: &str, unit: &str, token: &str) -> Result<(), Failure> {
-        directory::replace(&self.token_path(service), &format!("{token}\n"))?;
-        directory::replace(&self.unit_path(service), unit)?;
+    pub(super) fn write(&self, service: &str, files: &UnitFiles<'_>) -> Result<(), Failure> {
+        directory::replace(&self.path(service, "token"), &format!("{}\n", files.token))?;
+        directory::replace(&self.path(service, "json"), &pretty(files.uses)?)?;
+        match files.variables {
+            [] => delete(&self.path(service, "env"))?,
+            variables => directory::replace(&self.path(service, "env"), &for_systemd(variables))?,
+        }
+        directory::replace(&self.unit_path(service), files.unit)?;
         self.write_script()
     }
 
     pub(super) fn remove(&self, service: &str) -> Result<(), Failure> {
-        for path in [self.token_path(service), self.unit_path(service)] {
-            match fs::remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(failed("deleting", &path, &error));
-                }
-                _ => {}
-            }
+        for extension in ["token", "json", "env"] {
+            delete(&self.path(service, extension))?;
         }
+        delete(&self.unit_path(service))?;
         self.write_script()
     }
 
@@ -78,6 +115,10 @@ impl Units {
         let script = include_str!("templates/services.sh")
             .replace("@HOST@", &self.host)
             .replace("@SERVICES@", &self.services()?.join(" "));
+        directory::replace(
+            &self.part.join("ports.sh"),
+            include_str!("templates/ports.sh"),
+        )?;
         directory::replace(&self.part.join("services.sh"), &script)
     }
 
@@ -85,13 +126,22 @@ impl Units {
         self.part.join("services")
     }
 
-    fn token_path(&self, service: &str) -> PathBuf {
-        self.folder().join(format!("{service}.token"))
+    fn path(&self, service: &str, extension: &str) -> PathBuf {
+        self.folder().join(format!("{service}.{extension}"))
     }
 
     fn unit_path(&self, service: &str) -> PathBuf {
         self.folder()
             .join(format!("{}.service", unit_name(service)))
+    }
+}
+
+fn delete(path: &Path) -> Result<(), Failure> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(failed("deleting", path, &error))
+        }
+        _ => Ok(()),
     }
 }
 

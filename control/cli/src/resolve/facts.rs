@@ -185,10 +185,14 @@ pub(crate) async fn nearest_service(api: &Api, name: &str) -> Result<Option<Stri
         .value()
         .into_iter()
         .flat_map(|services| services.keys());
+    Ok(nearest(names, name))
+}
+
+/// The one of `names` of which `name` may be a misspelling.
+pub(crate) fn nearest<'a>(names: impl Iterator<Item = &'a String>, name: &str) -> Option<String> {
     let near = names
         .map(|known| (strsim::damerau_levenshtein(known, name), known))
         .min();
-    Ok(near
-        .filter(|(distance, _)| *distance <= 2)
-        .map(|(_, known)| known.clone()))
+    near.filter(|(distance, _)| *distance <= 2)
+        .map(|(_, known)| known.clone())
 }

@@ -19,13 +19,20 @@ sidecar=$(command -v callboard-sidecar) ||
 grep -qs "^node_name *= *\"$host\"" /etc/callboard/control/callboard.hcl ||
   fail "the control node of this host is not $host" "run the script on $host, after its install.sh"
 
+# A running service stays as it is if its new unit could not start.
+for name in $services; do
+  user=$(sed -n 's/^User=//p' "callboard-app-$name.service")
+  [ -z "$user" ] || getent passwd "$user" >/dev/null ||
+    fail "$name is to run as $user, who does not exist on this host" "create the user, or correct -user"
+done
+
 for file in "$units"/callboard-app-*.service; do
   [ -e "$file" ] || continue
   unit=$(basename "$file" .service)
   name=${unit#callboard-app-}
   case " $services " in *" $name "*) continue ;; esac
   systemctl --quiet disable --now "$unit"
-  rm -f "$file" "$tokens/$name.token" "$unit.service" "$name.token"
+  rm -f "$file" "$tokens/$name".* "$unit.service" "$name".*
   systemctl daemon-reload
   echo "Removed $name"
 done
@@ -40,28 +47,51 @@ prepare_certificates() {
   echo "Created $directory for the certificates"
 }
 
+is_installed() {
+  printf '%s\n' "$text" | cmp -s - "$units/$unit.service" || return
+  for file in $secrets; do
+    cmp -s "$file" "$tokens/$file" || return
+  done
+}
+
+[ -z "$services" ] || sh ../ports.sh
 install -d -m 700 "$tokens"
-new= changed=
+new= changed= starting=
 for name in $services; do
   unit=callboard-app-$name
   prepare_certificates "$unit.service"
   text=$(sed "s|^ExecStart=/usr/local/bin/callboard-sidecar|ExecStart=$sidecar|" "$unit.service")
-  if ! systemctl --quiet is-active "$unit"; then
-    new="$new $unit"
-  elif printf '%s\n' "$text" | cmp -s - "$units/$unit.service" && cmp -s "$name.token" "$tokens/$name.token"; then
-    echo "Kept $name"
+  secrets=$name.token
+  if grep -q '^EnvironmentFile=' "$unit.service"; then
+    secrets="$secrets $name.env"
   else
+    rm -f "$name.env" "$tokens/$name.env"
+  fi
+
+  state=$(systemctl show --property=SubState --value "$unit")
+  if [ "$state" != running ] && [ "$state" != start ]; then
+    new="$new $unit"
+  elif ! is_installed; then
     changed="$changed $unit"
+  elif [ "$state" = start ]; then
+    starting="$starting $unit"
+  else
+    echo "Kept $name"
   fi
   printf '%s\n' "$text" >"$units/$unit.service"
-  install -m 600 "$name.token" "$tokens"
-  systemctl --quiet enable "$unit"
+  install -m 600 $secrets "$tokens"
+  systemctl --quiet --no-reload enable "$unit"
 done
 systemctl daemon-reload
 
+await() {
+  [ $# -gt 1 ] || return 0
+  timeout --foreground 120 systemctl "$@" ||
+    fail "not every service has started yet; systemd keeps waiting or trying" "the log has the reason: journalctl -u 'callboard-app-*'"
+}
+
 # A unit has started when its application passes its check, which may need another service of this host. So all start together.
-[ -n "$new$changed" ] || exit 0
-systemctl restart $new $changed ||
-  fail "not every service has started; systemd keeps trying" "the log has the reason: journalctl -u 'callboard-app-*'"
-for unit in $new; do echo "Started ${unit#callboard-app-}"; done
+await restart $new $changed
+await start $starting
+for unit in $new $starting; do echo "Started ${unit#callboard-app-}"; done
 for unit in $changed; do echo "Restarted ${unit#callboard-app-}"; done
