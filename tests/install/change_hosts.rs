@@ -88,7 +88,7 @@ fn init_adds_removes_and_replaces_servers() {
 
 /// Three running servers, and a shell in their directory.
 fn cluster() -> Site {
-    for program in ["bash", "dig", "hostname", "python3", "setpriv", "useradd"] {
+    for program in ["bash", "dig", "hostname", "python3", "useradd"] {
         needs::program(program);
     }
     let mut site = Site::new(&HOSTS);

@@ -1,26 +1,27 @@
-//! Hosts in a network that reaches nothing else. Each is a root shell with a network namespace, and
-//! with `/etc` and `/var` of its own (`host.sh`). `systemctl.sh` stands in for systemd.
+//! Hosts in a network that reaches nothing else. Each is a container that boots systemd (`boot.sh`),
+//! with a root shell (`host.sh`).
 
 use std::io::Write as _;
-use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
-use std::process::ChildStdin;
+use std::path::PathBuf;
+use std::process::{ChildStdin, Command};
 use std::time::Duration;
 
-use callboard_tests::binaries;
 use callboard_tests::namespace::{Namespace, ip};
 use callboard_tests::process::Process;
+use callboard_tests::{binaries, needs, tools, wait};
 use tempfile::TempDir;
 
 use crate::shell::Session;
 
-pub(crate) const LIMIT: Duration = Duration::from_secs(90);
+pub(crate) const LIMIT: Duration = Duration::from_secs(150);
+/// How long a host that reboots is without its network.
+const BOOT_TIME: Duration = Duration::from_secs(5);
 
 /// The bridge between the hosts.
 pub(crate) struct Switch {
     network: Namespace,
-    /// A link to the home directory of each host, for `scp`.
+    /// The home directories of all hosts, for `scp`.
     homes: TempDir,
 }
 
@@ -28,7 +29,9 @@ pub(crate) struct Switch {
 pub(crate) struct Host {
     shell: Session,
     input: ChildStdin,
-    pub(crate) home: TempDir,
+    boot: Command,
+    pub(crate) home: PathBuf,
+    disk: TempDir,
     network: Namespace,
 }
 
@@ -42,6 +45,7 @@ fn configure(network: &Namespace, line: &str) {
 
 impl Switch {
     pub(crate) fn make() -> Switch {
+        needs::program("systemd-nspawn");
         let network = Namespace::make("switch");
         configure(&network, "link add switch up type bridge");
         let homes = tempfile::tempdir().expect("creating a temporary directory succeeds");
@@ -64,57 +68,94 @@ impl Switch {
         );
         configure(&network, &format!("addr add {address}/8 dev eth0"));
         configure(&network, "link set eth0 up");
-        let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
-        symlink(&home, self.homes.path().join(name)).expect("each host has a name of its own");
 
-        let mut command = network.inside(Path::new("unshare"));
-        command
-            .args(["--mount", "--uts", "bash", "-e"])
-            .current_dir(&home)
-            .process_group(0);
-        command
+        let home = self.homes.path().join(name);
+        std::fs::create_dir(&home).expect("each host has a name of its own");
+        let disk = tempfile::tempdir().expect("creating a temporary directory succeeds");
+        let control = binaries::control();
+        let programs = control.parent().expect("a binary is in a directory");
+        let shared = [binaries::workspace(), &tools::cache(), programs]
+            .into_iter()
+            .filter(|path| path.exists())
+            .map(|path| path.display().to_string())
+            .collect::<Vec<_>>();
+
+        let mut boot = Command::new(needs::program("unshare"));
+        boot.args(["--mount", "/bin/bash"])
+            .arg(binaries::workspace().join("tests/install/boot.sh"))
+            .process_group(0)
             .env_clear()
-            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-        command.env(
-            "BINARIES",
-            binaries::control()
-                .parent()
-                .expect("a binary is in a directory"),
-        );
-        command
             .env("NAME", name)
+            .env("DISK", disk.path())
+            .env("NETWORK", network.name())
+            .env("BINARIES", programs)
             .env("HOMES", self.homes.path())
-            .env("SOURCES", binaries::workspace().join("tests/install"));
+            .env("SHARED", shared.join("\n"));
 
-        let (process, mut input) = Process::with_input(&mut command);
-        // If a mount fails, the shell ends before a command can change this machine.
-        writeln!(
-            input,
-            "{}\nset +e; trap 'failed=$?' ERR; echo ready",
-            include_str!("host.sh")
-        )
-        .expect("the shell runs");
-        assert_eq!(process.line(LIMIT), "ready");
+        let (shell, input) = start(&mut boot);
         Host {
-            shell: Session(process),
+            shell,
             input,
+            boot,
             home,
+            disk,
             network,
         }
     }
 }
 
+/// Boots a host, and waits for its shell.
+fn start(boot: &mut Command) -> (Session, ChildStdin) {
+    let (process, mut input) = Process::with_input(boot);
+    writeln!(
+        input,
+        "{}\nset +e; trap 'failed=$?' ERR; echo ready",
+        include_str!("host.sh")
+    )
+    .expect("the shell runs");
+    assert_eq!(process.line(LIMIT), "ready");
+    (Session(process), input)
+}
+
 impl Drop for Host {
-    /// `callboard-sidecar run` takes its application out of the process group of the shell.
+    #[expect(clippy::print_stderr, reason = "the output of a failed test")]
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let mut journal = Command::new("journalctl");
+            journal
+                .args(["--lines=60", "--root"])
+                .arg(self.disk.path().join("root"));
+            match journal.output() {
+                Ok(output) => eprintln!("{}", String::from_utf8_lossy(&output.stdout)),
+                Err(error) => eprintln!("reading the journal: {error}"),
+            }
+        }
+
+        // `boot.sh` is outside the network, and removes the cgroups.
         self.network.kill_processes();
+        let _ = wait::within(LIMIT, || (!self.shell.0.is_alive()).then_some(()));
     }
 }
 
 impl Host {
+    fn reboot(&mut self) {
+        writeln!(self.input, "systemctl reboot; sleep infinity").expect("the shell runs");
+        self.shell.0.wait(LIMIT);
+
+        configure(&self.network, "link set eth0 down");
+        std::thread::sleep(BOOT_TIME);
+        configure(&self.network, "link set eth0 up");
+        (self.shell, self.input) = start(&mut self.boot);
+    }
+
     /// Types commands into the shell, and returns what they print; as an error if one of them
-    /// fails.
+    /// fails. `sudo reboot` by itself returns with the shell of the next boot.
     pub(crate) fn run(&mut self, commands: &str) -> Result<String, String> {
+        if commands.trim() == "sudo reboot" {
+            self.reboot();
+            return Ok(String::new());
+        }
+
         writeln!(
             self.input,
             "failed=0; {{\n{commands}\n}} </dev/null 2>&1; echo; echo \"exit code $failed\""

@@ -3,9 +3,10 @@
 //! `quickstart` builds a project with the SDK. `packages`, `container` and `fresh_system` install
 //! what `cargo debian` builds. `pages` tries the blocks of every page with `shell`. The tutorials
 //! that need more have `first_steps`, `migration`, `kubernetes` and `secure_cluster`, which runs on
-//! a `site` of `hosts`, as `plain_cluster`, `compose`, `shop`, `change_hosts`, `host_names` and the
-//! planned changes of `week` do.
+//! a `site` of `hosts`, as `plain_cluster`, `compose`, `shop`, `change_hosts`, `host_names`,
+//! `applications`, `units` and the planned changes of `week` do.
 
+mod applications;
 mod change_hosts;
 mod compose;
 mod container;
@@ -23,4 +24,5 @@ mod secure_cluster;
 mod shell;
 mod shop;
 mod site;
+mod units;
 mod week;

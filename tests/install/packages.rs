@@ -2,25 +2,30 @@
 //! comes with them.
 
 use std::fs;
-use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-use callboard_tests::namespace::Namespace;
-use callboard_tests::process::Process;
 use callboard_tests::process::succeed;
 use callboard_tests::{binaries, needs};
 
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::site::{OWN, Site};
+
+/// Builds a package whose configuration is a conffile, as before 0.7.0. The host's dpkg knows no
+/// other package, and fails if it has a question.
+const PREPARE: &str = "rm /usr/local/bin/callboard*
+    put() { dpkg --force-depends --force-unsafe-io --install \"$@\"; }
+    install -D /dev/null out/callboard/etc/callboard/control/callboard.hcl
+    echo /etc/callboard/control/callboard.hcl >out/callboard/DEBIAN/conffiles
+    sed -i '/^Version:/s/$/~earlier/' out/callboard/DEBIAN/control
+    dpkg-deb -Znone --build out/callboard earlier.deb";
 
 #[test]
 #[ignore = "needs root for network namespaces: cargo verify"]
-fn the_units_of_the_packages_start_both_programs() {
+fn the_packages_start_both_programs_and_keep_the_configuration_of_init() {
     let dpkg = needs::program("dpkg-deb");
-    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let out = folder.path().join("out");
-    let root = folder.path().join("root");
+    let mut site = Site::new(&[]);
+    let out = site.host(OWN).home.join("out");
+    let root = site.host(OWN).home.join("root");
     let control = binaries::control();
     let programs = control.parent().expect("a program is in a directory");
     let mut build = Command::new(programs.join("packaging"));
@@ -33,12 +38,6 @@ fn the_units_of_the_packages_start_both_programs() {
         let _ = succeed(Command::new(&dpkg).arg("--extract").arg(package).arg(&root));
     }
     check_licences(&root);
-    let network = Namespace::make("packages");
-    let socket =
-        UnixDatagram::bind(folder.path().join("notify")).expect("binding a socket succeeds");
-    socket
-        .set_read_timeout(Some(LIMIT))
-        .expect("setting a time limit succeeds");
     for name in ["callboard", "callboard-sidecar"] {
         for file in [
             format!("man/man1/{name}.1.gz"),
@@ -46,19 +45,24 @@ fn the_units_of_the_packages_start_both_programs() {
         ] {
             assert!(root.join("usr/share").join(&file).is_file(), "{file}");
         }
-        let mut process = start(name, &root, &network, &folder.path().join("notify"));
-        let told = |text: &str| {
-            let mut message = [0; 256];
-            let length = socket
-                .recv(&mut message)
-                .unwrap_or_else(|error| panic!("{name}, {text}: {error}"));
-            String::from_utf8_lossy(&message[..length]).contains(text)
-        };
-        while !told("READY=1") {}
-        process.terminate();
-        while !told("STOPPING=1") {}
-        assert!(process.wait(LIMIT).success(), "{}", process.stderr());
     }
+
+    site.check(OWN, PREPARE, "");
+    let start = "put out/*.deb; systemd-analyze verify callboard.service callboard-sidecar.service
+        systemctl enable --now callboard callboard-sidecar; systemctl reload callboard callboard-sidecar";
+    site.check(OWN, start, "");
+    site.check(OWN, "curl -fsS 127.0.0.1:9102/ready", "ready");
+    let purge =
+        "dpkg --purge callboard callboard-sidecar; find /etc /var -name '*callboard*' | wc -l";
+    site.check(OWN, purge, "0");
+
+    let secure = "put earlier.deb; callboard init; sh cluster/s1/install.sh
+        systemctl enable --now callboard; sh cluster/finish.sh; . cluster/env.sh; callboard kv put a kept";
+    site.check(OWN, secure, "");
+    let upgrade = "put out/*.deb; put out/callboard_*.deb
+        cmp cluster/s1/callboard.hcl /etc/callboard/control/callboard.hcl; systemctl restart callboard";
+    site.check(OWN, upgrade, "");
+    site.check(OWN, "callboard kv get a", "kept");
 }
 
 #[test]
@@ -94,42 +98,4 @@ fn check_licences(root: &Path) {
             assert_eq!(texts.contains(part), is_node, "{name}: {part}");
         }
     }
-}
-
-/// Starts the program of a unit as systemd does, with the files of an unpacked package.
-fn start(name: &str, root: &Path, network: &Namespace, notify: &Path) -> Process {
-    let here = |text: &str| {
-        let prefix = |folder: &str| format!("{}{folder}", root.display());
-        text.replace("/usr/bin/", &prefix("/usr/bin/"))
-            .replace("/etc/", &prefix("/etc/"))
-    };
-    let path = root.join(format!("usr/lib/systemd/system/{name}.service"));
-    let unit = here(&fs::read_to_string(&path).expect("the package has a unit"));
-    fs::write(&path, &unit).expect("writing succeeds");
-    let analyze = needs::program("systemd-analyze");
-    let said = succeed(Command::new(analyze).arg("verify").arg(&path));
-    assert!(!said.contains(&format!("{name}.service")), "{said}");
-    let settings = root.join("etc/callboard").join(if name == "callboard" {
-        "control/callboard.hcl"
-    } else {
-        "sidecar.toml"
-    });
-    let text = fs::read_to_string(&settings).expect("the package has a configuration");
-    fs::write(
-        &settings,
-        text.replace("/var/", &format!("{}/var/", root.display())),
-    )
-    .expect("writing succeeds");
-    let command = unit
-        .lines()
-        .find_map(|line| line.strip_prefix("ExecStart="))
-        .expect("a command");
-    let mut words = command.split_whitespace();
-    let program = words.next().expect("a program");
-    Process::start(
-        network
-            .inside(Path::new(program))
-            .args(words)
-            .env("NOTIFY_SOCKET", notify),
-    )
 }

@@ -29,7 +29,6 @@ fn the_page_leads_from_init_to_a_whole_installation() {
         "prometheus",
         "promtool",
         "python3",
-        "setpriv",
         "useradd",
     ] {
         needs::program(program);

@@ -44,8 +44,8 @@ impl Site {
                 succeed(
                     Command::new("cp")
                         .arg("-r")
-                        .arg(self.hosts[OWN].home.path().join(folder))
-                        .arg(host.home.path()),
+                        .arg(self.hosts[OWN].home.join(folder))
+                        .arg(&host.home),
                 );
             }
             self.hosts.insert(name.to_owned(), host);
@@ -67,6 +67,17 @@ impl Site {
                 }
             }
         }
+    }
+
+    /// Repeats a command that only reads, until it succeeds.
+    #[track_caller]
+    pub(crate) fn until(&mut self, name: &str, command: &str) {
+        let repeated = format!(
+            "end=$((SECONDS + 90)); until {{ {command}; }} &>/dev/null; do
+              if ((SECONDS > end)); then {command}; false; break; fi; sleep 0.2
+            done"
+        );
+        self.check(name, &repeated, "");
     }
 
     #[track_caller]

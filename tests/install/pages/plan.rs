@@ -34,6 +34,14 @@ const TUTORIALS: &[(&str, &str)] = &[
         "control/docs/plain-cluster.md",
         "tests/install/plain_cluster.rs",
     ),
+    (
+        "control/docs/applications.md",
+        "tests/install/applications/mod.rs",
+    ),
+    (
+        "sidecar/docs/exec.md",
+        "tests/install/applications/database.rs",
+    ),
     ("sidecar/docs/shop.md", "tests/install/shop/mod.rs"),
     (
         "sidecar/docs/first-steps.md",

@@ -48,8 +48,7 @@ fn a_browser_orders_through_two_edges_that_outlast_a_renewal_and_a_bad_release()
 fn give_hosts_an_edge(shop: &mut Shop) {
     let public_side = "callboard tls ca create
         cat consul-agent-ca.pem >>/etc/ssl/certs/ca-certificates.crt
-        printf '10.0.0.2 shop.example.com\\n10.0.0.3 shop.example.com\\n' >/run/hosts
-        mount --bind /run/hosts /etc/hosts";
+        printf '10.0.0.2 shop.example.com\\n10.0.0.3 shop.example.com\\n' >>/etc/hosts";
     shop.site.check(OWN, public_side, "");
     issue_a_certificate(shop);
 
@@ -109,13 +108,10 @@ fn order_with_chromium(shop: &mut Shop) {
 fn a_bad_release_aborts_itself(shop: &mut Shop) {
     let site = &mut shop.site;
     let describe = "callboard release prepare web -version 2
-        callboard init -host h2 -service web -upstream api -upstream stock -- node /srv/shop/web.mjs
+        callboard init -host h2 -service web -version 2 -upstream api -upstream stock -- node /srv/shop/web.mjs
         scp -r cluster/h2 h2:";
     site.check(OWN, describe, "Added web on h2…");
     let deploy = "sed -i 's/await result.text()/await result.txt()/' /srv/shop/web.mjs
-        settings=/etc/systemd/system/callboard-app-web.service.d
-        mkdir $settings
-        printf '[Service]\\nEnvironment=CALLBOARD_SIDECAR_META=version=2\\n' >$settings/version.conf
         sh h2/services.sh";
     site.check("h2", deploy, "Started web");
 

@@ -169,7 +169,7 @@ impl Shop {
 
     #[track_caller]
     fn orders(&mut self) -> usize {
-        let path = self.site.host(OWN).home.path().join("responses");
+        let path = self.site.host(OWN).home.join("responses");
         let responses = std::fs::read_to_string(path).unwrap();
         // The last line may be incomplete.
         let lines = responses
@@ -195,13 +195,12 @@ impl Shop {
 /// name of the outside API, and its CA among those of the system.
 fn installation() -> String {
     format!(
-        "mount -t tmpfs -o mode=755 srv /srv
-        cp -r '{shop}' /srv/shop
+        "cp -r '{shop}' /srv/shop
         cp -a '{python}'/python3*/site-packages/{{redis*,async_timeout*}} /srv/shop
         mkdir -p /srv/shop/node_modules
-        mount --bind -o ro '{node}' /srv/shop/node_modules
-        printf '127.0.0.1 localhost\\n10.0.0.50 pay.example.com\\n' >/run/hosts
-        mount --bind /run/hosts /etc/hosts
+        echo '{node} /srv/shop/node_modules none bind,ro' >/etc/fstab
+        mount /srv/shop/node_modules
+        echo 10.0.0.50 pay.example.com >>/etc/hosts
         cat consul-agent-ca.pem >>/etc/ssl/certs/ca-certificates.crt",
         shop = binaries::workspace().join("examples/shop").display(),
         python = tools::SHOP_PYTHON.file("lib").display(),

@@ -1,7 +1,8 @@
 # Installs the applications of a host: `users` beside the sidecar from `init`, and `web` under `run`, outside the mesh.
-# $1 is this directory. A shell stands between `run` and Node, as with `npm start`.
+# $1 is this directory. `web` has the unit of the manual.
 set -eu
-echo "node '$1/web.mjs'; true" >/etc/callboard/web.sh
+mkdir /srv/web
+echo "{\"scripts\": {\"start\": \"node '$1/web.mjs'\"}}" >/srv/web/package.json
 cat >/etc/callboard/web.toml <<END
 token_file = "$PWD/web.token"
 admin = "0.0.0.0:9103"
@@ -10,6 +11,6 @@ service = { name = "web", port = 8081, check_tcp = true }
 [inbound]
 listen = "0.0.0.0:21001"
 END
-unit() { printf 'User=root\nExecStart=%s\n' "$2" >"/etc/systemd/system/$1.service"; }
-unit web "callboard-sidecar run --config /etc/callboard/web.toml -- sh /etc/callboard/web.sh"
-unit users "python3 $1/users.py"
+(cd "$1/../../.." && sed -n '/^\[Unit]/,/^WantedBy/p' sidecar/docs/deploy.md) >/etc/systemd/system/web.service
+systemctl enable web
+printf '[Service]\nExecStart=python3 %s\n' "$1/users.py" >/etc/systemd/system/users.service

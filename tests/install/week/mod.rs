@@ -26,8 +26,7 @@ const HOSTS: [(&str, &str); 6] = [
 ];
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const APPS: [&str; 2] = ["app1", "app2"];
-const NAMES: &str = "printf '127.0.0.1 localhost\\n10.0.0.11 app1\\n10.0.0.12 app2\\n' \
-                     >/run/hosts; mount --bind /run/hosts /etc/hosts";
+const NAMES: &str = "printf '127.0.0.1 localhost\\n10.0.0.11 app1\\n10.0.0.12 app2\\n' >/etc/hosts";
 const READY: &str = "curl -fsS http://127.0.0.1:8500/v1/status/ready";
 /// Longer than gossip and autopilot together take to give a server up.
 const REBOOT: Duration = Duration::from_secs(20);
@@ -47,11 +46,11 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
         return;
     }
     let mut week = Week::begin(&format!(
-        "mount --bind '{}' /run/bin/callboard; touch {EARLIER_RELEASE}",
+        "install '{}' /usr/local/bin/callboard; touch {EARLIER_RELEASE}",
         binaries::released(binaries::LAST_RELEASE).display()
     ));
     let replace = format!(
-        "umount -l /run/bin/callboard; systemctl stop callboard; rm {EARLIER_RELEASE}; \
+        "ln -sf /opt/callboard /usr/local/bin; systemctl stop callboard; rm {EARLIER_RELEASE}; \
          systemctl start callboard"
     );
     for host in SERVERS.into_iter().chain(APPS) {
@@ -290,7 +289,7 @@ fn unit(role: &str) -> String {
         roles::ROLE
     );
     format!(
-        "echo \"User=root\nExecStart=env {variables} {}\" >/etc/systemd/system/{role}.service",
+        "echo \"[Service]\nExecStart=env {variables} {}\" >/etc/systemd/system/{role}.service",
         words.join(" ")
     )
 }

@@ -88,6 +88,10 @@ const PACKAGES: &[Package] = &[
     ("dnsmasq", "dnsmasq-base"),
     ("chromium", "chromium"),
     ("systemd-analyze", "systemd"),
+    ("systemd-nspawn", "systemd-container"),
+    ("nft", "nftables"),
+    ("gunicorn3", "gunicorn"),
+    ("pg_lsclusters", "postgresql"),
 ];
 
 const TOOLS: &[Tool] = &[
