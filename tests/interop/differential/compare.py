@@ -7,6 +7,7 @@ A part is a module with `cases(consul, callboard)`, which yields a name and the 
 import http.client
 import importlib
 import json
+import os
 import pathlib
 import sys
 import time
@@ -74,4 +75,7 @@ def main(part, *sides):
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    has_faults = main(*sys.argv[1:])
+    # The agents still probe our TLS servers, whose threads can crash while a normal exit frees OpenSSL.
+    sys.stdout.flush()
+    os._exit(has_faults)
